@@ -22,9 +22,9 @@ from .values import Optional, is_of, type_of
 _NUMBERS: Final = frozenset(("int", "uint", "double"))
 _SCALARS: Final = _NUMBERS | {"bool", "timestamp", "duration"}
 _HASHED: Final = frozenset(("int", "string"))
-_SHORT: Final = 10
+_SHORT_STRING_MAX: Final = 10
 """Strings up to this length cost 1 to compare."""
-_ANY: Final = ("dyn", "parameter")
+_ANY_KINDS: Final = ("dyn", "parameter")
 _CONTAINERS: Final = frozenset((list, dict))
 
 
@@ -51,12 +51,12 @@ def _size(value: Any) -> int:
 
 def call(node: Call, runs: list[Run]) -> tuple[Run, int]:
     """Compile a function call; return its closure and its constant cost, or 0."""
-    actual = [argument.type for argument in node.arguments]
-    if node.function == "_+_" and actual[0].keys is not None:  # a list of type set or map
-        merge = partial(schematic.merged, actual[0].keys)
+    argument_types = [argument.type for argument in node.arguments]
+    if node.function == "_+_" and argument_types[0].keys is not None:  # a list of type set or map
+        merge = partial(schematic.merged, argument_types[0].keys)
         return _call_and_charge(merge, lambda result, left, right: 1 + len(result) // 16, runs), 0
     overload = node.overloads[0] if len(node.overloads) == 1 else None
-    if overload and all(map(_matches_statically, actual, overload.parameters)):
+    if overload and all(map(_matches_statically, argument_types, overload.parameters)):
         if isinstance(overload.cost, int):
             return _call_without_charge(overload.function, runs), overload.cost
         return _call_and_charge(overload.function, overload.cost, runs), 0
@@ -65,7 +65,7 @@ def call(node: Call, runs: list[Run]) -> tuple[Run, int]:
 
 def _matches_statically(actual: CelType, expected: CelType) -> bool:
     """Return whether a type statically matches a parameter, needing no run-time check."""
-    if expected.kind in ("dyn", "parameter"):
+    if expected.kind in _ANY_KINDS:
         return True
     if actual.kind != expected.kind:
         return False
@@ -85,7 +85,7 @@ def _call_and_charge(
     function: Callable[..., Any], cost_of: Callable[..., int], runs: list[Run]
 ) -> Run:
     def run(frame: Frame) -> Any:
-        values = [run(frame) for run in runs]
+        values = [run_argument(frame) for run_argument in runs]
         result = function(*values)
         remaining = frame[0] - cost_of(result, *values)
         if remaining < 0:
@@ -101,7 +101,7 @@ def _dynamic_dispatch(overloads: tuple[Overload, ...], runs: list[Run]) -> Run:
     cache: dict[tuple[type, ...], Overload] = {}
 
     def run(frame: Frame) -> Any:
-        values = [run(frame) for run in runs]
+        values = [run_argument(frame) for run_argument in runs]
         kinds = (*map(type, values),)
         if (implementation := cache.get(kinds)) is None:
             implementation = _matching_overload(overloads, values)
@@ -129,7 +129,7 @@ def _matching_overload(overloads: tuple[Overload, ...], values: list[Any]) -> Ov
     for overload in overloads:
         expected = [parameter.kind for parameter in overload.parameters]
         if all(
-            kind == expected_kind or expected_kind in _ANY
+            kind == expected_kind or expected_kind in _ANY_KINDS
             for kind, expected_kind in zip(kinds, expected, strict=True)
         ):
             return overload
@@ -139,14 +139,14 @@ def _matching_overload(overloads: tuple[Overload, ...], values: list[Any]) -> Ov
 def equality(node: Call, runs: list[Run]) -> tuple[Run, int]:
     """Compile `==` or `!=`; return its closure and its constant cost, or 0."""
     run_left, run_right = runs
-    kind = node.arguments[0].type
+    left_type = node.arguments[0].type
     left_kind, right_kind = (argument.type.kind for argument in node.arguments)
-    is_equal = node.function == "_==_"
+    result_if_same = node.function == "_==_"
     are_scalars = left_kind == right_kind and left_kind in _SCALARS
     are_numbers = {left_kind, right_kind} <= _NUMBERS
     has_short_string = left_kind == right_kind == "string" and any(map(_is_short, node.arguments))
     if are_scalars or are_numbers or has_short_string:
-        if is_equal:
+        if result_if_same:
             return lambda frame: run_left(frame) == run_right(frame), 1
         return lambda frame: run_left(frame) != run_right(frame), 1
 
@@ -155,13 +155,13 @@ def equality(node: Call, runs: list[Run]) -> tuple[Run, int]:
         right = run_right(frame)
         spend = spender(frame)
         spend(ceil(min(_size(left), _size(right)) * TRAVERSAL))
-        return schematic.same(kind, left, right, spend) is is_equal
+        return schematic.same(left_type, left, right, spend) is result_if_same
 
     return run, 0
 
 
 def _is_short(node: object) -> bool:
-    return isinstance(node, Literal) and 0 < len(node.value) <= _SHORT
+    return isinstance(node, Literal) and 0 < len(node.value) <= _SHORT_STRING_MAX
 
 
 def membership(node: Call, runs: list[Run], *, constant: bool) -> tuple[Run, int]:

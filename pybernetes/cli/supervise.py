@@ -38,7 +38,7 @@ def _supervise(arguments: argparse.Namespace) -> int:
             raise ClusterError(f"{saved.data_dir}: this cluster is already running")
         launch.hand_over(saved, supervisor)
         run_dir.end([supervisor], grace_s=0)  # SIGTERM would make the supervisor stop the pods
-    spec, sockets = prepare(saved, saved, {})
+    spec, sockets = prepare(spec=saved, saved=saved, overrides={})
     sockets = [control.listen(spec), *sockets]
     os.chdir(spec.data_dir)
     if arguments.systemd:

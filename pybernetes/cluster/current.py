@@ -18,7 +18,8 @@ def of_kubeconfig(path: Path | None = None, context: str = "") -> ClusterSpec | 
     """
     # RuntimeError: the user has no home directory. TypeError: a section is not a list.
     with suppress(KubeconfigError, OSError, RuntimeError, TypeError), temporary_directory() as keys:
-        # `data_dirs.find` lacks a cluster with --data-dir that is down or in Docker.
+        # Look beside the kubeconfigs too, because `data_dirs.find` misses a cluster that has its
+        # own --data-dir and is down or in Docker.
         kubeconfigs = [path] if path else default_paths()
         directories = [data_dirs.resolve(kubeconfig).parent for kubeconfig in kubeconfigs]
         return local_cluster(load(keys, path, context), *directories)
@@ -26,7 +27,10 @@ def of_kubeconfig(path: Path | None = None, context: str = "") -> ClusterSpec | 
 
 
 def local_cluster(access: Access, *directories: Path) -> ClusterSpec | None:
-    """Return the cluster that `access` is for, among the user's and those in `directories`."""
+    """Return the cluster that a kubeconfig's server and CA (`access`) belong to, or None.
+
+    The data directories in `directories` are tried first, then those of the user's clusters.
+    """
     with suppress(OSError, ClusterError):  # the caller may have nothing but the kubeconfig
         # A running one first: a restored cluster has the port and the CA of its original.
         clusters = sorted(data_dirs.find(), key=lambda cluster: cluster.supervisor is None)

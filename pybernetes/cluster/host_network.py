@@ -1,4 +1,7 @@
-"""Finds host firewall rules and routes that block a cluster, for `up`, `why` and `doctor`."""
+"""Finds host firewall rules and routes that block a cluster, for `up`, `why` and `doctor`.
+
+Each is reported as a `Restriction`: its cause, and how the user can fix it.
+"""
 
 import json
 import re
@@ -59,15 +62,20 @@ def route_restrictions(spec: ClusterSpec) -> list[Restriction]:
         bridge = kernel.index(spec.bridge)
         if restrictions or bridge is None:
             return restrictions
+        # No route overlaps, but a rule may still divert packets. Ask the kernel where one for the
+        # first pod would go.
         try:
             pod_address = IPv4Network(spec.node_cidr(1))[2]
             link = kernel.link_to(pod_address)
             outcome = f"go to interface {socket.if_indextoname(link)}" if link != bridge else ""
         except OSError as error:
             outcome = f"are refused ({error.strerror})"
+    if not outcome:
+        return []
     cause = f"packets for pods {outcome} because of a routing rule (see `ip rule`)"
-    fix = f"sudo ip rule add to {spec.pod_cidr} lookup main priority 0"  # the proxy has tried 1
-    return [Restriction(cause, fix)] if outcome else []
+    # Priority 0, because the proxy has already tried such a rule with priority 1.
+    fix = f"sudo ip rule add to {spec.pod_cidr} lookup main priority 0"
+    return [Restriction(cause, fix)]
 
 
 def free_cidrs(*, privileged: bool) -> tuple[str, str]:

@@ -42,7 +42,8 @@ def lock(run: Path) -> None:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             break
         except BlockingIOError as error:
-            if locked_by(run) is not None:  # otherwise `locked_by` held it briefly, so retry
+            # Without a supervisor, another process held the lock briefly in `locked_by`: retry.
+            if locked_by(run) is not None:
                 os.close(descriptor)
                 raise ClusterError(f"{run.parent}: this cluster is already running") from error
     _overwrite(descriptor, str(os.getpid()))

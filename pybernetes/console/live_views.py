@@ -1,7 +1,10 @@
 """The web console's views that come from its shared model: health, map and relations.
 
-Each yields its whole value after every change; `page.py` paces them and drops repeated values.
-Findings are the problems that `pybernetes.diagnosis` finds in the model's snapshot.
+The *model* is the console's copy of the cluster's common kinds, which a *watcher* keeps current.
+*Findings* are the problems that `pybernetes.diagnosis` finds in the model's snapshot.
+
+A *view* is a generator that yields the whole JSON of a part of a page after every change.
+`page.py` paces the views, and drops repeated values.
 """
 
 from collections.abc import AsyncGenerator
@@ -28,7 +31,7 @@ from .mirror import Selection
 
 
 async def health_view(cluster: Cluster, scope: params.Scope) -> AsyncGenerator[Json, None]:
-    """Yield the findings and the counts."""
+    """Yield the content of the health page: the findings, with logs, and the object counts."""
     async with cluster.live.watch(scope.namespace) as watcher:
         async for namespace, findings in watcher.updates(scope.namespace):
             shown = reword_findings(watcher.logs.added_to(findings), cluster.hint)
@@ -36,7 +39,7 @@ async def health_view(cluster: Cluster, scope: params.Scope) -> AsyncGenerator[J
 
 
 async def map_view(cluster: Cluster, scope: params.Searched) -> AsyncGenerator[Json, None]:
-    """Yield the map."""
+    """Yield the cluster map for a namespace and a search text."""
     async with cluster.live.watch(scope.namespace) as watcher:
         async for namespace, findings in watcher.updates(scope.namespace):
             yield cluster_map(watcher.model, namespace, scope.search, findings)
@@ -56,13 +59,13 @@ async def relations_view(cluster: Cluster, target: params.Ref) -> AsyncGenerator
         mirror = None
         is_in_model = (
             typed_kind is not None
-            and typed_kind not in FIELD_SELECTORS
+            and typed_kind not in FIELD_SELECTORS  # of such a kind, only some objects are read
             and snapshot.has_read(typed_kind, ref.namespace)
         )
         if not is_in_model:  # then the object needs a watch of its own
             selection = Selection(kind, ref.namespace, ref.name)
             mirror = stack.enter_context(cluster.mirrors.private(selection, extra))
-            await anext(mirror.updates())
+            await anext(mirror.updates())  # wait for its first list
 
         def explain() -> list[Finding]:
             if extra.tree is None or snapshot.find(ref) is not None:
@@ -83,7 +86,7 @@ class _Metadata(msgspec.Struct, frozen=True):
 
 
 class _ExtraObject(Objects):
-    """A Store for one watched object that the model lacks. It notifies the model's `changes`.
+    """Receives the updates of one watched object that the model lacks, and notifies `changes`.
 
     If the object's kind has no typed class (`kind` is None), only its metadata is read.
     """

@@ -97,11 +97,13 @@ async def of_objects(
     for ref, tree in objects.items():  # the caller may be allowed to get them, but not to list them
         if kind := BY_RESOURCE.get(ref.resource):
             snapshot.put(msgspec.convert(tree, kind))
-    # The objects of one namespace have the same surroundings, which are read only once.
+    # The objects of one namespace have the same surroundings, which are read only once. Each
+    # cluster-scoped object has its own.
     one_per_namespace = {ref.namespace or ref: ref for ref in objects}
     for ref in one_per_namespace.values():
         await reader.read_around(ref)
     gaps = reader.gaps()
+    # There is at most one namespace, and `max` prefers it to the "" of cluster-scoped objects.
     namespace = max(ref.name if ref.resource == "namespaces" else ref.namespace for ref in objects)
     if namespace:
         gaps += await evidence.read_reports(snapshot, connection.access, addresses, namespace)

@@ -1,9 +1,9 @@
 """Client of the *holder*: the process that holds a rootless cluster's namespaces.
 
-The services stay on the host's network. A socket keeps the namespace in which it was created, so
-they get their sockets for the pod network from that process (`network_holder.py` of the node
-agent). Nodes and Services have the same addresses in 127/8 as without the namespaces. Pods have
-private addresses, with the host bits that they would have in 127/8.
+The cluster's own components, such as the proxy, stay on the host's network. A socket keeps the
+namespace in which it was created, so they get their sockets for the pod network from the holder
+(`network_holder.py` of the node agent). Nodes and Services have addresses in 127/8, as they do in a
+cluster without namespaces. Pods have private addresses: only their network prefix differs.
 
 A request and its response are one JSON message each, on a Unix socket. The holder outlives an
 upgrade of the package, so the messages must stay compatible. Every call blocks, for microseconds
@@ -119,6 +119,7 @@ class RootlessNetwork:
             sock.setblocking(False)
         if not message:
             raise ConnectionResetError(errno.ECONNRESET, "the pod network's process has exited")
+        # The kernel drops the descriptors for which this process has no room.
         if flags & socket.MSG_CTRUNC and not received:
             raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
         response: dict[str, Any] = orjson.loads(message)

@@ -14,6 +14,7 @@ from typing import Final
 INTERVAL_S: Final = 5.0
 """A command that takes less reports nothing."""
 REPORT: Final = re.compile(r"^ +\d+ s  still .*\n", re.MULTILINE)
+"""Matches the line of a report, for callers that capture a command's standard error."""
 
 _current_text = ""
 

@@ -1,6 +1,8 @@
 """Runs the supervisor of a prepared cluster: in the background, under systemd, or in this process.
 
-The supervisor itself is `cluster/supervisor.py`.
+The supervisor (`cluster/supervisor.py`) is the process that starts and restarts a cluster's
+services. A *reservation* is a socket that keeps other clusters from taking what this one has
+chosen, such as its network. The *owner* is the PID of a process whose exit stops the cluster.
 """
 
 import os
@@ -65,8 +67,8 @@ def supervise(
     """
     os.environ[VARIABLE] = spec.transport  # this process is the supervisor: its services inherit it
     try:
-        issuing = certificates.Issuing(spec)
-    except BlockingIOError:
+        issuing = certificates.Issuing(spec)  # a fork, which works during the import below
+    except BlockingIOError:  # the limit on processes is reached
         print(f"pybernetes: {forks.TOO_MANY}", file=sys.stderr)
         return 1
     from pybernetes.cluster.supervisor import Supervisor

@@ -1,4 +1,7 @@
-"""Finds what helm creates outside a test's namespace, so that the next test can install it too."""
+"""Finds the objects that a test's helm commands create outside the test's namespace.
+
+They must be deleted after the test, or the next test could not install the same chart.
+"""
 
 import argparse
 from collections.abc import Sequence

@@ -2,6 +2,9 @@
 
 All clients run on the event loop of a background thread, so that a test can block or have a loop
 of its own. `Pyb` and `AsyncPyb` only pass each call to a coroutine of `Namespace` on that thread.
+
+A cluster is *dedicated* if it runs in the test's process; only such a cluster has a `life` task.
+A cluster has *settled* when none of its components has work left.
 """
 
 import asyncio
@@ -132,7 +135,8 @@ class Cluster:
         self, namespace: str, verb: str = "snapshot", *, volumes: bool = False
     ) -> "Snapshot":
         """The coroutine behind `Pyb.snapshot`; await it only through `run` or `arun`."""
-        if self.spec is None or not (self._life or volumes):
+        is_dedicated = self._life is not None
+        if self.spec is None or not (is_dedicated or volumes):
             raise ValueError(
                 f"{verb}: needs a dedicated cluster: one of pyb_factory(), or"
                 ' pytest.mark.pybernetes(isolation="cluster")'
@@ -141,7 +145,7 @@ class Cluster:
 
         await self.all_settled(SETTLE_S)
         file = self.directory / f"snapshot-{token_hex(8)}.tar" if volumes else None
-        return replace(await take(self.spec, namespace, file), is_in_process=bool(self._life))
+        return replace(await take(self.spec, namespace, file), is_in_process=is_dedicated)
 
     def kill(self, name: str) -> None:
         """Kill a process, named as in `pybernetes status` or `"supervisor"`, with SIGKILL.
@@ -169,6 +173,7 @@ class Cluster:
         faults.resume(self._process_spec("resume"), name)
 
     def _process_spec(self, verb: str) -> ClusterSpec:
+        """Return the spec for signalling processes. `verb` names the caller in the error."""
         __tracebackhide__ = True
         if self.spec is None or self._life is not None:
             raise ValueError(

@@ -66,8 +66,8 @@ def tracked_by(name: str) -> GroupResource | None:
         return ("", name)
     if name in _SERVICE_KEYS:
         return SERVICES
-    class_name, is_by_class, rest = name.partition(_BY_STORAGE_CLASS)
-    if name in _PVC_KEYS or (class_name and is_by_class and rest in _PVC_KEYS):
+    class_name, _, key_in_class = name.partition(_BY_STORAGE_CLASS)
+    if name in _PVC_KEYS or (class_name and key_in_class in _PVC_KEYS):
         return CLAIMS
     if name.endswith(BY_DEVICE_CLASS):
         return DEVICE_CLAIMS
@@ -138,9 +138,8 @@ def total(amounts: Iterable[str]) -> str:
     nonzero = [amount for amount in amounts if quantity.parse(amount)]
     if not nonzero:
         return "0"
-    return quantity.format_like(
-        sum(map(quantity.parse, nonzero[1:]), quantity.parse(nonzero[0])), nonzero[0]
-    )
+    first, *others = map(quantity.parse, nonzero)
+    return quantity.format_like(sum(others, first), nonzero[0])
 
 
 def is_terminating(pod: Json) -> bool:

@@ -90,7 +90,10 @@ def kind_of(*lists: list[Any]) -> Any:
 
 
 def check_order(merge_key: MergeKey, patch: list[Any], order: list[Any]) -> None:
-    """Raise ValueError unless a patch's items follow its $setElementOrder."""
+    """Raise ValueError unless a patch's items are a subsequence of its $setElementOrder.
+
+    Items with a `$patch` directive are skipped.
+    """
     if not patch or not order:
         return
     rest = [item for item in patch if not merge_key.is_deletion(item)]
@@ -116,9 +119,11 @@ def interleaved(
     order: list[Any],
     current: list[Any],
 ) -> list[Any]:
-    """Interleave the patch's items, in `order`, with the others, in their current order.
+    """Interleave the patch's items (`ordered_items`) with the `others`.
 
-    One of the others comes first only if it currently precedes the next patch item.
+    The first are sorted as in `order`, and the others as in `current`, the list before the patch.
+    One of the others comes first only if it currently precedes the next patch item. So the current
+    list [a, b, c] and the order [c, a] give [b, c, a].
     """
     for item in (*order, *current):
         merge_key.key(item)  # raises for an item without the merge key

@@ -15,7 +15,7 @@ from .wire_parts import BYTES, FIXED64, VARINT, WireError, read_varint, signed
 Reader = Callable[[bytes, int], tuple[Any, int]]
 """A scalar reader: takes (data, offset after the tag) and returns the value and the next offset."""
 
-_INT32: Final = 1 << 32
+_INT32_MODULUS: Final = 1 << 32
 
 
 def reader(field: Field) -> tuple[Reader, int]:
@@ -65,9 +65,9 @@ def _read_int32(data: bytes, offset: int) -> tuple[int, int]:
     if value <= 0x7F:
         return value, offset + 1
     value, offset = read_varint(data, offset)
-    value &= _INT32 - 1
+    value &= _INT32_MODULUS - 1
     is_negative = value >> 31
-    return (value - _INT32 if is_negative else value), offset
+    return (value - _INT32_MODULUS if is_negative else value), offset
 
 
 def _read_int64(data: bytes, offset: int) -> tuple[int, int]:

@@ -1,4 +1,4 @@
-"""Fresh clusters outside the calling process, so that several of them use several cores.
+"""A pool of fresh test clusters, each in a process of its own, so that they use several cores.
 
     async with ClusterPool() as pool:
         async with pool.fresh(replace(EMPTY, simulated_nodes=3)) as spec:
@@ -7,6 +7,9 @@
             installed = await snapshot.take(spec)
         async with pool.fresh(installed) as spec:
             ...
+
+A cluster has *settled* when its components have no work left. To *rewind* a running cluster is to
+reset its objects for the next user, instead of starting another cluster.
 
 The pool has a fork server, which imports the services once and forks a worker for each socket that
 it is sent. A worker hosts one in-process cluster after another, and exchanges pickles with the
@@ -180,10 +183,11 @@ class ClusterPool:
         worker = self._idle.pop() if self._idle else await self._new_worker()
         spec = await _request(worker, origin, START_S)
         try:
-            old = self._directories.get(worker)
+            old_directory = self._directories.get(worker)
             self._directories[worker] = spec.data_dir
-            if old != spec.data_dir and old in self._components:
-                _, connections = self._components.pop(old)
+            was_rewound = old_directory == spec.data_dir
+            if not was_rewound and old_directory in self._components:
+                _, connections = self._components.pop(old_directory)
                 await connections.aclose()
             yield spec
         finally:

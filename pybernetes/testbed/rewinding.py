@@ -3,6 +3,9 @@
 Components keep some state in memory, by UID. So only what they must handle anyway is undone: new
 objects are deleted, as by force, and objects that no component reconciles get their old content.
 After any other change, such as a deleted object or a scaled Deployment, a rewind fails.
+
+A cluster has *settled* when its components have no work left. A rewind alternates between undoing
+changes and waiting for that, until a settled cluster has nothing to undo.
 """
 
 import re
@@ -94,7 +97,7 @@ class Rewinder:
     async def rewind(self) -> bool:
         """Undo all changes. Return whether the cluster has settled with the remembered objects."""
         try:
-            for number in range(ROUNDS_MAX):
+            for round_number in range(ROUNDS_MAX):
                 current = await self._read_registry(
                     min_mod_revision=self._revision + 1, limit=CHANGES_MAX
                 )
@@ -103,7 +106,7 @@ class Rewinder:
                 writes = await self._undo_writes(current.kvs, current.count)
                 if writes is None:
                     return False
-                has_settled = number > 0
+                has_settled = round_number > 0  # each round ends by waiting for that
                 if has_settled and not writes:
                     # Remember this equal state instead, since older revisions get compacted.
                     self._revision = current.header.revision
@@ -141,11 +144,12 @@ class Rewinder:
                 continue
             request = pb.RangeRequest(key=record.key, revision=self._revision)
             (old,) = (await self._kv.Range(request, timeout=etcd.CALL_S)).kvs
-            if not is_plain_data(record.key):
-                if not is_heartbeat(record.key, old.value, record.value):
-                    return None
-            elif old.value != record.value:
-                writes.append(pb.RequestOp(request_put=pb.PutRequest(key=old.key, value=old.value)))
+            if is_plain_data(record.key):
+                if old.value != record.value:
+                    put = pb.PutRequest(key=old.key, value=old.value)
+                    writes.append(pb.RequestOp(request_put=put))
+            elif not is_heartbeat(record.key, old.value, record.value):
+                return None
         return writes
 
     async def _read_registry(self, **options: Any) -> Any:

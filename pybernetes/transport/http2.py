@@ -2,6 +2,9 @@
 
 A gRPC or plain HTTP server gives `ServerConnection` a function that accepts a stream and returns
 its handler. This module does not interpret the payload.
+
+The *engine* is the sans-I/O protocol machine, ngh2. A response is *early* if it is complete before
+its request is; the stream is then reset without an error, so that the client stops sending.
 """
 
 import asyncio
@@ -186,6 +189,7 @@ class ServerConnection(MultiplexedConnection):
         self._peer: Peer | None = None
         self._is_draining = False
         self._is_refusing = False
+        """Whether the final GOAWAY has been sent, so that new streams are refused."""
         self._idle_s = 0.0
         self.unfinished_bytes = 0
         """Buffered bytes of incomplete messages; the gRPC server counts and limits them."""
@@ -329,7 +333,8 @@ class ServerConnection(MultiplexedConnection):
         if self._streams:
             self._idle_s = 0.0
         elif timeout_s is not None:
-            self._idle_s += limits.keepalive_s or limits.handshake_timeout_s
+            tick_interval_s = limits.keepalive_s or limits.handshake_timeout_s
+            self._idle_s += tick_interval_s
             if self._idle_s >= timeout_s:
                 self.drain()
 

@@ -16,9 +16,10 @@ from ..values import Duration, Timestamp, type_of
 from . import costs
 
 _CLAUSE: Final = re.compile(r"%(?:%|(?:\.(?P<precision>[0-9]*))?(?P<verb>.?))", re.DOTALL)
+"""`%%`, or `%[.PRECISION]VERB`. It also matches incomplete clauses, so that they are reported."""
 _PRECISION_MAX: Final = 1_000_000
-_PRECISION: Final = 6
-_SPECIAL: Final = ("NaN", "Infinity", "-Infinity")
+_DEFAULT_PRECISION: Final = 6
+_NON_FINITE_NAMES: Final = ("NaN", "Infinity", "-Infinity")
 _SUPERSCRIPT: Final = str.maketrans("-0123456789", "⁻⁰¹²³⁴⁵⁶⁷⁸⁹")
 
 _TYPES: Final = {
@@ -76,6 +77,7 @@ def _format_clause(match: re.Match[str], value: Any) -> str:
 
 
 def _parse_precision(precision: str | None, verb: str) -> int | None:
+    """Check a clause, and return its precision, if it has one. Raises ValueError."""
     parsing = "error while parsing precision"
     if not verb:
         raise ValueError(f"{parsing}: could not find end of precision specifier")
@@ -100,7 +102,7 @@ def _format_value(verb: str, value: Any, precision: int | None) -> str:
             return format(value, "o")
         case "x" | "X" if is_integer or isinstance(value, str | bytes):
             return _hexadecimal(value, verb)
-        case "f" | "e" if isinstance(value, float) or value in _SPECIAL:
+        case "f" | "e" if isinstance(value, float) or value in _NON_FINITE_NAMES:
             return _number(float(value), verb, precision)
     raise ValueError(_WRONG_TYPE_MESSAGES[verb].format(_type_name(value)))
 
@@ -118,8 +120,8 @@ def _number(value: float, verb: str, precision: int | None) -> str:
     if math.isinf(value):
         return "∞" if value > 0 else "-∞"
     if verb == "f":
-        return f"{value:,.{_PRECISION if precision is None else precision}f}"
-    mantissa, _, exponent = f"{value:.{_PRECISION}e}".partition("e")
+        return f"{value:,.{_DEFAULT_PRECISION if precision is None else precision}f}"
+    mantissa, _, exponent = f"{value:.{_DEFAULT_PRECISION}e}".partition("e")
     power = f"{int(exponent):03}" if int(exponent) < 0 else f"{int(exponent):02}"
     text = f"{mantissa}×10{power.translate(_SUPERSCRIPT)}"
     return text.rjust(precision or 0)  # for `%e`, the precision acts as a width
@@ -163,7 +165,7 @@ def _literal(value: Any) -> str:
         case Duration():
             return f'duration("{format_duration(value)}")'
         case float() if math.isfinite(value):
-            return f"{value:.{_PRECISION}f}"
+            return f"{value:.{_DEFAULT_PRECISION}f}"
         case float():
             return f'"{format_double(value)}"'
     try:

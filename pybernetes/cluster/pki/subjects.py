@@ -1,5 +1,7 @@
 """Derives from a cluster's spec the certificates that it needs, and their subjects. Pure."""
 
+from collections.abc import Iterator
+
 from pybernetes.contracts.signers import PROXY_HOSTS, PROXY_USER
 from pybernetes.primitives.dataclass import dataclass
 
@@ -19,6 +21,10 @@ from ..plan import (
 from ..settings import LOOPBACK
 from ..spec import ClusterSpec
 
+_LOCAL_HOSTS = (LOOPBACK, "localhost")
+_MASTERS = ("system:masters",)
+_NODES = ("system:nodes",)
+
 
 @dataclass(frozen=True, slots=True)
 class Certificate:
@@ -35,7 +41,7 @@ class Certificate:
 def worker_certificates(spec: ClusterSpec, machine_id: str) -> list[Certificate]:
     """Return a worker's certificates. They have no name or address that the worker chose."""
     return [
-        Certificate("node-1", f"system:node:{spec.machine}", ("system:nodes",), (spec.node_ip(1),)),
+        Certificate("node-1", f"system:node:{spec.machine}", _NODES, hosts=(spec.node_ip(1),)),
         Certificate("proxy", PROXY_USER + machine_id, hosts=PROXY_HOSTS),
     ]
 
@@ -43,57 +49,55 @@ def worker_certificates(spec: ClusterSpec, machine_id: str) -> list[Certificate]
 def certificates(spec: ClusterSpec) -> list[Certificate]:
     """Return every certificate on this machine."""
     if spec.worker:
-        return worker_certificates(spec, "")
-    local_hosts = (LOOPBACK, "localhost")
+        return worker_certificates(spec, machine_id="")
+    return list(_control_plane_certificates(spec))
+
+
+def _control_plane_certificates(spec: ClusterSpec) -> Iterator[Certificate]:
+    # Differs: kubeadm binds its admin through RBAC; see docs/security.md for the reason.
+    yield Certificate("admin", "kubernetes-admin", _MASTERS)
+    yield from _store_certificates(spec)
+    yield Certificate("apiserver", "kube-apiserver", _MASTERS, hosts=_apiserver_hosts(spec))
+    for name, file_name in COMPONENTS.items():
+        service_name = f"{name}.kube-system.svc"
+        yield Certificate(file_name, f"system:{name}", hosts=(*_LOCAL_HOSTS, service_name))
+    for number in range(1, spec.node_slots + 1):
+        node_name = spec.node_name(number)
+        hosts = (*_LOCAL_HOSTS, node_name, spec.node_ip(number))
+        yield Certificate(f"node-{number}", f"system:node:{node_name}", _NODES, hosts=hosts)
+    for name, user in ((SIMULATED, "simulated-nodes"), (AUTOSCALER, "cluster-autoscaler")):
+        if name in listeners(spec):  # the cluster runs this optional process
+            yield Certificate(name, f"system:{user}", _MASTERS, hosts=_LOCAL_HOSTS)
+    if spec.machine:  # other machines can join this cluster
+        yield Certificate(MACHINE, MACHINE_USER, _MASTERS, hosts=(MACHINES_NAME,))
+
+
+def _store_certificates(spec: ClusterSpec) -> Iterator[Certificate]:
+    """Yield the certificates of the store's members and clients, which have a CA of their own."""
     machine_hosts = (spec.api_address,) if spec.machine else ()
-    service_names = ("kubernetes", "kubernetes.default", "kubernetes.default.svc")
-    apiserver_hosts = (
-        *local_hosts,
-        *service_names,
+    for number in range(1, spec.stores + 1):
+        yield Certificate(
+            f"store-{number}",
+            member_name(spec, number),
+            hosts=(*_LOCAL_HOSTS, f"store-{number}", *machine_hosts),
+            authority=STORE_CA_DIRECTORY,
+        )
+    yield Certificate(STORE_CLIENT, "kube-apiserver-etcd-client", authority=STORE_CA_DIRECTORY)
+    yield Certificate(STORE_PROBE, "kube-etcd-healthcheck-client", authority=STORE_CA_DIRECTORY)
+
+
+def _apiserver_hosts(spec: ClusterSpec) -> tuple[str, ...]:
+    """Return the names and addresses under which clients reach the API server."""
+    hosts = [
+        *_LOCAL_HOSTS,
+        "kubernetes",
+        "kubernetes.default",
+        "kubernetes.default.svc",
         f"kubernetes.default.svc.{spec.cluster_domain}",
         spec.kubernetes_address,
         spec.node_ip(1),
-        *((spec.api_address,) if spec.api_address != LOOPBACK else ()),
-        *filter(None, spec.tls_sans.split(",")),
-    )
-    return [
-        # Differs: kubeadm binds its admin through RBAC; see docs/security.md for the reason.
-        Certificate("admin", "kubernetes-admin", ("system:masters",)),
-        *(
-            Certificate(
-                f"store-{i}",
-                member_name(spec, i),
-                hosts=(*local_hosts, f"store-{i}", *machine_hosts),
-                authority=STORE_CA_DIRECTORY,
-            )
-            for i in range(1, spec.stores + 1)
-        ),
-        Certificate(STORE_CLIENT, "kube-apiserver-etcd-client", authority=STORE_CA_DIRECTORY),
-        Certificate(STORE_PROBE, "kube-etcd-healthcheck-client", authority=STORE_CA_DIRECTORY),
-        Certificate("apiserver", "kube-apiserver", ("system:masters",), apiserver_hosts),
-        *(
-            Certificate(
-                file_name, f"system:{name}", hosts=(*local_hosts, f"{name}.kube-system.svc")
-            )
-            for name, file_name in COMPONENTS.items()
-        ),
-        *(
-            Certificate(
-                f"node-{i}",
-                f"system:node:{spec.node_name(i)}",
-                ("system:nodes",),
-                (*local_hosts, spec.node_name(i), spec.node_ip(i)),
-            )
-            for i in range(1, spec.node_slots + 1)
-        ),
-        *(
-            Certificate(name, f"system:{user}", ("system:masters",), hosts=local_hosts)
-            for name, user in ((SIMULATED, "simulated-nodes"), (AUTOSCALER, "cluster-autoscaler"))
-            if name in listeners(spec)
-        ),
-        *(
-            [Certificate(MACHINE, MACHINE_USER, ("system:masters",), (MACHINES_NAME,))]
-            if spec.machine
-            else []
-        ),
     ]
+    if spec.api_address != LOOPBACK:
+        hosts.append(spec.api_address)
+    hosts += [name for name in spec.tls_sans.split(",") if name]
+    return tuple(hosts)

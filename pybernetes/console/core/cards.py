@@ -52,7 +52,11 @@ class Cards:
         return self.model.workloads.selected_by(service.metadata.namespace, service.spec.selector)
 
     def of_service(self, service: Service, backends: Collection[Workload]) -> State:
-        """Return the state of a Service: ok if any pod behind it is ready."""
+        """Return the state of a Service: ok if any pod behind it is ready.
+
+        Otherwise it has the worst state of its workloads, but at best "busy" instead of "ok". If it
+        selects no workload, that is a warning.
+        """
         own_state: State = "ok"
         has_read_pods = self.model.snapshot.has_read(Pod, service.metadata.namespace)
         expects_pods = has_read_pods and service.spec.selector

@@ -48,7 +48,7 @@ def history_of(workload: Json, candidates: Iterable[Json]) -> dict[int, Json]:
 def to_json(workload: Json, history: dict[int, Json]) -> list[Json]:
     """Return a workload's history as `Revision`s of static/protocol.d.ts."""
     matching = (number for number in history if _is_current(workload, history[number]))
-    current = next(matching, None)
+    current = next(matching, max(history, default=None))  # the newest, if no template matches
     return [
         {
             "revision": number,
@@ -58,7 +58,7 @@ def to_json(workload: Json, history: dict[int, Json]) -> list[Json]:
                 for container in _template(revision)["spec"]["containers"]
             ],
             "cause": _annotations(revision).get(well_known.CHANGE_CAUSE, ""),
-            "current": number == current or (current is None and number == max(history)),
+            "current": number == current,
         }
         for number, revision in history.items()
     ]
@@ -74,7 +74,7 @@ def rollback(
     revision = history.get(number or list(history)[1])
     if revision is None:
         raise NotFound(f"revision {number} is not in the history")
-    if "data" in revision:  # a ControllerRevision holds the patch itself
+    if _is_controller_revision(revision):  # it holds the patch itself
         return STRATEGIC_PATCH, revision["data"]
     annotations = {
         **{k: v for k, v in _annotations(workload).items() if k in _NOT_ROLLED_BACK},
@@ -103,11 +103,17 @@ def _annotations(obj: Json) -> dict[str, str]:
     return obj.get("metadata", {}).get("annotations") or {}
 
 
+def _is_controller_revision(revision: Json) -> bool:
+    """Return True for a ControllerRevision, and False for a ReplicaSet."""
+    return "data" in revision
+
+
 def _template(revision: Json) -> Json:
     """Return a revision's pod template as it appeared in the workload."""
-    template: Json = dict(revision.get("data", revision)["spec"]["template"])
+    source = revision["data"] if _is_controller_revision(revision) else revision
+    template: Json = dict(source["spec"]["template"])
     template.pop("$patch", None)
-    if "data" not in revision:
+    if not _is_controller_revision(revision):
         labels = dict(template["metadata"]["labels"])
         labels.pop("pod-template-hash", None)
         template["metadata"] = {**template["metadata"], "labels": labels}

@@ -81,10 +81,13 @@ def check_pod(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
         service = snapshot.get(Service, NAMESPACE, SERVICE)
         dns_namespace = snapshot.get(Namespace, "", NAMESPACE)
         client = member.endpoint(network_policies.namespace_labels(inquiry, namespace))
-        address = service.spec.cluster_ip if service and "." in service.spec.cluster_ip else ""
+        cluster_ip = service.spec.cluster_ip if service else ""
+        is_ipv4 = "." in cluster_ip
+        address = cluster_ip if is_ipv4 else ""
         labels = dns_namespace.metadata.labels if dns_namespace else None
         return blocking_policies(policies, client, address, labels)
 
+    # Pods with the same namespace and labels share the result.
     isolating = inquiry.cached((SERVICE, namespace, *pod.metadata.labels.items()), evaluate)
     if not isolating or any(policy.error for policy in isolating):
         return
@@ -125,4 +128,5 @@ def check_policy(inquiry: Inquiry, policy: NetworkPolicy) -> Iterator[Cause]:
         return causes
 
     for cause in inquiry.cached((EGRESS, ref.namespace), by_policy).get(ref, ()):
+        # If the user asked about the policy, the chain starts there instead of at a pod.
         yield cause._replace(chain=(ref,)) if inquiry.wants_details else cause

@@ -136,21 +136,20 @@ def _lacks_class(inquiry: Inquiry, pvc: PersistentVolumeClaim, name: str) -> boo
 def _check_pending(
     inquiry: Inquiry, pvc: PersistentVolumeClaim, storage_class: StorageClass | None
 ) -> Iterator[Cause]:
-    """Yield why a PVC is Pending, although the objects that it names are not known to be
-    missing.
-    """
+    """Yield why a PVC is Pending, if neither its PV nor its StorageClass is missing."""
     ref = Ref.of(pvc)
     class_name = volumes.class_of(pvc)
     since = creation_time(pvc)
     messages = map(message_of, inquiry.warning_events(pvc, *_FAILURE_REASONS))
     # An event about a missing StorageClass is outdated here, since the caller has ruled that out.
     failures = [message for message in messages if not message.startswith("storageclass.")][:1]
-    may_wait = storage_class is None or volumes.waits_for_consumer(pvc, storage_class)
-    if class_name and may_wait and not pvc.spec.volume_name:
+    may_wait_for_consumer = storage_class is None or volumes.waits_for_consumer(pvc, storage_class)
+    if class_name and may_wait_for_consumer and not pvc.spec.volume_name:
         users = inquiry.snapshot.pods_using(ref.namespace, ref.name)
         has_consumer = volumes.SELECTED_NODE in pvc.metadata.annotations or (failures and users)
         if not has_consumer:
             return
+        # Provisioning could not begin before the first pod was created.
         since = max(since, min(map(creation_time, users), default=since))
     next_steps = steps.kubectl("Check the PVC's events", "describe", ref)
     if failures or pvc.spec.volume_name:

@@ -4,7 +4,7 @@ Nothing is written until the store unpacks the layer. But a file's place depends
 and symlinks of the image and of the step's earlier files, so `Placement` keeps track of those.
 
 The layer leaves out the directories that exist already; the store gives them their owners and
-modes. Source: the behaviour of BuildKit.
+modes. Paths are those in the image, with "" for its root. Source: the behaviour of BuildKit.
 """
 
 import os
@@ -101,7 +101,7 @@ class Placement:
         header.name = path
         if header.isdir():
             self._setgid_groups[path] = _setgid_group_of(header)
-        # No path leads through another new file, and keeping them all would cost memory.
+        # A new regular file is not recorded: no path leads through it, and there may be very many.
         if header.isdir() or header.issym() or self.get(path):
             self._placed[path] = TreeNode(
                 host_paths=(), is_directory=header.isdir(), link_target=header.linkname

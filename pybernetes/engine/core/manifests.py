@@ -63,7 +63,10 @@ def check_layer_count(count: int) -> None:
 
 
 def choose(document: Any, machine: str) -> Blob | None:
-    """Select the platform's manifest from an image index; None if `document` is no index."""
+    """Select a machine's manifest from an image index; None if `document` is no index.
+
+    `machine` is a processor's name, such as `x86_64`. Raises ImageError if no entry suits it.
+    """
     index = _require_fields(document)
     entries = [_require_fields(entry) for entry in _require_list(index.get("manifests", []))]
     if not entries and ("config" in index or "manifests" not in index):
@@ -169,6 +172,10 @@ def parse_digest(text: Any) -> str:
 
 
 def _require_fields(tree: Any) -> Mapping[str, Any]:
+    """Return a JSON object's members under lower-case names, because Go ignores their case.
+
+    null counts as an empty object. Raises ImageError for any other value.
+    """
     if not isinstance(tree, Mapping | None):
         raise ImageError("the manifest is malformed")
     return fields(tree)

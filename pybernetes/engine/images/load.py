@@ -1,7 +1,7 @@
 """Loads an image archive into a node's store, for `pybernetes load`.
 
-As a program, `STORE ARCHIVE NAME`, it does so in a user namespace with the user's subordinate IDs,
-so that the files keep their owners, and prints the names.
+This module is also a program with the arguments `STORE ARCHIVE NAME`, which prints the images'
+names. It enters a user namespace with the user's subordinate IDs, so that files keep their owners.
 """
 
 import asyncio

@@ -1,6 +1,9 @@
-"""Fits the stored objects of a cluster to a copy of it, which has other addresses and paths. Pure.
+"""Fits the stored objects of a cluster to a copy of it, which has other addresses and paths.
 
-Clusters that run at the same time need different networks, so 127.96.3.4 may become 127.97.3.4.
+Pure.
+Clusters that run at the same time need different networks, so 127.96.3.4 may become 127.97.3.4. The
+functions change *records*: the store's key-value pairs, each of which holds one object. A *doubt*
+is a value that could not be moved safely, and is reported to the user instead.
 """
 
 import base64
@@ -68,8 +71,9 @@ def relocation(old: ClusterSpec, new: ClusterSpec) -> Callable[[bytes], bytes]:
     return lambda text: move_paths(moves.apply(text, lambda _: None))
 
 
-def _moves(old: ClusterSpec, new: ClusterSpec, more: Mapping[str, str]) -> Moves:
-    return Moves({old.pod_cidr: new.pod_cidr, old.service_cidr: new.service_cidr, **more})
+def _moves(old: ClusterSpec, new: ClusterSpec, more_networks: Mapping[str, str]) -> Moves:
+    """Return the mapping from the old cluster's networks to the new one's."""
+    return Moves({old.pod_cidr: new.pod_cidr, old.service_cidr: new.service_cidr, **more_networks})
 
 
 def _path_mover(old: ClusterSpec, new: ClusterSpec) -> Callable[[bytes], bytes]:
@@ -129,9 +133,9 @@ def relocate(
 
 
 def renew_pod_uids(keys: Sequence[KeyValue], new_uid: Callable[[], str]) -> list[str]:
-    """Replace the UIDs of all pods in place, also in other objects; return the renamed ones.
+    """Replace the UIDs of all pods in place, also where other objects mention them.
 
-    Raises ClusterError.
+    Return the objects whose names had such a UID, and so have changed. Raises ClusterError.
     """
     uids = {pod["metadata"]["uid"].encode(): new_uid().encode() for _, pod in objects(keys, PODS)}
     renew = partial(_UID.sub, lambda match: uids.get(match[0], match[0]))
@@ -166,6 +170,7 @@ def _encoded_entries_with_addresses(record: KeyValue, moves: Moves) -> Iterator[
 
 
 def _title(record: KeyValue) -> str:
+    """Return a record's name for messages, such as `pods/default/web`."""
     return record.key.removeprefix(b"/registry/").decode()
 
 
@@ -176,26 +181,39 @@ def power_off(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[Name]:
     former leader Leases to expire. The pods to wait for were Ready and need no signer, which may
     run outside the cluster.
     """
-    nodes = set(map(spec.node_name, spec.node_numbers if spec.runtime != "fake" else ()))
-    ready = []
+    nodes = set() if spec.runtime == "fake" else set(map(spec.node_name, spec.node_numbers))
+    awaited_pods = []
     pod_names = set()
     for record, pod in objects(keys, PODS):
         if pod["spec"].get("nodeName") in nodes:
             pod_names.add(pod["metadata"]["name"])
-            for condition in pod.get("status", {}).get("conditions", ()):
-                is_readiness = condition["type"] in ("Ready", "ContainersReady")
-                if is_readiness and condition["status"] == "True":
-                    condition["status"] = "False"
-                    if condition["type"] == "Ready" and not _needs_signer(pod):
-                        ready.append(name_of(pod))
+            was_ready = _mark_not_ready(pod)
+            if was_ready and not _needs_signer(pod):
+                awaited_pods.append(name_of(pod))
             record.value = orjson.dumps(pod)
+    _release_leases(keys, pod_names)
+    return awaited_pods
+
+
+def _mark_not_ready(pod: Json) -> bool:
+    """Set a pod's readiness conditions to False; return whether it was Ready."""
+    was_ready = False
+    for condition in pod.get("status", {}).get("conditions", ()):
+        if condition["type"] in ("Ready", "ContainersReady") and condition["status"] == "True":
+            condition["status"] = "False"
+            if condition["type"] == "Ready":
+                was_ready = True
+    return was_ready
+
+
+def _release_leases(keys: Sequence[KeyValue], pod_names: set[str]) -> None:
+    """Release the Leases that these pods hold under an identity that a restart changes."""
     for record, lease in objects(keys, LEASES):
         # controller-runtime's identity is POD_UUID; one that is only the pod's name stays valid
         pod_name, separator, _ = lease.get("spec", {}).get("holderIdentity", "").partition("_")
         if separator and pod_name in pod_names:
             lease["spec"]["holderIdentity"] = ""
             record.value = orjson.dumps(lease)
-    return ready
 
 
 def _needs_signer(pod: Json) -> bool:

@@ -17,7 +17,10 @@ from .checks import ERROR, OK, WARNING, Check
 
 
 def run(spec: ClusterSpec | None, outside: tuple[str, int] | None, *, as_json: bool) -> int:
-    """Print all checks; return 1 if one has failed, and else 0. Raises ClusterError."""
+    """Print all checks; return 1 if one has failed, and else 0. Raises ClusterError.
+
+    `outside` is the host and port of `--outside`, to which a test pod tries to connect.
+    """
     checks = []
     add_cluster_flag = partial(hints.for_cluster, directory=spec.data_dir if spec else None)
     for check in _run_checks(spec, outside):
@@ -58,6 +61,8 @@ def _run_checks(spec: ClusterSpec | None, outside: tuple[str, int] | None) -> It
     if spec and cluster_status:
         from . import cluster
 
+        # If a pod's network check fails, a firewall or route problem of the host is the likely
+        # cause.
         fixes = (check.fix for check in on_host if check.name in ("firewall", "routes"))
         host_fix = next(filter(None, fixes), "")
         yield from cluster.checks(spec, cluster_status, outside, host_fix)
@@ -68,6 +73,10 @@ def _run_checks(spec: ClusterSpec | None, outside: tuple[str, int] | None) -> It
 
 
 def _check_runtime(spec: ClusterSpec | None) -> Check:
+    """Report which container runtime is used; fail if that is Docker, and it is unusable.
+
+    For `--runtime auto`, an existing cluster has recorded its choice.
+    """
     requested_runtime = spec.runtime if spec else "auto"
     if requested_runtime not in ("auto", "docker"):
         return Check("runtime", OK, f"{requested_runtime}: the cluster was started with it")

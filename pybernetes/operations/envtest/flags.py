@@ -38,7 +38,10 @@ def take_list(flags: Flags, name: str) -> list[str]:
 
 
 def for_service(config: Any, flags: Flags, warnings: list[str]) -> Iterator[str]:
-    """Yield the flags that a service has, and add a warning for each of the others."""
+    """Yield the flags that a service has, and add a warning for each of the others.
+
+    `config` is the service's Config dataclass. A flag's alias is replaced by its main name.
+    """
     fields = {
         flag.removeprefix("--"): field
         for field in dataclasses.fields(config)

@@ -42,7 +42,10 @@ DATA = f"{VOLUME}/data"
 HOST_FILES = f"{VOLUME}/host"
 """The prefix for copies of host files; the file's absolute path on the host follows."""
 ON_HOST = re.compile(rf"{DATA}(?=/kubeconfig|/logs|/pki/(ca\.crt|admin\.)|[^/])")
-"""Matches the container's data directory in paths that also exist on the host."""
+"""Matches the container's data directory in paths that also exist on the host.
+
+Those are the kubeconfig, the logs, the CA, the admin's credentials, and the directory itself.
+"""
 ORIGIN = "origin"
 """The file with the data directory's own path, by which a duplicate is recognised."""
 MODULES = "--mount=type=bind,source=/lib/modules,target=/lib/modules,readonly"
@@ -181,7 +184,9 @@ class Container:
 
     def attach(self, arguments: Sequence[str]) -> subprocess.Popen[bytes]:
         """Start `pybernetes` inside, with this process's output, until its `stdin` is closed."""
-        # Docker itself leaves a command running when its client exits.
+        # Docker itself leaves a command running when its client exits. So a background job reads
+        # standard input to its end, and then kills the shell's PID, which `pybernetes` has taken
+        # over.
         script = 'exec 3<&0; { cat <&3; kill $$; } >/dev/null 2>&1 & exec pybernetes "$@"'
         command = ("docker", "exec", "--interactive", self.name, "sh", "-c", script, "sh")
         return subprocess.Popen((*command, *arguments), stdin=subprocess.PIPE)
@@ -278,7 +283,9 @@ def of(directory: Path) -> Container:
         )
     except (ValueError, TypeError) as error:
         raise ClusterError(f"{file} is damaged, or from a newer release: {error}") from error
-    with suppress(FileNotFoundError, PermissionError):  # it was moved, or an older release made it
+    # A copy of a data directory names the same container as its original. There is no original if
+    # the directory was moved, and no ORIGIN file if an older release created it.
+    with suppress(FileNotFoundError, PermissionError):
         origin = Path(os.fsdecode((directory / ORIGIN).read_bytes()))
         original = origin / data_dirs.IN_DOCKER
         if not original.samefile(file) and container.name in original.read_text():

@@ -91,12 +91,8 @@ def environment(settings: Settings, mounts: Sequence[ExtraMount], warn: Warn) ->
         volumes = [ExtraMount(Path(node_path), Path(inside)) for inside, node_path in paths]
         for name, values in settings.arguments[component].items():
             subject = f"{component}.extraArgs.{name}"
-            our_name = next((new for old, new in RENAMED.items() if re.fullmatch(old, name)), name)
-            field = fields_by_flag.get(our_name) or fields_by_flag.get(f"{name}-s")
-            if field is None or field.name in FIXED:
-                is_fixed = field is not None or our_name.replace("-", "_") in FIXED
-                reason = "the cluster sets it" if is_fixed else "the cluster has no such setting"
-                warn(f"{subject} is ignored: {reason}")
+            field = _find_field(subject, name, fields_by_flag, warn)
+            if field is None:
                 continue
             value = _convert_value(subject, field, values, config, warn)
             if Path in get_args(field.type) or field.name == "audit_log_path":
@@ -107,9 +103,25 @@ def environment(settings: Settings, mounts: Sequence[ExtraMount], warn: Warn) ->
             variable = variable_of(prefix, flags_of(field)[0])
             if variables.setdefault(variable, value) != value:
                 warn(f"{subject} is ignored: it shares {flags_of(field)[0]} with an earlier flag")
+    # Our API server has a second toleration time, for pods that have a controller. Kubernetes' flag
+    # stands for both.
     if seconds := variables.get("PYBERNETES_APISERVER_DEFAULT_TOLERATION_S"):
         variables.setdefault("PYBERNETES_APISERVER_CONTROLLED_POD_TOLERATION_S", seconds)
     return variables
+
+
+def _find_field(
+    subject: str, name: str, fields_by_flag: dict[str, dataclasses.Field[Any]], warn: Warn
+) -> dataclasses.Field[Any] | None:
+    """Return the `Config` field for a Kubernetes flag; warn and return None if none may be set."""
+    our_name = next((new for old, new in RENAMED.items() if re.fullmatch(old, name)), name)
+    field = fields_by_flag.get(our_name) or fields_by_flag.get(f"{name}-s")
+    if field is not None and field.name not in FIXED:
+        return field
+    is_fixed = field is not None or our_name.replace("-", "_") in FIXED
+    reason = "the cluster sets it" if is_fixed else "the cluster has no such setting"
+    warn(f"{subject} is ignored: {reason}")
+    return None
 
 
 def _convert_value(

@@ -2,12 +2,14 @@
 
 1. Download the cluster's CA without trusting the server, and check it against the fingerprint in
    the join token. A machine that rejoins needs no token, and uses the CA that it has.
-2. Call Join, which returns the cluster's settings and, for a control-plane machine, its keys.
-3. If the cluster's epoch has grown, it was restored: set this machine's old store data aside.
+2. Call Join on the cluster's Machines service. It returns the cluster's settings and, for a
+   control-plane machine, its keys.
+3. The cluster's *epoch* grows when it is restored. If it has grown since this machine's last join,
+   set this machine's old store data aside.
 4. On a worker, call Sync to have its certificates issued.
 
-Every step can be repeated. The secret is saved before the first call, so the cluster recognizes a
-machine whose join was interrupted.
+Every step can be repeated. A machine identifies itself by a secret. That is saved before the
+first call, so the cluster recognizes a machine whose join was interrupted.
 """
 
 import asyncio
@@ -72,7 +74,7 @@ def join(spec: ClusterSpec, options: JoinOptions, explicit_fields: frozenset[str
     target = options.target
     with temporary_directory(prefix="pybernetes-join-") as scratch:
         ca = spec.pki / calls.CA
-        cluster_id = ""
+        required_cluster_id = ""
         bundle = b""
         server_time = None
         try:
@@ -88,11 +90,14 @@ def join(spec: ClusterSpec, options: JoinOptions, explicit_fields: frozenset[str
                 replace_file(ca, pinned, 0o644)
                 replace_file(local.servers_file(spec), f"{target}\n".encode())
             elif options.token.fingerprint not in token_text.by_fingerprint(ca.read_bytes()):
-                cluster_id = spec.cluster_id  # another cluster, or its CA was rotated
+                # This is another cluster, or its CA was rotated. Its ID tells which.
+                required_cluster_id = spec.cluster_id
             ca = Path(scratch, calls.CA)
             ca.write_bytes(pinned)
         try:
-            asyncio.run(_join(spec, options, explicit_fields, _tls(spec, options, ca), cluster_id))
+            asyncio.run(
+                _join(spec, options, explicit_fields, _tls(spec, options, ca), required_cluster_id)
+            )
         except ApiError as error:
             raise ClusterError(f"{target}: {error.message}") from error
 
@@ -103,7 +108,12 @@ def _is_new(spec: ClusterSpec) -> bool:
 
 
 def _tls(spec: ClusterSpec, options: JoinOptions, ca: Path) -> TlsFiles | Path:
-    """Return the CA, with the certificate that proves a rejoining machine's role or its Node."""
+    """Return the TLS settings for the call: the CA's path alone, or with a client certificate.
+
+    A control-plane machine that rejoins without a token proves its role with its certificate. A
+    machine that rejoins with a token proves that it owns its Node, if that certificate is still
+    valid.
+    """
     if _is_new(spec):
         return ca
     if options.token is None:
@@ -165,11 +175,11 @@ async def _join(
     options: JoinOptions,
     explicit_fields: frozenset[str],
     tls: TlsFiles | Path,
-    cluster_id: str,
+    required_cluster_id: str,
 ) -> None:
     """Call the Machines service, and save what it returns.
 
-    If `cluster_id` is not empty, a cluster with another ID refuses the join.
+    If `required_cluster_id` is not empty, a cluster with another ID refuses the join.
     """
     is_new = _is_new(spec)
     target = options.target
@@ -180,7 +190,7 @@ async def _join(
         control_plane=not spec.worker,
         report=calls.report(spec),
         subnet=0 if is_new else spec.first_subnet,
-        cluster_id=cluster_id,
+        cluster_id=required_cluster_id,
     )
     async with calls.connect(target, tls) as client:
         try:
@@ -194,22 +204,25 @@ async def _join(
         spec = _install(spec, reply, explicit_fields)
         calls.save_servers(spec, reply.servers)
         if spec.worker:
-            keys = {
-                f"{certificate.file_name}.crt": issuer.public_key(
-                    spec.pki / f"{certificate.file_name}.key"
-                )
-                for certificate in subjects.certificates(spec)
-            }
-            (spec.pki / plan.ROTATION).unlink(missing_ok=True)  # a restore may have undone it
-            sync = pb.SyncRequest(
-                secret=request.secret,
-                report=request.report,
-                certificates={calls.CA: b"", **keys, plan.ROTATION: b""},
-                epoch=spec.epoch,
-            )
+            sync = _prepare_first_sync(spec, request)
             calls.save(spec, sync, await client.call(client.stub.Sync, sync, options.timeout_s))
     save(spec)
     (spec.data_dir / local.JOINING).unlink(missing_ok=True)
+
+
+def _prepare_first_sync(spec: ClusterSpec, join_request: pb.JoinRequest) -> pb.SyncRequest:
+    """Return a worker's request for the CA, the key rotation's state and its own certificates."""
+    public_keys = {}
+    for certificate in subjects.certificates(spec):
+        name = certificate.file_name
+        public_keys[f"{name}.crt"] = issuer.public_key(spec.pki / f"{name}.key")
+    (spec.pki / plan.ROTATION).unlink(missing_ok=True)  # a restore may have undone the rotation
+    return pb.SyncRequest(
+        secret=join_request.secret,
+        report=join_request.report,
+        certificates={calls.CA: b"", **public_keys, plan.ROTATION: b""},
+        epoch=spec.epoch,
+    )
 
 
 def _leave_epoch(spec: ClusterSpec, epoch: int, target: str) -> ClusterSpec:
@@ -221,6 +234,7 @@ def _leave_epoch(spec: ClusterSpec, epoch: int, target: str) -> ClusterSpec:
     from ..backup import replacing  # loads the store's code, which other joins need not wait for
 
     replacing.stop_control_plane(spec)
+    # Save the fence first, so that the old control plane stays off if this join is interrupted.
     save(replace(load(spec.data_dir) or spec, fenced_by=target, fenced_epoch=epoch))
     replaced_dir = replacing.new_directory(spec.data_dir)
     # copy rather than move: a retried join needs the keys

@@ -1,7 +1,8 @@
 """Starts the Machines service and its background tasks, in the agent of a control-plane machine.
 
-One port serves both gRPC and a plain GET of the CA certificate, which a joining machine does not
-have yet.
+Machines is the gRPC service through which other machines join the cluster. It records them in the
+*roster*, a Secret. One port serves both gRPC and a plain GET of the CA certificate, which a joining
+machine does not have yet.
 """
 
 import asyncio
@@ -58,12 +59,12 @@ async def start(
     client = ObjectsClient(channel, field_manager="pybernetes-machine", timeout_s=API_TIMEOUT_S)
     store = await resources.enter_async_context(store_members.connect(spec))
     selector = f"metadata.name={roster.NAME}"
-    records = Informer(
+    roster_informer = Informer(
         client, Secret, namespace=NAMESPACE, field_selector=selector, rng=random.Random()
     )
-    service = Service(spec, client, store, records)
+    service = Service(spec, client, store, roster_informer)
     rpc, running = await _listen(spec, service, tasks, service.wake)
-    tasks.create_task(records.run(), name="roster")
+    tasks.create_task(roster_informer.run(), name="roster")
     tasks.create_task(_label_node(client, spec.machine), name="label")
     tasks.create_task(_register(service, rpc), name="register")
     tasks.create_task(service.keep_fencing(), name="fencing")
@@ -82,7 +83,7 @@ async def start_fenced(spec: ClusterSpec, tasks: asyncio.TaskGroup) -> run.Servi
 
     It serves only Fence, which tells other machines of the restore. Raises OSError.
     """
-    rpc, running = await _listen(spec, fencing.Fenced(spec), tasks, lambda: None)
+    rpc, running = await _listen(spec, fencing.Fenced(spec), tasks, wake=lambda: None)
     rpc.set_serving(True)
     return running
 
@@ -119,19 +120,16 @@ async def _listen(
 async def _label_node(client: ObjectsClient, name: str) -> None:
     """Keep the role label on this machine's Node; a node may not set that label itself."""
     nodes = Informer(client, Node, field_selector=f"metadata.name={name}", rng=random.Random())
+    role = well_known.CONTROL_PLANE_ROLE
     changed = asyncio.Event()
     nodes.add_handler(lambda _old, _new: changed.set())
     async with TaskGroup() as tasks:
         tasks.create_task(nodes.run())
         while await changed.wait():
             changed.clear()
-            if any(
-                well_known.CONTROL_PLANE_ROLE not in node.metadata.labels for node in nodes.list()
-            ):
+            if any(role not in node.metadata.labels for node in nodes.list()):
                 try:
-                    await client.patch(
-                        Node, name, {"metadata": {"labels": {well_known.CONTROL_PLANE_ROLE: ""}}}
-                    )
+                    await client.patch(Node, name, {"metadata": {"labels": {role: ""}}})
                 except ApiError as error:
                     log.warning("cannot label the Node", error=error.message)
                     await asyncio.sleep(RETRY_MAX_S)
@@ -149,4 +147,5 @@ async def _register(service: Service, rpc: RpcServer) -> None:
             await asyncio.sleep(delay_s)
             delay_s = min(delay_s * 2, RETRY_MAX_S)
         else:
-            return rpc.set_serving(True)
+            rpc.set_serving(True)
+            return

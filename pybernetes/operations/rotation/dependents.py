@@ -1,6 +1,8 @@
 """Finds the objects that still depend on the old keys, as far as the API shows them. Pure.
 
-`pybernetes rotate finish` stops trusting the old CA and token key, which would break these.
+A rotation replaces the cluster's CA, its ServiceAccount token key, or both (`State.keys`). In the
+phase SIGN, the new keys sign, and the old ones are still trusted. `pybernetes rotate finish` ends
+that trust, which would break the objects found here.
 """
 
 import base64
@@ -35,8 +37,9 @@ def format_names(object_names: Sequence[str]) -> str:
 
 
 def key_id(state: State) -> str:
-    """Return the `kid` of the tokens that are signed in a phase."""
-    key = serialization.load_pem_private_key(blocks(state.files["sa.key"])[0].encode(), None)
+    """Return the ID (`kid`) of the key that signs tokens, which is the first in sa.key."""
+    signing_pem = blocks(state.files["sa.key"])[0]
+    key = serialization.load_pem_private_key(signing_pem.encode(), password=None)
     form = serialization.PublicFormat.SubjectPublicKeyInfo
     digest = hashlib.sha256(key.public_key().public_bytes(serialization.Encoding.DER, form))
     return base64.urlsafe_b64encode(digest.digest()).rstrip(b"=").decode()
@@ -74,9 +77,9 @@ def find(
     secrets: Sequence[Secret],
     now: datetime,
 ) -> Iterator[str]:
-    """Yield a sentence for each kind of dependent.
+    """Yield a sentence for each kind of object that still depends on an old key.
 
-    The rotation reissues `own_nodes`' certificates.
+    `own_nodes` names the nodes whose certificates the rotation itself reissues.
     """
     assert state.phase == SIGN
     since = timestamps.parse(state.since)
@@ -86,9 +89,8 @@ def find(
                 "Nodes that joined with a bootstrap kubeconfig, whose agent and proxy have the old"
                 f" CA: {format_names(stale)}. Join them again with a new `pybernetes token`."
             )
-        if stale := [
-            _name(pod) for pod in pods if _mounts_ca(pod) and _has_started_before(pod, since)
-        ]:
+        stale = [_name(pod) for pod in pods if _mounts_ca(pod) and _has_started_before(pod, since)]
+        if stale:
             yield (
                 f"Pods that started before {state.since}, and may have read ca.crt only once:"
                 f" {format_names(stale)}. Restart those that call the API."
@@ -98,8 +100,7 @@ def find(
         if stale := [node.metadata.name for node in with_old_tokens(nodes, new_key_id)]:
             yield (
                 f"Nodes that have not replaced their pods' tokens: {format_names(stale)}."
-                " Start or upgrade"
-                " their agents, or delete the Nodes."
+                " Start or upgrade their agents, or delete the Nodes."
             )
         if stale := [_name(secret) for secret in secrets if has_old_token(secret, new_key_id)]:
             yield f"Immutable Secrets with an old token: {format_names(stale)}. Create them again."
@@ -109,20 +110,20 @@ def find(
         if stale and now < since + TOKEN_RELOAD:
             yield (
                 f"Pods that may not have read their new token yet: {format_names(stale)}."
-                " Wait until"
-                f" {timestamps.format(since + TOKEN_RELOAD)}."
+                f" Wait until {timestamps.format(since + TOKEN_RELOAD)}."
             )
 
 
-def _joined_with_old_ca(state: State, local_nodes: set[str], nodes: Iterable[Node]) -> list[str]:
-    ca = x509.load_pem_x509_certificate(state.files["ca.crt"].encode())
-    name = ca.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)[0].value
+def _joined_with_old_ca(state: State, own_nodes: set[str], nodes: Iterable[Node]) -> list[str]:
+    """Return the names of the other nodes whose agents do not report the new CA."""
+    new_ca = x509.load_pem_x509_certificate(state.files["ca.crt"].encode())
+    new_ca_name = new_ca.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)[0].value
     return [
         node.metadata.name
         for node in nodes
         if has_agent(node)
-        and node.metadata.name not in local_nodes
-        and node.metadata.annotations.get(node_agents.CA) != name
+        and node.metadata.name not in own_nodes
+        and node.metadata.annotations.get(node_agents.CA) != new_ca_name
     ]
 
 

@@ -43,7 +43,8 @@ class Check(Struct, frozen=True, rename="camel"):
         if not (words := _split_command(expand(self.command, env))):
             raise ValueError("its variables are not set")
         flags = words[: words.index("--")] if "--" in words else words
-        if self.namespaced and not any(re.match("-n|--namespace(=|$)", flag) for flag in flags):
+        has_namespace = any(re.match("-n|--namespace(=|$)", flag) for flag in flags)
+        if self.namespaced and not has_namespace:
             words += ["--namespace", env["NAMESPACE"]]
         return words
 
@@ -163,6 +164,7 @@ def unused_fields(tree: Any, used: Any, path: str = "") -> Iterator[str]:
 def expand(text: str, env: Mapping[str, str]) -> str:
     """Replace `$NAME` and `${NAME}` like Go's os.Expand, and `$$` by `$`."""
     values = {**env, "$": "$"}
+    # Without braces, a name is a word or one of the shell's special characters.
     variable = r"(?a)\$(?:\{(?P<braced>[^}]*)\}|(?P<bare>[-*#$@!?0-9]|\w+))"
     return re.sub(variable, lambda match: values.get(match["braced"] or match["bare"], ""), text)
 
@@ -222,8 +224,9 @@ def violation(
     selection = f"with labels {labels}" if labels else ""
     subject = f"{reference.kind} {reference.name or selection}".strip()
     mismatches = [mismatch(pattern, obj) for obj in objects]
+    has_match = "" in mismatches
     if is_error:
-        return "" if all(mismatches) else f"{subject} matches, but must not"
+        return f"{subject} matches, but must not" if has_match else ""
     if not objects:
         return f"{subject} is missing"
-    return f"{subject}: {min(mismatches)}" if all(mismatches) else ""
+    return "" if has_match else f"{subject}: {min(mismatches)}"

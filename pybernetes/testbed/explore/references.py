@@ -1,12 +1,25 @@
-"""Makes the explorer's undisturbed runs, without faults, and keeps what is learned from them.
+"""Runs an operator without faults for `pybernetes explore`, and keeps what is learned from that.
 
-The `Baseline` knows the expected objects after each step of the scenario, the operator's requests
-(from which fault plans are derived), and its timing. It starts from a few reference runs. Later it
-also learns from runs whose fault never fired, and from controls: undisturbed runs that wait as long
-as one that seems to fail.
+The explorer runs a *scenario*, a sequence of steps, many times: each *attempt* injects one fault,
+as its *plan* says. It then compares the objects with those of *undisturbed* runs, without faults.
 
-The first runs are patient: a step ends only after a long time without progress. The pauses after
-which they did make progress, such as sleeps and requeues, tell all later runs how long to wait.
+The `Baseline` knows the expected objects after each step, the operator's requests (from which the
+plans are derived), and its timing. It learns from three kinds of undisturbed runs:
+
+- a few *reference runs* at the start (`record`);
+- attempts whose fault never fired;
+- *controls*, which wait as long as an attempt that seems to fail, to see what time alone does.
+
+A *race* is something on which undisturbed runs disagree. A difference's *symptom* is what it has in
+common with the same difference in other objects.
+
+Nothing tells when an operator has finished a step, so that is decided by these times:
+
+    quiet_s          an option: after this long without activity, a run is idle
+    pause_s          learned: the first runs wait much longer, and note the pauses after which the
+                     operator still made progress, such as sleeps and requeues
+    patience_s       how long a run that differs may take to catch up: about one retry
+    confirmation_s   how long a difference must last to be reported
 """
 
 import time
@@ -82,7 +95,7 @@ class Baseline:
         self.blocked_pods: dict[str, str] = {}
         """Remarks about pods that cannot start, by reason.
 
-        The operator's later work is untested.
+        Whatever the operator would do once they run is not tested.
         """
         self._pauses: defaultdict[int, list[list[float]]] = defaultdict(list)
         """The operator's pauses in seconds, for each step and each run."""
@@ -90,7 +103,7 @@ class Baseline:
         """When each run first became idle in its current step."""
         self._learned_retry_s = 0.0
         self._is_kopf = False
-        self._together = 1
+        self._simultaneous_runs = 1
         """How many of the first runs were simultaneous."""
 
     def pause_s(self, step: int | None = None) -> float:
@@ -139,7 +152,8 @@ class Baseline:
         if not any(request.changed and is_compared_write(request) for request in requests):
             message = "the operator changed no object in the undisturbed runs"
             raise ExploreError(f"{message}\n{self._operator_report}")
-        # The pods of the setup have other names in the next exploration.
+        # `stable` has the words of object names by which a plan may identify a request. That
+        # excludes the generated suffixes of the setup, which differ in the next exploration.
         random_suffixes = {
             key.name[-len(RANDOM) :]
             for key, obj in start.items()
@@ -149,7 +163,9 @@ class Baseline:
         changed_keys = (change.key for activity in runs[0] for change in activity.changes)
         custom_resources = {key.name for key in (*start, *changed_keys) if key.kind == CRD}
         plans = plans_of(runs, stable, custom_resources)
-        if options.plans:  # this time, only some of the runs may have made the request
+        # The user may name a plan of an earlier exploration, whose request only some of the
+        # present runs have made.
+        if options.plans:
             plans += [plan for run in runs for plan in plans_of([run], stable)]
         kinds = options.faults or KINDS
         plans = [plan for plan in plans if plan.kind in kinds]
@@ -193,15 +209,15 @@ class Baseline:
 
     def learn_from_unfired(self, attempt: Attempt) -> None:
         """Learn from a run whose fault never fired, if its objects differ nevertheless."""
-        # The step had matched, so what differs comes from the restart for a stale view.
-        has_restarted = attempt.previous == attempt.step
-        if not has_restarted and findings.current_differences(
-            attempt, self.reference, only_objects=True
-        ):
+        # If the last step had already matched, the operator was then restarted to give it a stale
+        # view. That restart caused the differences, so the run was not undisturbed.
+        if attempt.previous == attempt.step:
+            return
+        if findings.current_differences(attempt, self.reference, only_objects=True):
             self._add_trace(attempt.trace)
 
     def learn_from_control(self, control: Attempt) -> None:
-        """Learn from an undisturbed run that has waited as long as a repetition."""
+        """Learn from a control: what differs in it is not caused by any fault."""
         for difference in control.differences:
             if difference.type in ("invariant", "crash", "busy", "scenario"):
                 self.violations.setdefault(difference.symptom, (control.step, difference))
@@ -219,7 +235,9 @@ class Baseline:
 
     def _rebuild_reference(self) -> None:
         shared = self._shared
-        self.reference = Reference(shared.start, self._traces, shared.ignores, self._together)
+        self.reference = Reference(
+            shared.start, self._traces, shared.ignores, self._simultaneous_runs
+        )
 
     async def record(self, count: int, stage: Stage) -> None:
         """Make reference runs, which take each step together. Raises ExploreError."""
@@ -229,7 +247,7 @@ class Baseline:
                 runs.append(await stack.enter_async_context(open_run(self._shared, stage)))
             traces: list[list[State]] = [[] for _ in runs]
             self._traces += traces
-            self._together = count
+            self._simultaneous_runs = count
             await _in_all_runs(runs, Run.start)
             while True:
                 await self._record_states(runs, traces)
@@ -267,36 +285,49 @@ class Baseline:
         ignores = self._shared.ignores
         if unmet := await run.wait_for_assertions():
             raise Stuck(unmet[0])
-        # The wait returns a write that the operator keeps repeating, if there is one.
-        self.repeats_writes |= await run.wait_until_idle(quiet_s) is not None
+        repeated_write = await run.wait_until_idle(quiet_s)
+        if repeated_write is not None:
+            self.repeats_writes = True
         self._idle_at[run] = time.monotonic()
         if "kopf" in " ".join(run.operator.command) or run.observer.has_seen_kopf:
             self._is_kopf = True
+        has_come_to_rest = await run.outlast_pause(self._linger_s(run, step))
+        if not has_come_to_rest:
+            for pattern in history.periodic_fields(run.observer.history, ignores, quiet_s):
+                ignores.add(pattern)
+                self.notes[f"Not compared, because it changes periodically: {pattern}"] = None
+        self._learn_pauses(run, step, began)
+        for pod, reason, message in history.blocked_pods(run.observer.history):
+            remark = f"After step {step}, {pod} cannot start: {message or reason}"
+            self.blocked_pods.setdefault(reason, remark)
+        no_longer_met = await run.check_assertions()
+        if no_longer_met:
+            self.transient_steps.add(step)
+
+    def _linger_s(self, run: Run, step: int) -> float:
+        """Return how long an idle run waits for a timer of the operator before its step ends."""
+        quiet_s = self._shared.options.quiet_s
         wait_s = max(self.pause_s(step), quiet_s * LINGER_FACTOR)
         if not any(request.verb == "watch" for request in run.operator.proxy.requests):
             wait_s = max(wait_s, self.patience_s)  # the operator polls
         is_among_first_runs = not self.activities
         if is_among_first_runs and (run.observer.history or step == 0):
             wait_s = max(wait_s, PATIENT_S * RETRY_MARGIN * min(1, quiet_s))
-        if not await run.outlast_pause(wait_s):
-            for pattern in history.periodic_fields(run.observer.history, ignores, quiet_s):
-                ignores.add(pattern)
-                self.notes[f"Not compared, because it changes periodically: {pattern}"] = None
+        return wait_s
+
+    def _learn_pauses(self, run: Run, step: int, began: float) -> None:
+        """Record the pauses in a step's progress, unless that progress never ended."""
+        options = self._shared.options
         watch_times = [
             request.time for request in run.operator.proxy.requests if request.verb == "watch"
         ]
         times = [began, *run.progress_times()]
         if step == 0:  # at startup, the first watch is progress too
             times += watch_times[:1]
-        if max(times) > self._idle_at[run] + self._shared.options.settle_s:
+        if max(times) > self._idle_at[run] + options.settle_s:
             self.notes[f"Objects keep changing after step {step}, so it has no clear end."] = None
         else:
-            self._pauses[step].append(history.pauses(times, quiet_s))
-        for pod, reason, message in history.blocked_pods(run.observer.history):
-            remark = f"After step {step}, {pod} cannot start: {message or reason}"
-            self.blocked_pods.setdefault(reason, remark)
-        if await run.check_assertions():
-            self.transient_steps.add(step)
+            self._pauses[step].append(history.pauses(times, options.quiet_s))
 
     async def _record_states(self, runs: list[Run], traces: list[list[State]]) -> None:
         """Record the state after a step. Runs that disagree get the time to catch up."""

@@ -64,10 +64,10 @@ def order(calls: Iterable[Call], world: World) -> Ordered:
     for call in calls:
         if call.outcome is Outcome.FAILED:
             _check_refused(ordered, call, revision_by_value)
-        elif call.outcome is Outcome.UNKNOWN and not _attribute_by_value(
-            ordered, call, revision_by_value
-        ):
-            unattributed.append(call)
+        elif call.outcome is Outcome.UNKNOWN:
+            is_explained = _attribute_by_value(ordered, call, revision_by_value)
+            if not is_explained:
+                unattributed.append(call)
     _attribute_rest(ordered, sorted(unattributed, key=lambda call: call.invoked_s))
     _check_real_time(ordered)
     return ordered
@@ -210,6 +210,8 @@ def _expired_leases(world: World, revision: int, events: tuple[Event, ...]) -> t
 
 def _check_real_time(ordered: Ordered) -> None:
     """Check that no call is ordered before one that returned before it was invoked."""
+    # A position is (revision, write or read, invocation time). A serializable read may be stale, so
+    # it has no position: it only must not see the future.
     positions = [((revision, _WRITE, 0.0), call) for revision, call in ordered.writers.items()]
     for call in ordered.reads:
         revision = call.answer.header.revision

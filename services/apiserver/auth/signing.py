@@ -48,22 +48,23 @@ class Signer:
 
     def __init__(self, file: Path | None = None) -> None:
         self._file = file
-        self._state: object = None
+        self._file_state: object = None
         self._keys: _Keys | None = None
 
     def keys(self) -> "_Keys":
         """Return the keys that are in the file now; the previous ones while it is unusable."""
+        # The file's state changes whenever it is rewritten or replaced.
         state = self._file and state_of(self._file)
         if self._keys is None:
             self._keys = _Keys.read(self._file)
-        elif state != self._state:
+        elif state != self._file_state:
             try:
                 self._keys = _Keys.read(self._file)
             except (ValueError, FileNotFoundError) as error:
                 log.error("keeping the previous keys", file=str(self._file), why=str(error))
             except OSError:  # out of descriptors, for example: try again next time
                 return self._keys
-        self._state = state
+        self._file_state = state
         return self._keys
 
     def check(self) -> None:
@@ -87,8 +88,8 @@ class Signer:
         """Verify a token's signature and return its claims. Raises ValueError; ignores times."""
         import jwt
 
-        skipped_checks = {f"verify_{claim}": False for claim in ("exp", "nbf", "iat", "aud", "sub")}
-        options: Any = {**skipped_checks, "verify_jti": False}
+        unchecked_claims = ("exp", "nbf", "iat", "aud", "sub", "jti")
+        options: Any = {f"verify_{claim}": False for claim in unchecked_claims}
         try:
             keys = self.keys()
             key = keys.public.get(jwt.get_unverified_header(token).get("kid", keys.key_id))

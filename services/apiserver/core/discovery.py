@@ -103,11 +103,10 @@ class Discovery:
     def add(self, served: Iterable[Served]) -> None:
         """Add resources to discovery."""
         for resource_type in served:
-            group = self._groups.setdefault(resource_type.resource.group, {})
-            group.setdefault(resource_type.resource.version, {})[resource_type.resource.plural] = (
-                resource_type
-            )
-            self._aggregates.pop(resource_type.resource.group, None)
+            resource = resource_type.resource
+            versions = self._groups.setdefault(resource.group, {})
+            versions.setdefault(resource.version, {})[resource.plural] = resource_type
+            self._aggregates.pop(resource.group, None)
 
     def remove(self, group: str, plural: str) -> None:
         """Remove a resource from discovery, in all its versions."""
@@ -326,9 +325,8 @@ def _aggregated_resource(served: Served) -> Json:
 
 
 def _response_kind(served: Served, subresource: Subresource) -> Json:
-    names_group_version = _has_other_group_version(served, subresource) or isinstance(
-        served, CustomResource
-    )
+    is_custom = isinstance(served, CustomResource)
+    names_group_version = is_custom or _has_other_group_version(served, subresource)
     return {
         "group": subresource.group if names_group_version else "",
         "version": subresource.version if names_group_version else "",

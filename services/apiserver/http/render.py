@@ -2,6 +2,9 @@
 
 That `Form` has a media type (JSON, YAML or protobuf), and may convert objects to a Table or to
 PartialObjectMetadata. Objects arrive as JSON bytes, and are parsed only if the form requires it.
+
+Objects come from the watch cache. An `Entry` is one cached object, a *segment* is a run of a list's
+entries, and a `Delivery` is a watch event whose encodings all watchers share.
 """
 
 import asyncio
@@ -89,14 +92,12 @@ class Renderer:
         return self._response_of(self._partial_object(trees.members(obj, "metadata")), status)
 
     def _with_nulls(self, raw: bytes) -> bytes:
-        """Add the nulls that Kubernetes' JSON has for some unset fields, and that are not
-        stored.
-        """
+        """Add the nulls that Kubernetes shows for some unset fields. They are not stored."""
         if self._form.media_type == PROTOBUF_TYPE:
             return raw
         type_ = scheme.load().type_of(self._served, self._subresource)
-        is_own = type_ is self._served.type
-        return rest_json(raw, self._served) if is_own else nulls.in_json(type_, raw)
+        has_resource_type = type_ is self._served.type
+        return rest_json(raw, self._served) if has_resource_type else nulls.in_json(type_, raw)
 
     async def many(self, list_result: Listed) -> Response:
         """Render a list, yielding to the event loop during a long one."""
@@ -122,7 +123,8 @@ class Renderer:
         async for chunk in self._json_by_segment(list_result):
             result["rows"] += self._table(map(read, chunk), list_result.metadata)["rows"]
         self._strategy.arrange(result["rows"])
-        if not result["rows"] and self._strategy.columns is Strategy.columns:
+        has_default_columns = self._strategy.columns is Strategy.columns
+        if not result["rows"] and has_default_columns:
             result["rows"] = None  # as Kubernetes' default table has it
         return result
 
@@ -276,7 +278,8 @@ async def _encode_items(list_result: Listed, encoding: Encoding) -> int:
     """Encode the objects, yielding to the event loop in a long list; return their size."""
     size = 0
     for segment in list_result.segments:
-        if size and not segment.is_measured(encoding):
+        needs_encoding = not segment.is_measured(encoding)
+        if size and needs_encoding:
             await asyncio.sleep(0)
         size += segment.size(encoding)
     return size

@@ -1,4 +1,11 @@
-"""Watches of custom resources with a conversion webhook: events wait for the conversion."""
+"""Watches of custom resources with a conversion webhook: events wait for the conversion.
+
+Events queue up in `_pending`. `take` returns those at the front whose objects are converted
+already. At the first that is not, a task calls the webhook for all pending objects, and then wakes
+the sender, which calls `take` again.
+A field selector may name fields that only the converted object has. That part of it (`_fields`) is
+applied here, after the conversion, and the rest by the watch cache.
+"""
 
 from collections.abc import Sequence
 
@@ -38,7 +45,7 @@ class ConvertedWatch(Watch):
         length_s: float,
         tally: EventCounter,
     ) -> None:
-        """Raises Gone if the events after the revision are no longer available."""
+        """Watch from the revision `after`. Raises Gone if its events are no longer available."""
         fields_of = caches.fields_of(versions.stored_as(served))
         stored_selection, self._fields = split_selection(served, selection, fields_of)
         super().__init__(
@@ -82,12 +89,12 @@ class ConvertedWatch(Watch):
     def _take_converted(self) -> Sequence[WatchItem]:
         """Take the pending events up to the first unconverted one, and start converting that."""
         ready: list[WatchItem] = []
-        count = 0
+        taken_count = 0
         for item in self._pending:
             filtered: WatchItem | None = item
             if isinstance(item, Delivery):
                 try:
-                    versions.json_of(item.entry, self._served)
+                    versions.json_of(item.entry, self._served)  # only to raise Unconverted
                     if self._fields is not None:
                         filtered = self._fields.filter_event(item)
                 except Unconverted as missing:
@@ -97,10 +104,10 @@ class ConvertedWatch(Watch):
                             self._convert_pending(), name="converted-watch"
                         )
                     break
-            count += 1
+            taken_count += 1
             if filtered is not None:
                 ready.append(filtered)
-        del self._pending[:count]
+        del self._pending[:taken_count]
         return ready
 
     async def _convert_pending(self) -> None:

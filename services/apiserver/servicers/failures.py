@@ -33,6 +33,7 @@ def failure(error: Exception, method: str) -> tuple[grpc.StatusCode, str, Metada
     code = grpc.StatusCode[error.grpc_code]
     message = _truncate(error.message, MESSAGE_BYTES_MAX)
     bytes_left = TRAILER_BYTES_MAX - _encoded_size(message)
+    # The typed services (`kube.*`) send only google.rpc details. The others add a meta/v1 Status.
     is_typed_service = method.startswith("/kube.")
     status = b"" if is_typed_service else _status(error, bytes_left)
     details = _details(error, code, message, bytes_left - len(status))

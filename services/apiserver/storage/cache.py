@@ -6,6 +6,9 @@ the store as soon as that revision is reached.
 `load` fills the caches, and `follow` applies the changes from then on. A request that needs a newer
 revision waits in `wait_for`. Meanwhile `poll_progress` asks the store how far the watch has got,
 and reopens a watch that stays silent.
+
+An object is *unreadable* if it cannot be decrypted or decoded, or is stored in a version that its
+CRD no longer has. To *expire* a cache makes its watchers list again.
 """
 
 import asyncio
@@ -93,7 +96,7 @@ class Caches:
         self.changed_bytes = 0
         """The size of all changes that were applied, which is what the store's history grew by."""
         self.claims: set[str] = set()
-        """Keys of the allocation records in the store."""
+        """Keys of the store's records of allocated cluster IPs and node ports."""
         self.loaded = dict.fromkeys(layout.resources(), 0)
         """How many objects of each resource were read when the caches were filled."""
         self.unreadable = UnreadableObjects()
@@ -104,6 +107,7 @@ class Caches:
         self._etcd = etcd
         self._layout = layout
         self._versions: dict[Owner, StoredVersions] = {}
+        """The versions that each CRD defines."""
         self._needs_reload = False
         """Whether the watch was abandoned in order to reload objects that became decryptable."""
         self._is_stopping = False
@@ -172,7 +176,7 @@ class Caches:
         for entry in cache.select(paths.prefix(resource), Selection()):
             unreadable = self.unreadable.of(resource).get(entry.key)
             if unreadable is not None and not unreadable.is_decoded:
-                continue
+                continue  # its fault has nothing to do with versions
             if fault := versions.fault(entry.raw):
                 self.unreadable.add(owner, Unreadable(entry.key, fault, is_decoded=True))
                 expired_revision = revision
@@ -202,7 +206,7 @@ class Caches:
             deleted.add(owner)
         return deleted
 
-    def counts(self) -> Mapping[tuple[str, str], int]:
+    def counts(self) -> Mapping[Owner, int]:
         """Return the number of objects by resource."""
         return {owner: len(cache) for owner, cache in self._caches.items()}
 
@@ -436,7 +440,8 @@ class Caches:
         if revision > self.revision:
             self.revision = self._clock.revision = revision
             self.lag.record_advance(revision, now_s=asyncio.get_running_loop().time())
-        if self.revision >= self.newest:  # older states may use a key that has been retired
+        # Report only after the replay, whose older states may use a retired encryption key.
+        if self.revision >= self.newest:
             self.unreadable.report()
         self._advanced.set()
         for reached, needed_revision in list(self._waiters.items()):

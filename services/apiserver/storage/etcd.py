@@ -149,7 +149,7 @@ class Etcd:
         timings: Timings | None = None,
         vault: "Transformer | None" = None,
     ) -> None:
-        """`vault` encrypts and decrypts the stored values."""
+        """`pair` is the gRPC implementation to use. `vault` encrypts and decrypts stored values."""
         self.timings = timings or Timings()
         self.vault = vault
         self._members = [Member(address, tls, pair) for address in servers]
@@ -364,9 +364,8 @@ class Etcd:
             except grpc.aio.AioRpcError as error:
                 if error.code() not in _TRANSIENT:
                     if _DISK_FULL in (error.details() or ""):
-                        self.fail_over_from(
-                            member
-                        )  # fail over: the next member may have free space
+                        # The next member may have free space for later calls.
+                        self.fail_over_from(member)
                     raise translate_error(error) from None
                 self.fail_over_from(member)
                 wait_s = delay_s(

@@ -36,7 +36,8 @@ async def watch_quorum(etcd: Etcd, caches: Caches) -> None:
             for _ in range(TICKS * etcd.member_count):
                 if not probe.done():
                     await asyncio.wait([probe], timeout=TICK_S)
-            if etcd.has_quorum and not (probe.done() and probe.result()):
+            has_responded = probe.done() and probe.result() != 0
+            if etcd.has_quorum and not has_responded:
                 log.warning("cannot reach a quorum of the store; ending all watches")
                 etcd.has_quorum = False
                 caches.cut_all()
@@ -44,10 +45,9 @@ async def watch_quorum(etcd: Etcd, caches: Caches) -> None:
                 if not etcd.has_quorum:
                     log.info("reached a quorum of the store again")
                     etcd.has_quorum = True
+                # Waiting for the caches reopens their watch of the store, if that has stalled.
                 with suppress(Timeout):
-                    await caches.require_revision(
-                        revision
-                    )  # this also reopens a stalled etcd watch
+                    await caches.require_revision(revision)
             await asyncio.sleep(PROBE_S)
 
 

@@ -1,4 +1,8 @@
-"""The response encodings of a resource's objects; each is computed once per object and shared."""
+"""The response encodings of a resource's objects; each is computed once per object and shared.
+
+An `Encoding` has `of`, which returns a cached object (an `Entry`) as an item of a list, and the
+`separator` that goes between items. `Entry.form` keeps an encoded object under a name.
+"""
 
 from functools import cache
 from typing import Final

@@ -88,9 +88,11 @@ async def connect(
 
     layout = paths.Layout(served.stored)
     vault = optional.start_encryption(config, layout, clock, ids, tasks)
-    pair = pair_for(is_third_party=config.external_etcd)
+    grpc_implementation = pair_for(is_third_party=config.external_etcd)
     timings = Timings(layout.owner)
-    etcd = Etcd(config.etcd_servers, etcd_tls, pair=pair, timings=timings, vault=vault)
+    etcd = Etcd(
+        config.etcd_servers, etcd_tls, pair=grpc_implementation, timings=timings, vault=vault
+    )
     tasks.create_task(etcd.run_batches(), name="store-batches")
     caches = Caches(etcd, layout, partial(_selectable_fields_of, served))
     closing.push_async_callback(etcd.close)

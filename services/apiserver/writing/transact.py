@@ -7,6 +7,10 @@ decision is made again.
 
 An error or a `Leave` sends no transaction that could reveal a stale cache. So the object is read
 from the store before either is reported. Kubernetes: `GuaranteedUpdate`.
+
+A transaction's *guards* are the revisions that its keys must still have; 0 means that a key must
+not exist. The same transaction claims a Service's IPs and node ports, and updates the usage of
+ResourceQuotas (the *charge*).
 """
 
 import asyncio
@@ -90,7 +94,7 @@ class _Observed:
     is_live: bool = False
     """Whether the state was read from the store, not only from the cache."""
     taken: set[str] = field(default_factory=set)
-    """Allocation keys found to be held by other Services."""
+    """The store keys of cluster IPs and node ports that other Services turned out to hold."""
 
     def revisions(self) -> tuple[int, int]:
         """Return the revisions of the object and of its namespace; 0 for a missing one."""
@@ -266,18 +270,22 @@ class Transactor:
             self.allocation.extend(
                 transaction, old, new, *self._claims(), state.taken, dry_run=dry_run
             )
-            if new is None:  # as in Kubernetes, a Service's Endpoints are deleted with it
-                key = paths.key(_ENDPOINTS, state.namespace, trees.name_of(old))
-                endpoints = self._caches.of(_ENDPOINTS).get(key)
-                has_finalizers = endpoints and trees.items(endpoints.tree(), "metadata.finalizers")
-                if not has_finalizers:
-                    transaction.deletes.append(key)
+            if new is None:
+                self._add_endpoints_deletion(transaction, state.namespace, trees.name_of(old))
         if new is None:
             transaction.deletes.append(state.key)
         else:
             encoded = decision.value if isinstance(decision, Store) else None
             transaction.puts[state.key] = value_of(new) if encoded is None else encoded
         return transaction
+
+    def _add_endpoints_deletion(self, transaction: Transaction, namespace: str, name: str) -> None:
+        """Delete a Service's Endpoints with it, as Kubernetes does, unless they have finalizers."""
+        key = paths.key(_ENDPOINTS, namespace, name)
+        endpoints = self._caches.of(_ENDPOINTS).get(key)
+        has_finalizers = endpoints and trees.items(endpoints.tree(), "metadata.finalizers")
+        if not has_finalizers:
+            transaction.deletes.append(key)
 
     def _entry(self, resource: Resource, item: KeyValue | None) -> Entry | None:
         """Convert a stored value to a cache entry. Raises StorageReadError."""

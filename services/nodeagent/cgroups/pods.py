@@ -5,7 +5,8 @@
 `kubepods` limits all pods together to the node's *size* (--node-cpu and --node-memory) minus its
 reservations. Container cgroups are created here only for the process runtime.
 
-There is no state file: the name of each cgroup identifies its pod.
+There is no state file: the name of each cgroup identifies its pod. `Values` are the settings to
+write to a cgroup. In them, a limit of 0 means unlimited, and None leaves the setting unchanged.
 """
 
 import asyncio
@@ -82,14 +83,14 @@ class PodGroups:
         self._lock_fd = lock_fd
         self._root = root
         self._period_us = round(settings.cpu_quota_period * _MICROS)
-        self._pids = max(0, settings.pod_pids_limit)
+        self._pids_limit = max(0, settings.pod_pids_limit)
         self._qos_values: dict[str, Values] = {}
         self._synced: dict[str, int] = {}
         """By UID, the generation of each pod that the QoS classes' shares include."""
         self._pod_values: dict[str, Values] = {}
         """By UID, the settings of each pod's cgroup, if they were written in full."""
         self._settings = settings
-        self._pending: list[Values] = []
+        self._pending_limits: list[Values] = []
         """Limits of all pods together that the kernel has not accepted yet."""
         self._quota_max_us = 0
         """Under cgroup v1, the CPU quota of all pods together, which none may exceed."""
@@ -133,20 +134,20 @@ class PodGroups:
         quota_us = quota_of(milli, self._period_us) if self.size.cpu_milli and has_quota else 0
         self._quota_max_us = quota_us if self.is_v1 else 0
         is_limited = self.size.memory_bytes or self.memory_bytes < self.capacity_bytes
-        self._pending = [
+        self._pending_limits = [
             Values(shares=shares_of(milli), quota_us=quota_us, period_us=self._period_us),
             Values(memory_bytes=max(0, self.memory_bytes) if is_limited else 0),
         ]
-        self._apply_pending()
-        if self._pending:
+        self._apply_pending_limits()
+        if self._pending_limits:
             log.warning("cannot enforce the node's allocatable resources yet")
 
-    def _apply_pending(self) -> None:
+    def _apply_pending_limits(self) -> None:
         rejected = []
-        for values in self._pending:
+        for values in self._pending_limits:
             if not self._try_limit_all_pods(values):
                 rejected.append(values)
-        self._pending = rejected
+        self._pending_limits = rejected
 
     def _try_limit_all_pods(self, values: Values) -> bool:
         """Limit the cgroup of all pods; return False if that must be tried again."""
@@ -192,7 +193,7 @@ class PodGroups:
         return group
 
     def _values_of(self, pod: Pod) -> Values:
-        return self._without_excess_quota(pod_values(pod, self._pids, self._period_us))
+        return self._without_excess_quota(pod_values(pod, self._pids_limit, self._period_us))
 
     def is_outdated(self, pod: Pod) -> bool:
         """Return whether `follow` has anything to write."""
@@ -201,7 +202,9 @@ class PodGroups:
         return self._pod_values.get(pod.metadata.uid) != self._values_of(pod)
 
     def resize_error(self, uid: str) -> str:
-        """Return why `follow` did not lower a pod's memory limit; empty if it did."""
+        """Return why `follow` could not lower a pod's memory limit; empty if nothing was
+        refused.
+        """
         values = self._pod_values.get(uid)
         text = "cannot decrease memory limits: the pod's limit would be below current usage"
         return text if values and values.memory_bytes is None else ""
@@ -282,8 +285,8 @@ class PodGroups:
             if generations != self._synced:
                 await in_thread(self._update_qos_shares, active)
                 self._synced = generations
-            if self._pending:
-                await in_thread(self._apply_pending)
+            if self._pending_limits:
+                await in_thread(self._apply_pending_limits)
             await asyncio.sleep(until_tick_s(SYNC_INTERVAL_S))
 
     def _update_qos_shares(self, pods: Iterable[Pod]) -> None:

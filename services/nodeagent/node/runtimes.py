@@ -85,10 +85,12 @@ async def _end_pods(config: Config, clock: Clock, end_pods: EndPods) -> None:
 
 
 async def _needs_docker_cleanup(config: Config) -> bool:
+    """Return whether a reachable Docker engine may have containers of this node."""
     if (config.data_dir / "docker").is_dir():  # the node has run pods in Docker
         return (await detect_runtime(START_TIMEOUT_S)).engine_answered
     recorded = recorded_runtime(_image_store(config)) if config.runtime == "auto" else None
-    if (recorded.runtime if recorded else config.runtime) not in ("auto", "docker"):
+    runtime = recorded.runtime if recorded else config.runtime
+    if runtime not in ("auto", "docker"):
         return False
     # An engine that `auto` would not pick, such as a remote one, is left alone. It may run another
     # cluster whose data directory has the same path, and whose containers therefore have our

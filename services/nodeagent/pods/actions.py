@@ -1,6 +1,8 @@
 """The operations on a pod's sandbox and containers, with their volumes, hooks and events.
 
-A pod's worker calls them through `steps.py`, to carry out the plan of a sync.
+A pod's worker calls them through `steps.py`, to carry out the plan of a sync. A pod's *references*
+are the objects that its spec names, such as ConfigMaps and Secrets. `release.disables("1.37")` is
+true if the cluster emulates a Kubernetes release before 1.37.
 """
 
 import asyncio
@@ -442,9 +444,8 @@ class PodActions:
         async def perform() -> bool:
             if len(errors) < HOOK_RETRIES_MAX:
                 return await run_once()
-            with contain_errors(
-                "hook", pod=pod.metadata.name
-            ):  # no more retries: an error is a failure
+            # This is the last attempt, so an error counts as the hook's failure.
+            with contain_errors("hook", pod=pod.metadata.name):
                 return await run_once()
             return False
 

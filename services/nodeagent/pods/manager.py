@@ -5,6 +5,9 @@ and each resize, and wakes a pod's worker when something changes.
 
 When the agent starts, it *adopts* the pods that its runtime already has. An *orphan* has resources
 on the node, but neither an API object nor a manifest; a periodic *sweep* removes it.
+
+No error in one pod may end the manager, so its retries let none pass (`passing=()`). An `Extension`
+adds mirror pods for processes that the agent does not run, as `pybernetes kind` needs.
 """
 
 import asyncio
@@ -64,9 +67,9 @@ class PodManager:
         self._swept_at_s: float | None = None
         self._static: dict[str, Pod] = {}
         """The desired static pods, by UID."""
-        self._knows_static = asyncio.Event()
+        self._static_pods_loaded = asyncio.Event()
         self._granted: dict[str, PodSpec] = {}
-        """By uid, the resizes that were accepted and are not in the pod's status yet."""
+        """By UID, the resizes that were accepted and are not in the pod's status yet."""
         self._deferred: dict[str, None] = {}
         """The UIDs of pods with a deferred resize, oldest first."""
         self._adopted: frozenset[str] | None = None
@@ -114,7 +117,7 @@ class PodManager:
         self._actions.addresses.finish_restore()
         self._progress.moved()
         self._swept_at_s = self._clock.monotonic_s()  # the health check also covers this wait
-        await self._knows_static.wait()  # until then, a static pod looks like an orphan
+        await self._static_pods_loaded.wait()  # until then, a static pod looks like an orphan
         while True:
             self._swept_at_s = self._clock.monotonic_s()
             with contain_errors("sweep"):
@@ -144,7 +147,7 @@ class PodManager:
         for uid, pod in before.items():  # a manifest may keep its UID when it is edited
             if self._static.get(uid) != pod and uid in self._workers:
                 self._workers[uid].end()
-        self._knows_static.set()
+        self._static_pods_loaded.set()
         self._sync_static()
 
     def _sync_static(self) -> None:
@@ -156,7 +159,10 @@ class PodManager:
             return
         names = {key_of(worker.pod) for worker in self._static_workers()}
         adopted = self._adopted
-        for pod in sorted(self._static.values(), key=lambda pod: pod.metadata.uid not in adopted):
+        adopted_first = sorted(
+            self._static.values(), key=lambda pod: pod.metadata.uid not in adopted
+        )
+        for pod in adopted_first:
             if key_of(pod) not in names:
                 names.add(key_of(pod))
                 self._start_worker(pod)
@@ -290,10 +296,10 @@ class PodManager:
     def _is_leaving(self, uid: str) -> bool:
         """Return whether a pod is gone, deleted or terminal, so that its devices will be freed."""
         worker = self._workers.get(uid)
-        pod = worker.pod if worker else None
-        return (
-            pod is None or pod.metadata.deletion_timestamp is not None or admission.is_terminal(pod)
-        )
+        if worker is None:
+            return True
+        pod = worker.pod
+        return pod.metadata.deletion_timestamp is not None or admission.is_terminal(pod)
 
     def _admit_resize(self, pod: Pod) -> str:
         """Admit a pod's resize; return why it is deferred, or "" if it fits.

@@ -1,4 +1,8 @@
-"""The PVCs of simulated pods: no directories are created, so PVs are copied and deleted at once."""
+"""Does the node agent's part for the local PVs of simulated nodes.
+
+A real agent fills a cloned PV's directory, and removes that of a released PV. Simulated nodes have
+no directories, so both are reported as done at once.
+"""
 
 from collections.abc import Iterator
 
@@ -40,7 +44,11 @@ class Volumes:
 
     async def _sync(self, name: str) -> None:
         volume = self._cache.get("", name)
-        if volume is None or self._nodes.block(volume.metadata.labels[local_volumes.NODE]) is None:
+        if volume is None:
+            return
+        node_name = volume.metadata.labels[local_volumes.NODE]
+        is_on_simulated_node = self._nodes.block(node_name) is not None
+        if not is_on_simulated_node:
             return
         if awaits_cleanup(volume):
             await remove_finalizer(self._client, volume)

@@ -31,22 +31,27 @@ class Disks:
         self._lock = asyncio.Lock()
 
     async def mount(self, volume: Local, target: Path, group: int | None, policy: str) -> Path:
-        """Mount a device if necessary and return the path. Raises ConfigError or OSError."""
+        """Mount a device if necessary and return the path. Raises ConfigError or OSError.
+
+        `group` and `policy` are the pod's fsGroup and fsGroupChangePolicy.
+        """
         if not is_host_root():
             raise ConfigError(f'mounting the block device "{volume.path}" needs root')
         if not await in_thread(remote.is_mounted, target):
-            kind = volume.type or DEFAULT_TYPE
+            fs_type = volume.type or DEFAULT_TYPE
             async with self._lock:
-                await finish(_format_if_empty(volume, kind))
+                await finish(_format_if_empty(volume, fs_type))
                 # The mount is not read-only, which would fail beside another pod's mount of the
                 # device. The containers' bind mounts get that flag instead.
-                await remote.mount(Remote(volume.name, kind, volume.path, volume.options), target)
+                await remote.mount(
+                    Remote(volume.name, fs_type, volume.path, volume.options), target
+                )
         if not volume.read_only and "ro" not in volume.options:
             await in_thread(ownership.ensure, target, group, self._owners, policy=policy)
         return target
 
 
-async def _format_if_empty(volume: Local, kind: str) -> None:
+async def _format_if_empty(volume: Local, fs_type: str) -> None:
     device = volume.path
     status, output = await remote.run("blkid", "-p", device, subject=device)
     if status == 0:
@@ -55,7 +60,7 @@ async def _format_if_empty(volume: Local, kind: str) -> None:
         raise ConfigError(f'failed to get the format of "{device}": {output.strip()}')
     if volume.read_only or "ro" in volume.options:
         raise ConfigError(f'cannot mount the unformatted disk "{device}" read-only')
-    options = _MKFS_OPTIONS.get(kind, ())
-    status, output = await remote.run(f"mkfs.{kind}", *options, device, subject=device)
+    options = _MKFS_OPTIONS.get(fs_type, ())
+    status, output = await remote.run(f"mkfs.{fs_type}", *options, device, subject=device)
     if status:
-        raise ConfigError(f'failed to format "{device}" as {kind}: {output.strip()}')
+        raise ConfigError(f'failed to format "{device}" as {fs_type}: {output.strip()}')

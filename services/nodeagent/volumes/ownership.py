@@ -45,8 +45,8 @@ def set_group(
     group = nearest_gid(group)
     mode = READ_BITS if read_only else WRITE_BITS
     if deep and path.is_dir():
-        for _, names, files, directory in os.fwalk(path, topdown=False):
-            for name in (*files, *names):
+        for _, subdirectories, files, directory in os.fwalk(path, topdown=False):
+            for name in (*files, *subdirectories):
                 _set_entry_group(name, directory, group, mode, owners)
     _set_entry_group(str(path), None, group, mode, owners)
 
@@ -74,6 +74,10 @@ def _root_matches(path: Path, group: int, owners: OwnerKeeping) -> bool:
 def _set_entry_group(
     name: str, directory: int | None, group: int, mode: int, owners: OwnerKeeping
 ) -> None:
+    """Set the group of one file, and add the bits of `mode` to its mode.
+
+    `name` is relative to the descriptor `directory`, or is a path if that is None.
+    """
     try:
         descriptor = os.open(name, O_PATH | os.O_NOFOLLOW, dir_fd=directory)
     except FileNotFoundError:  # a running container has removed it

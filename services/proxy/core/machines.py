@@ -100,6 +100,7 @@ def pod_networks(
         if network is None or network == pods or not network.subnet_of(pods):
             problems[site.name] = f"its pod CIDR {site.pod_cidr} is not a subnet of {pods}"
             continue
+        # The network itself, and each larger one around it that is smaller than `pods`.
         supernets = [network.supernet(bits) for bits in range(network.prefixlen - pods.prefixlen)]
         enclosing_nodes = (owners[supernet] for supernet in supernets if supernet in owners)
         older = containing.get(network) or next(enclosing_nodes, None)
@@ -135,14 +136,10 @@ def plan(sites: Iterable[Site], pods: IPv4Network, local_ips: Collection[IPv4Add
     local_gateways = {
         site: ip for site, network in networks.items() for ip in gateways if ip in network
     }
-    own_node = next(
-        (
-            site
-            for site in local_gateways
-            if site.machine and IPv4Address(site.machine) in local_ips
-        ),
-        None,
+    own_nodes = (
+        site for site in local_gateways if site.machine and IPv4Address(site.machine) in local_ips
     )
+    own_node = next(own_nodes, None)
     paths = {}
     for site, network in networks.items():
         if site in local_gateways or not site.machine:
@@ -183,12 +180,14 @@ def relays(
 
 
 def _are_neighbors(site: Site, other: Site) -> bool:
+    """Return whether two nodes need no tunnel. A node that predates VXLAN support has none."""
     if site.neighbors is None or other.neighbors is None:
         return True
     return _is_neighbor(site, other.machine) and _is_neighbor(other, site.machine)
 
 
 def _is_neighbor(site: Site, address: str) -> bool:
+    """Return whether a node reaches an address directly."""
     return site.neighbors is None or IPv4Address(address) in (_parse_network(site.neighbors) or ())
 
 

@@ -81,7 +81,10 @@ class Clients:
         return self.others if node is None else self.by_node.get(node, self.others)
 
     def split(self) -> "tuple[Backends, Clients | None]":
-        """Return all backends, and these rules; None for the rules if all clients are alike."""
+        """Return the values for a `Route`'s `backends` and `clients`.
+
+        These are the backends of all clients, and this object, or None if all clients are alike.
+        """
         are_all_alike = all(backends == self.others for backends in self.by_node.values())
         if are_all_alike and self.source_ranges is None:
             return self.others, None
@@ -169,10 +172,13 @@ class Table:
         self.routes: dict[Front, Route] = {}
         self._reserved = frozenset(reserved)
         self._requests: dict[Front, dict[Hashable, Request]] = {}
+        """The requests for each frontend, by owner."""
         self._fronts: dict[Hashable, list[Front]] = {}
+        """The frontends that each owner requests."""
         self._refusals: dict[Hashable, set[Refusal]] = {}
         """Refusals by owner, or by frontend for conflicts."""
         self._stale: dict[Front, None] = {}
+        """The frontends whose requests have changed since the last commit, as an ordered set."""
         self._new_refusals: list[Refusal] = []
 
     def put(self, owner: Hashable, items: Iterable[Request | Refusal]) -> None:

@@ -80,6 +80,7 @@ class Http2Backend(ClientConnection):
         return stream
 
     def _on_state_change(self, _: ClientConnection) -> None:
+        """Leave the pool once no new stream may start, and the set of connections once closed."""
         self.settled.set()
         if not self.is_usable and self in self._pool:
             self._pool.remove(self)
@@ -123,7 +124,7 @@ class Http2Upstream:
         self._stream: ClientStream | None = None
         self._is_paused = False
 
-    # --- Upstream ---
+    # --- called by the exchange ---
 
     def start(self, exchange: ResponseSink, request: Request, body: bytes, is_end: bool) -> None:
         """Send the head of the request and the beginning of its body."""
@@ -169,7 +170,7 @@ class Http2Upstream:
         if self._stream is not None:
             self._stream.reset(ErrorCode.CANCEL)
 
-    # --- stream callbacks ---
+    # --- called by the stream ---
 
     def headers_received(self, headers: http2.Block, is_end: bool = False) -> None:
         """Forward the head of a response."""

@@ -69,6 +69,7 @@ async def peek_server_name(sock: socket.socket) -> str:
                 data = sock.recv(client_hello.HELLO_BYTES_MAX, socket.MSG_PEEK)
             except BlockingIOError:
                 continue
+            # For an incomplete ClientHello, the result is the number of bytes that are needed.
             name_or_size = client_hello.server_name(data)
             if isinstance(name_or_size, str):
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 1)
@@ -95,12 +96,12 @@ async def open_tunnel(
         while len(tried) < TRIES_MAX:
             backend, _ = endpoints.pick(target.service, "http", client_ip, monotonic(), tried)
             endpoints.load.opened(backend)
-            closed = partial(endpoints.load.closed, backend)
-            tunnel = Tunnel(gateway.clients, closed, idle_s=0, stall_s=gateway.limits.stall_s)
-            backend_protocol = partial(getattr, tunnel, "backend")
+            on_closed = partial(endpoints.load.closed, backend)
+            tunnel = Tunnel(gateway.clients, on_closed, idle_s=0, stall_s=gateway.limits.stall_s)
+            protocol_factory = partial(getattr, tunnel, "backend")
             try:
                 async with asyncio.timeout(CONNECT_TIMEOUT_S):
-                    await endpoints.dialer.dial(backend, backend_protocol)
+                    await endpoints.dialer.dial(backend, protocol_factory)
             except OSError as error:
                 tunnel.abort()
                 tried.append(backend)

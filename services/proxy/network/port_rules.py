@@ -1,4 +1,6 @@
-"""Routes one port of a non-local address to the proxy's listener.
+"""Routes one port of an address that the host does not have to the proxy's listener.
+
+A `Front` (frontend) is the address, port and protocol at which clients reach a Service.
 
 Making the address local would let any user who can create a Service cut the host off from it, and
 have the host answer ARP for it. A policy routing rule takes only the Service's port, as

@@ -3,6 +3,9 @@
 The table is the desired state and the sockets are the actual state. Each route has a frontend: the
 IP, port and protocol that clients connect to. A frontend that cannot be bound (its port is in use)
 is reported once and retried until it succeeds or leaves the table.
+
+A frontend has one socket for each of its *places*: an address and port in a network namespace. The
+`Engine` relays TCP connections, and `Datagrams` relays UDP.
 """
 
 import asyncio
@@ -90,10 +93,10 @@ class Listeners:
     def apply(self, changes: Mapping[Front, Route | None]) -> None:
         """Apply route changes; None removes a route. Established connections stay open."""
         for front, route in changes.items():
-            if front in self._balancers and _listener_settings(route) != _listener_settings(
-                self.routes[front]
-            ):
-                self._close(front)
+            if front in self._balancers:
+                old_settings = _listener_settings(self.routes[front])
+                if _listener_settings(route) != old_settings:
+                    self._close(front)
             self._record_route(front, route)
         for front, route in changes.items():
             if route is None or not route.needs_listener:
@@ -140,6 +143,9 @@ class Listeners:
             self._backends.update(route.backends)
         else:
             self.on_release(front)
+        # Steering is an eBPF program that picks the listener for a Service address. It must refuse
+        # the connections of a route without one, or a server of the host on that port would get
+        # them.
         steering = self._engine.network.steering
         if steering is not None and front.protocol != UDP and steering.covers(front.address):
             is_refused = route is not None and not route.needs_listener

@@ -51,7 +51,10 @@ class Trigger:
             self._proxy.writers.start(self._start_on_gateway_crd(), "gateway-trigger")
 
     def with_port_yielding(self, report: Report) -> Report:
-        """Wrap the L4 proxy's callback for bind errors: if the gateway has the port, it yields."""
+        """Wrap the L4 proxy's callback for bind errors.
+
+        If the gateway holds the port, it gives the port up, and no error is reported.
+        """
 
         def yield_port_or_report(route: Route, error: OSError) -> None:
             if not (self._controller and self._controller.publisher.yield_port(route.front)):
@@ -85,9 +88,13 @@ class Trigger:
         ingresses = self._proxy.informers.of(IngressMetadata)
         services = self._proxy.informers.of(Service)
         await services.synced.wait()
-        # The controller also has work if the last Ingress was deleted while the proxy was down.
+        # If the last Ingress was deleted while the proxy was down, its hosts are still in an
+        # annotation of the gateway's Service, and the controller must remove them.
         service = services.get(*SERVICE)
-        if service is None or LOCALHOST_HOSTS not in service.metadata.annotations:
+        has_published_hosts = (
+            service is not None and LOCALHOST_HOSTS in service.metadata.annotations
+        )
+        if not has_published_hosts:
             await first_object(ingresses)
         if controller := self._load_controller(ingresses):
             controller.serve_ingresses()

@@ -34,12 +34,13 @@ class Observed:
     def __init__(
         self, informers: Informers, scheduler_config: Path | None, release: Release = DEFAULT
     ) -> None:
-        """Raises ConfigError."""
+        """Subscribe to the informers. Raises ConfigError for an invalid scheduler configuration."""
         self.cluster = cluster = Cluster(release)
         config = Config(config=scheduler_config)
         profiles = profiles_of(config, settings.read(scheduler_config, release), cluster)
         self.profiles = {profile.name: profile for profile in profiles}
         self.pending: dict[str, PodInfo] = {}
+        """The pods that wait for a node, by UID, unless a PreEnqueue plugin holds them back."""
         self.terminating: dict[str, datetime] = {}
         """The end of each terminating pod's grace period, by uid."""
         self.pdbs = PdbIndex()
@@ -51,8 +52,13 @@ class Observed:
         informers.of(Pod).add_handler(self._on_pod)
         informers.of(PodDisruptionBudget).add_handler(self._on_pdb)
         follow_nodes(informers, cluster, self._wake)
-        follow_volumes(informers, cluster.volumes, lambda _name: None, self._wake)
-        follow_devices(informers, cluster.devices, lambda pod: self._on_pod(pod, pod), self._wake)
+        follow_volumes(informers, cluster.volumes, on_change=lambda _name: None, wake=self._wake)
+        follow_devices(
+            informers,
+            cluster.devices,
+            on_claim_changed=lambda pod: self._on_pod(pod, pod),
+            wake=self._wake,
+        )
         follow_owners(informers, cluster.owners, self._wake)
         follow_attachments(informers, cluster.attachments, self._wake)
 

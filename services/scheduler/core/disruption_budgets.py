@@ -10,6 +10,8 @@ from pybernetes.primitives.memo import BoundedCache
 
 from .framework import PodInfo
 
+_NamespaceAndLabels = tuple[str, frozenset[tuple[str, str]]]
+
 
 class PdbIndex(MutableMapping[str, PodDisruptionBudget]):
     """All PDBs by namespace/name, updated by watch events."""
@@ -19,9 +21,8 @@ class PdbIndex(MutableMapping[str, PodDisruptionBudget]):
         self._needs_labels = needs_labels
         self._all: dict[str, PodDisruptionBudget] = {}
         self._selectors: dict[str, dict[str, Selector]] = {}  # by namespace, then namespace/name
-        self._matches: BoundedCache[tuple[str, frozenset[tuple[str, str]]], tuple[str, ...]] = (
-            BoundedCache()
-        )
+        self._matches: BoundedCache[_NamespaceAndLabels, tuple[str, ...]] = BoundedCache()
+        """The keys of the PDBs that select a pod, cached until a selector changes."""
 
     def __getitem__(self, key: str) -> PodDisruptionBudget:
         return self._all[key]

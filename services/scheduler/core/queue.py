@@ -108,14 +108,21 @@ class SchedulingQueue:
     def __init__(self, hints: Mapping[str, frozenset[Change]], backoff: Backoff = BACKOFF) -> None:
         self._backoff = backoff
         self._hints = {**hints, NO_NODES: frozenset({Change.NODE_ADDED})}
+        """By plugin name, the changes that may make a pod schedulable that it has rejected."""
         self._pods: dict[str, Queued] = {}
-        self._active: list[tuple[int, int, str]] = []  # heap; stale entries are skipped
-        self._timers: list[tuple[float, int, str]] = []  # heap; stale entries are skipped
-        self._unschedulable: dict[RejectionKey, dict[str, Queued]] = {}  # by uid
-        self._woken: OrderedDict[str, Queued] = OrderedDict()  # may skip their backoff; by uid
-        self._early_s = 0.0  # the earliest time for that
+        """All pending pods, by UID."""
+        self._active: list[tuple[int, int, str]] = []
+        """A heap of (-priority, number, UID). Stale entries stay in it, and are skipped."""
+        self._timers: list[tuple[float, int, str]] = []
+        """A heap of (due time, number, UID). Stale entries stay in it, and are skipped."""
+        self._unschedulable: dict[RejectionKey, dict[str, Queued]] = {}
+        """The unschedulable pods, by what rejected them and then by UID."""
+        self._woken: OrderedDict[str, Queued] = OrderedDict()
+        """The pods in backoff that `pop` may take early, by UID."""
+        self._next_early_pop_s = 0.0
         self._arrivals = 0
         self._wakes = 0
+        """Counts the calls of `wake`, to detect a change of the cluster during an attempt."""
         self.incoming: Counter[tuple[str, str]] = Counter()
         """The number of pods added to each sub-queue, by (sub-queue, event)."""
 
@@ -183,8 +190,8 @@ class SchedulingQueue:
         """
         self._activate_due(now_s)
         queued = self._pop_active()
-        if queued is None and self._woken and self._early_s <= now_s:
-            self._early_s = now_s + EARLY_INTERVAL_S
+        if queued is None and self._woken and self._next_early_pop_s <= now_s:
+            self._next_early_pop_s = now_s + EARLY_INTERVAL_S
             self._activate(next(iter(self._woken.values())), "PopFromBackoffQ")
             queued = self._pop_active()
         if queued is not None:
@@ -264,7 +271,7 @@ class SchedulingQueue:
     def next_due_s(self) -> float | None:
         """Return when `pop` may next find a pod; None if only an event can bring one."""
         due_s = self._next_timer_s()
-        return min(due_s, self._early_s) if self._woken and due_s is not None else due_s
+        return min(due_s, self._next_early_pop_s) if self._woken and due_s is not None else due_s
 
     def _next_number(self) -> int:
         self._arrivals += 1

@@ -23,10 +23,11 @@ class Reporter:
         self._client = client
         self._recorder = recorder
         self._clock = clock
-        self._patches: dict[str, set[asyncio.Event]] = {}  # those in flight, by pod uid
+        self._patches: dict[str, set[asyncio.Event]] = {}
+        """By pod UID, an event for each status patch in flight, which is set when it ends."""
 
     async def flush(self, uid: str) -> None:
-        """Wait for a pod's failures to be written: none may follow its binding."""
+        """Wait for a pod's status patches, so that no old failure is written after its binding."""
         while uid in self._patches:
             await next(iter(self._patches[uid])).wait()
 

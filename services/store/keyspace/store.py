@@ -1,4 +1,8 @@
-"""The store's interface for servicers: replicated writes, linearizable reads and headers."""
+"""The store's interface for servicers: replicated writes, linearizable reads and headers.
+
+The store is this project's etcd. `node` is a member's Raft node, and `machine` its replicated state
+machine. `space` tracks the room on its disk. An `As` wraps a command with the user who runs it.
+"""
 
 from pathlib import Path
 from typing import NoReturn
@@ -92,7 +96,8 @@ class Store:
         size = len(encoded)
         if size > self.limits.request_bytes:
             raise RequestTooLarge
-        if self.machine.state.mvcc.size_bytes + size > self._stored_bytes_max and grows(command):
+        exceeds_quota = self.machine.state.mvcc.size_bytes + size > self._stored_bytes_max
+        if exceeds_quota and grows(command):
             await self._raise_no_space()
         if self.space.is_full and grows(command):
             raise DiskFull
@@ -185,7 +190,7 @@ class Store:
     def leader_id(self) -> int:
         """Return the leader's member ID, or 0 if there is none."""
         leader = self.node.engine.leader
-        return int(leader, 16) if leader else 0
+        return int(leader, 16) if leader else 0  # a Raft name is the ID in hex
 
     def disk_bytes(self) -> int:
         """Return the size of the member's files on disk."""

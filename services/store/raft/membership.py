@@ -58,9 +58,9 @@ def decode(command: bytes) -> Change:
     return _decoder.decode(memoryview(command)[1:])
 
 
-def member_name(id: int) -> str:
+def member_name(member_id: int) -> str:
     """Return a member's Raft name, its ID in hex; its real name is unknown until it starts."""
-    return f"{id:x}"
+    return f"{member_id:x}"
 
 
 class Membership:
@@ -87,15 +87,20 @@ class Membership:
     def may_append(self) -> bool:
         """Return whether entries may be appended: this member leads and no transfer is running.
 
-        An earlier leader's change must also be applied first. If it removes this member, the only
-        other member that has it could not win this member's vote with a shorter log.
+        A new leader must also first apply any change that it inherited. Suppose that the change
+        removes this leader and leaves one other member, which still needs this one's vote.
+        Further entries here would make that member's log the shorter one, so it could not win.
         """
         engine = self._engine
         has_inherited_change = bool(self._changes) and not engine.has_applied_own
         return engine.is_leader and engine.transferee is None and not has_inherited_change
 
     def may_change(self) -> bool:
-        """Return whether a change may be appended: this leader has applied all earlier ones."""
+        """Return whether a change may be appended.
+
+        All earlier changes must be applied, and so must an entry of this leader's own term
+        (`has_applied_own`).
+        """
         engine = self._engine
         return engine.has_applied_own and not self._changes
 

@@ -3,7 +3,8 @@
 The tracer emulates a container with ptrace where the host forbids namespaces.
 
 The kernel itself opens the interpreter, such as /lib/ld-musl-x86_64.so.1, so the tracer cannot
-translate that path. In the scratch directory:
+translate that path. It starts a patched copy of the program instead. The copies are in the
+container's scratch directory on the host:
 
     programs/DEPTH/PATH    the copy of the container's PATH, which has DEPTH names
     programs-HASH/NAME     a symlink that starts one program under another name

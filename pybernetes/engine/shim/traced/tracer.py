@@ -1,9 +1,11 @@
 """Starts a tracer: the calling process becomes one, and its traced child carries on.
 
-The tracer emulates a container with ptrace where the host forbids namespaces.
+The tracer emulates a container with ptrace where the host forbids namespaces. The *shim* is the
+process that supervises a container. A *command* is run in an existing container, as by
+`kubectl exec`. Each process here is the parent of the next:
 
-    a container:             shim -> tracer -> first process
-    a command that enters:   shim -> relay -> tracer -> command
+    for a container:   shim -> tracer -> first process
+    for a command:     shim -> relay -> tracer -> command
 
 A container's tracer passes signals on to the first process and exits with it, and the kernel then
 kills the other processes. A command's tracer must stay for the command's background processes,
@@ -81,7 +83,10 @@ def enter(spec: Spec, container_pid: int) -> None:
 
 
 def _become_tracee(handlers: Handlers, *, entered_pid: int | None = None) -> None:
-    """Fork, and return in the traced child. `entered_pid` is the container of a command."""
+    """Fork, and return in the traced child; the parent becomes its tracer, and never returns.
+
+    For a command, `entered_pid` is the PID of the container's own tracer.
+    """
     relay_pipe = _fork_below_relay() if entered_pid else None
     ready_reader, ready_writer = os.pipe()
     if child_pid := os.fork():
@@ -117,6 +122,11 @@ def _seize_or_kill(child_pid: int) -> None:
 
 
 def _run_tracer(child_pid: int, handlers: Handlers, entered_pid: int | None) -> NoReturn:
+    """Serve the tracees' system calls, and exit with the child's exit code.
+
+    A command's tracer reports that code to the relay. It then stays until the command's background
+    processes or the container (`entered_pid`) have exited.
+    """
     loop = StopLoop(child_pid, handlers)
     _forward_signals(child_pid)
     prctl.adopt_orphans()

@@ -69,7 +69,7 @@ class PooledConnection:
 
     def __init__(self, destination: ConnectionKey, pipe: Pipe, stack: AsyncExitStack) -> None:
         self.destination = destination
-        self.is_used = False
+        self.was_pooled = False
         """Whether the connection has been in the pool, where the server may have closed it."""
         self.idle_since_s = 0.0
         self.is_reusable = False
@@ -119,7 +119,7 @@ class Connections:
             try:
                 return await connection.send(call)
             except (Disconnected, Unavailable):
-                if connection.has_response or not connection.is_used:
+                if connection.has_response or not connection.was_pooled:
                     raise  # otherwise the connection was closed while idle: retry
             finally:
                 await self._release(connection)
@@ -154,7 +154,7 @@ class Connections:
         """Pool or close a connection, and close idle ones that are too old or too many."""
         now_s = self._clock.monotonic_s()
         if connection.is_reusable:
-            connection.is_used = True
+            connection.was_pooled = True
             connection.idle_since_s = now_s
             self._idle[id(connection)] = connection
         else:

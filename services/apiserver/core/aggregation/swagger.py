@@ -11,6 +11,9 @@ from pybernetes.machinery.resource import Json
 _SECTIONS: Final = ("definitions", "parameters")
 """The sections that `$ref` can point to, as in `#/definitions/NAME`."""
 
+_Entry = tuple[str, str]
+"""The section and the name of something that a `$ref` points to."""
+
 
 def merged(local: Json, others: Mapping[str, Json]) -> Json:
     """Merge the other documents' paths, and everything they reference, into the local document.
@@ -35,9 +38,9 @@ def merged(local: Json, others: Mapping[str, Json]) -> Json:
     return result
 
 
-def _reachable_entries(document: Json, start: Any) -> list[tuple[str, str]]:
+def _reachable_entries(document: Json, start: Any) -> list[_Entry]:
     """Return the transitive closure of a tree's references."""
-    visited: dict[tuple[str, str], None] = {}
+    visited: dict[_Entry, None] = {}
     pending = list(_references(start))
     while pending:
         reference = pending.pop()
@@ -49,7 +52,7 @@ def _reachable_entries(document: Json, start: Any) -> list[tuple[str, str]]:
     return list(visited)
 
 
-def _references(tree: Any) -> Iterator[tuple[str, str]]:
+def _references(tree: Any) -> Iterator[_Entry]:
     if isinstance(tree, dict):
         target = tree.get("$ref")
         if isinstance(target, str):
@@ -61,15 +64,13 @@ def _references(tree: Any) -> Iterator[tuple[str, str]]:
             yield from _references(child)
 
 
-def _split(target: str) -> tuple[str, str]:
+def _split(target: str) -> _Entry:
     """Split `#/definitions/NAME` into section and name."""
     section, _, name = target.removeprefix("#/").partition("/")
     return section, name
 
 
-def _merged_names(
-    result: Json, document: Json, required: Sequence[tuple[str, str]]
-) -> dict[tuple[str, str], str]:
+def _merged_names(result: Json, document: Json, required: Sequence[_Entry]) -> dict[_Entry, str]:
     """Return the merged name of each entry, renaming those that conflict with an existing one.
 
     An entry that references a conflicting entry is renamed too.
@@ -81,13 +82,13 @@ def _merged_names(
     }
     is_complete = False
     while not is_complete:
-        conflicts = {
+        referrers = {
             (section, name)
             for section, name in required
             if conflicting.intersection(_references(document[section][name]))
         }
-        is_complete = conflicts <= conflicting
-        conflicting |= conflicts
+        is_complete = referrers <= conflicting
+        conflicting |= referrers
     return {
         (section, name): _free_name(result[section], name)
         if (section, name) in conflicting
@@ -105,7 +106,7 @@ def _free_name(existing: Mapping[str, Any], name: str) -> str:
     return new_name
 
 
-def _rewrite_references(tree: Any, names: Mapping[tuple[str, str], str]) -> Any:
+def _rewrite_references(tree: Any, names: Mapping[_Entry, str]) -> Any:
     """Return a copy with every `$ref` rewritten to the new names."""
     if isinstance(tree, list):
         return [_rewrite_references(child, names) for child in tree]

@@ -201,6 +201,7 @@ class _RuleEvaluation:
                 detail = f"rule compile error: {rule.test.error}"
                 yield checks.invalid(_path(location), node.type, detail)
                 continue
+            # A transition rule is skipped if there is no old value, unless it sets optionalOldSelf.
             lacks_old = old is None and not rule.may_lack_old
             if rule.test.program is None or (rule.uses_old and lacks_old):
                 continue

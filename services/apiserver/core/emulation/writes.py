@@ -1,8 +1,9 @@
 """Makes writes behave as in an older Kubernetes release, or with other feature gates.
 
 The server implements the latest release, and `pybernetes/machinery/releases.toml` lists what each
-release and gate added. For the features that are missing, `Emulation` drops their fields from
-written objects, suppresses their validation errors, and applies the rules that they relaxed.
+release and gate added; its header explains the lists that are read here, such as "drops". For the
+features that are missing, `Emulation` drops their fields from written objects, suppresses their
+validation errors, and applies the rules that they relaxed.
 
 The table's entries name types, such as `core.v1.PodSpec`. A "part" is a value of such a type
 anywhere in an object, so one entry covers pods and the templates of all workloads.
@@ -37,13 +38,19 @@ class Parts:
 
     def of(self, root: Type, obj: Json | None) -> Iterable[tuple[str, Json, str]]:
         """Return (type name, part, path) for the wanted parts of an object, parents first."""
-        if not self._wanted or root.handling is not None:
+        is_custom = root.handling is not None
+        if not self._wanted or is_custom:
             return ()  # nothing in a custom resource depends on the release
         if (routes := self._routes.get(root)) is None:
             routes = self._routes[root] = self._routes_from(root)
         return self._walk(routes, root.name, obj, "")
 
     def _routes_from(self, root: Type) -> _Routes:
+        """Return the fields that lead from a root type to the wanted types.
+
+        To find the PodSpec in a Deployment, for example, the routes are Deployment: `spec`,
+        DeploymentSpec: `template`, and PodTemplateSpec: `spec`. The status is never visited.
+        """
         # Find every type below the root, with the fields that hold it. `types` grows in the loop.
         parents: dict[str, list[tuple[str, Field]]] = defaultdict(list)
         types = [root]
@@ -64,23 +71,23 @@ class Parts:
         return routes
 
     def _walk(
-        self, routes: _Routes, name: str, value: Any, path: str
+        self, routes: _Routes, type_name: str, value: Any, path: str
     ) -> Iterator[tuple[str, Json, str]]:
         if isinstance(value, list):
             for index, item in enumerate(value):
-                yield from self._walk(routes, name, item, f"{path}[{index}]")
+                yield from self._walk(routes, type_name, item, f"{path}[{index}]")
         if not isinstance(value, dict):
             return
-        if name in self._wanted:
-            yield name, value, path
-        for field, child in routes.get(name, ()):
+        if type_name in self._wanted:
+            yield type_name, value, path
+        for field, child_type_name in routes.get(type_name, ()):
             if member := value.get(field.json):
                 child_path = f"{path}.{field.json}" if path else field.json
                 if field.map:
                     for key, item in member.items():
-                        yield from self._walk(routes, child, item, f"{child_path}[{key}]")
+                        yield from self._walk(routes, child_type_name, item, f"{child_path}[{key}]")
                 else:
-                    yield from self._walk(routes, child, member, child_path)
+                    yield from self._walk(routes, child_type_name, member, child_path)
 
 
 def _object_type(type_: Type) -> Type:
@@ -184,13 +191,14 @@ class Emulation:
                 tolerated = {rule for rule, _ in self._violations(served, old)}
                 revised += (cause for rule, cause in violations if rule not in tolerated)
         if old is not None and not is_custom:
-            for resource, update_rule in self._update_rules:
-                is_checked = resource == f"{plural}/{subresource}".rstrip("/")
-                if is_checked and new.get("spec") != old.get("spec"):
+            endpoint = f"{plural}/{subresource}" if subresource else plural
+            for rule_endpoint, update_rule in self._update_rules:
+                if rule_endpoint == endpoint and new.get("spec") != old.get("spec"):
                     revised += update_rule(new, old)
         return revised
 
     def _is_later_error(self, cause: Cause, plural: str, *, is_custom: bool) -> bool:
+        """Return whether a validation error is one that only later releases report."""
         patterns = self._later_errors
         if is_custom:  # only the patterns that explicitly name custom resources apply
             patterns = [pattern for pattern in patterns if pattern.pattern.startswith(plural)]

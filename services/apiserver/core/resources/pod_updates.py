@@ -33,6 +33,7 @@ def validate_pod_update(new: Json, old: Json) -> Causes:
             return
     errors = list(_validate_deadline(after, before))
     yield from errors
+    # As in Kubernetes, an increased deadline ends the validation, but a removed one does not.
     if errors and after.get("activeDeadlineSeconds") is not None:
         return
     yield from _validate_tolerations(after, before)
@@ -48,6 +49,7 @@ def validate_pod_update(new: Json, old: Json) -> Causes:
 def _immutable_part(spec: Json) -> Json:
     """Return the spec without its mutable fields, which are validated separately."""
     rest = trees.without(spec, "activeDeadlineSeconds", "tolerations", "schedulingGates")
+    # A negative grace period may be changed to 1, so the two compare as equal.
     if rest.get("terminationGracePeriodSeconds", 0) < 0:
         rest["terminationGracePeriodSeconds"] = 1
     for list_name in ("containers", "initContainers"):

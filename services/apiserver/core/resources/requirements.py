@@ -1,5 +1,7 @@
 """The resource requests and limits of containers and pods.
 
+Throughout, `kind` is "requests" or "limits", and `field` is the path for error messages.
+
 Source: Kubernetes pkg/apis/core/validation/validation.go (validateResourceRequirements,
 validatePodResources, validateResizePolicy) and pkg/apis/core/helper/helpers.go.
 """
@@ -314,6 +316,7 @@ def _validate_claims(resources: Json, field: str, claims: Collection[str]) -> Ca
 def _validate_total(
     resources: Json, kind: str, totals: Mapping[str, Decimal], field: str
 ) -> Causes:
+    """Require that each pod-level request or limit covers the containers' total."""
     pod_level = trees.members(resources, kind)
     for name, total in totals.items():
         if name in pod_level and total > quantity.parse(pod_level[name]):
@@ -331,12 +334,11 @@ def _total_amounts(spec: Json, kind: str) -> dict[str, Decimal]:
     running: dict[str, Decimal] = {}
     peak: dict[str, Decimal] = {}
     for container in trees.items(spec, "initContainers"):
-        amounts = _amounts_of(container, kind)
-        if container.get("restartPolicy") == "Always":
-            _add_amounts(running, amounts)
-            amounts = {}
+        is_sidecar = container.get("restartPolicy") == "Always"
         concurrent = dict(running)
-        _add_amounts(concurrent, amounts)
+        _add_amounts(concurrent, _amounts_of(container, kind))
+        if is_sidecar:
+            running = concurrent
         for name, amount in concurrent.items():
             peak[name] = max(peak.get(name, amount), amount)
     for container in trees.items(spec, "containers"):

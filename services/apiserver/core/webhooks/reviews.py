@@ -46,7 +46,11 @@ def version_of(webhook: Json) -> str:
 
 
 def resource_fields(resource: Resource, kind: Kind, subresource: str, prefix: str = "") -> Json:
-    """Return a review's kind and resource fields; with `prefix`, the `request*` variants."""
+    """Return a review's `kind`, `resource` and `subResource` fields.
+
+    With the `prefix` "request", they are named `requestKind` and so on. Those describe the client's
+    original request, whereas the plain ones describe the version that the webhook gets.
+    """
     kind_key = "requestKind" if prefix else "kind"
     resource_key = "requestResource" if prefix else "resource"
     subresource_key = "requestSubResource" if prefix else "subResource"

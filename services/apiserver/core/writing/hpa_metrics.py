@@ -4,6 +4,9 @@ A metric has a `type` and one *source*, such as `pods` or `resource`. In v1 a so
 (`targetAverageValue`), and in v2 it is nested (`target.averageValue`). The parameter `member` is
 "target" for the metrics of a spec, and "current" for those of a status.
 
+    v1   pods: {metricName: qps, targetAverageValue: "5"}
+    v2   pods: {metric: {name: qps}, target: {type: AverageValue, averageValue: "5"}}
+
 Source: Kubernetes pkg/apis/autoscaling/v1/conversion.go.
 """
 
@@ -82,6 +85,7 @@ def _is_v2(kind: str, source: Json, member: str) -> bool:
 
 
 def _source_to_v2(kind: str, source: Any, member: str) -> Any:
+    """Convert the field `kind` of a metric to v2. Anything but a v1 source stays as it is."""
     if kind not in _PATHS or not isinstance(source, dict) or _is_v2(kind, source, member):
         return source
     result: Json = {member: {}}
@@ -90,16 +94,17 @@ def _source_to_v2(kind: str, source: Any, member: str) -> Any:
             parent_key, _, key = path.format(member).rpartition(".")
             parent = trees.ensure(result, parent_key) if parent_key else result
             parent[key] = value
-    amounts = result[member]
-    if member == "target" and "averageValue" in amounts and amounts.get("value") == "0":
-        del amounts["value"]  # only there because v1 requires it
     if member == "target":
+        amounts = result[member]
+        if "averageValue" in amounts and amounts.get("value") == "0":
+            del amounts["value"]  # only there because v1 requires it
         types = (name for key, name in _TARGET_TYPES.items() if key in amounts)
         amounts["type"] = next(types, "AverageValue")
     return result
 
 
 def _source_to_v1(kind: str, source: Any, member: str) -> Any:
+    """Convert the field `kind` of a metric to v1. Anything but a v2 source stays as it is."""
     if kind not in _PATHS or not isinstance(source, dict) or not _is_v2(kind, source, member):
         return source  # earlier releases stored v1's form unconverted
     result: Json = {}

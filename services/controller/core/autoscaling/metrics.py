@@ -223,6 +223,7 @@ def _propose_object(source: ObjectMetricSource, reading: Reading, target: Target
         text = "neither a value target nor an average value target was set"
         raise MetricError(f"invalid object metric source: {text}")
     if reading.error:
+        # Before 1.37, Kubernetes had the separators of this message in the wrong places.
         text = "unable to get metric {} on {} {}/{}: {}"
         if target.release.disables("1.37"):
             text = "unable to get metric {}: {} on {} {}/{}"
@@ -231,7 +232,7 @@ def _propose_object(source: ObjectMetricSource, reading: Reading, target: Target
     desired, current = _propose_single_value(source.target, reading, target)
     status = ObjectMetricStatus(metric=source.metric, described_object=object_ref, current=current)
     description = f"{object_ref.kind} metric {name}"
-    if is_average:
+    if is_average:  # Kubernetes, too, calls such a metric external
         description = f"external metric {name}({_format_selector(source.metric.selector)})"
     return Proposal(desired, description, MetricStatus(type="Object", object=status))
 
@@ -255,11 +256,13 @@ def _propose_external(source: ExternalMetricSource, reading: Reading, target: Ta
 def _propose_single_value(
     metric_target: MetricTarget, reading: Reading, target: Target
 ) -> tuple[int, MetricValueStatus]:
-    """Return the replica count and the value for the status. Raises MetricError."""
+    """Evaluate an Object or External metric, which has one value for all pods.
+
+    Return the replica count and the value for the status. Raises MetricError.
+    """
     total = min(sum(reading.values_milli), replicas.VALUE_MAX)
-    if metric_target.average_value is not None and (
-        metric_target.type != "Value" or metric_target.value is None
-    ):
+    has_value_target = metric_target.type == "Value" and metric_target.value is not None
+    if metric_target.average_value is not None and not has_value_target:
         per_pod = quantity.milli(metric_target.average_value)
         desired = replicas.for_average_value(
             target.status_replicas, total, per_pod, target.tolerance

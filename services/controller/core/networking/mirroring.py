@@ -1,7 +1,7 @@
 """Mirrors the hand-written Endpoints of a Service without a selector to EndpointSlices.
 
-The proxy reads only EndpointSlices. One slice holds the addresses of one family that share their
-ports. Source: Kubernetes pkg/controller/endpointslicemirroring.
+The proxy reads only EndpointSlices. One slice holds one `Group`: the addresses of one IP family
+that share their ports. Source: Kubernetes pkg/controller/endpointslicemirroring.
 """
 
 import ipaddress
@@ -67,6 +67,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         assert source is not None
         yield RecordEvent(source, "Warning", "TooManyAddressesToMirror", text)
     yield from changes
+    # The slices that are left belong to no desired group, or are duplicates.
     for slices in existing.values():
         yield from map(Delete, slices)
 
@@ -79,7 +80,8 @@ def _is_mirrored(service: Service | None, source: Endpoints) -> bool:
     meta = source.metadata
     if meta.deletion_timestamp is not None or meta.labels.get(well_known.SKIP_MIRROR) == "true":
         return False
-    return LEADER not in meta.annotations and service is not None and not service.spec.selector
+    is_leader_election_lock = LEADER in meta.annotations
+    return not is_leader_election_lock and service is not None and not service.spec.selector
 
 
 def _desired_endpoints(source: Endpoints) -> tuple[dict[Group, list[Endpoint]], int]:

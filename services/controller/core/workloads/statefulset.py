@@ -4,6 +4,9 @@ Each reconcile claims the pods and ControllerRevisions, finds or creates the tem
 updates the status and deletes old revisions. Then it creates, deletes or updates pods as their
 order allows.
 
+A `Version` is a ControllerRevision's name with its pod template. As in the status, pods move from
+the *current* version to the *update* version.
+
 Source: Kubernetes pkg/controller/statefulset (stateful_set.go, stateful_set_control.go).
 """
 
@@ -62,8 +65,8 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     if update_version is None:
         return  # the write triggers another reconcile
     # No pod may be recreated from a revision that automatic rollback has rejected.
-    state = auto_rollback.state_of(owner.metadata.annotations)
-    rejected = state.last.revision if state.last and state.rejected else ""
+    rollback = auto_rollback.state_of(owner.metadata.annotations)
+    rejected = rollback.last.revision if rollback.last and rollback.rejected else ""
     usable = [revision for revision in revisions if revision.metadata.name != rejected]
     current_version = _current_version(owner, usable) or update_version
     replicas = _replicas(observed, owned, current_version, update_version)
@@ -71,16 +74,19 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     surplus = history.surplus(revisions, in_use, owner.spec.revision_history_limit)
     yield from _with_first_step(
         [*statefulset_status.write_status(replicas), *map(Delete, surplus)],
-        statefulset_order.next_steps(replicas, state),
+        statefulset_order.next_steps(replicas, rollback),
     )
 
 
 def _with_first_step(
-    others: Sequence[Patch | Delete | RecheckAt], steps: Iterator[Action]
+    bookkeeping: Sequence[Patch | Delete | RecheckAt], steps: Iterator[Action]
 ) -> Iterator[Action]:
-    """Batch the status writes with the first step, so that neither delays nor fails the other."""
-    yield from (action for action in others if isinstance(action, RecheckAt))
-    writes = tuple(action for action in others if not isinstance(action, RecheckAt))
+    """Yield the status and history actions (`bookkeeping`), and then the steps for the pods.
+
+    If the first step is a batch, those writes join it, so that neither delays nor fails the other.
+    """
+    yield from (action for action in bookkeeping if isinstance(action, RecheckAt))
+    writes = tuple(action for action in bookkeeping if not isinstance(action, RecheckAt))
     first = next(steps, None)
     if isinstance(first, Batch):
         yield Batch((*first.actions, *writes))

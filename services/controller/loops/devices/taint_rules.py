@@ -64,6 +64,7 @@ class TaintRules:
         return (rule for rule in rules if rule.spec.taint.effect == "NoExecute")
 
     async def _observe(self, name: str) -> taint_rules.Observed | None:
+        """Gather the inputs for a rule's status; None if the rule is gone or no update is due."""
         rule = self.rules.get("", name)
         now = self._clock.now()
         if rule is None or (due := taint_rules.update_at(rule, now)) is None:
@@ -73,6 +74,7 @@ class TaintRules:
             return None
         claims = self._claims.by_index("selector", _selector_key(rule))
         users = [(pod, claim) for claim in claims for pod in self._pods_of(claim)]
+        # The effect None makes a rule a dry run, whose status says how many devices it selects.
         published = self._count_published(rule) if rule.spec.taint.effect == "None" else 0
         evicted = self._evicted[rule.metadata.uid]
         return taint_rules.Observed(rule, claims, users, published, evicted, now)
@@ -113,7 +115,7 @@ class TaintRules:
         claims = self._claims.by_index("consumer", pod.metadata.uid)
         self._enqueue_rules_of(*claims)
         is_deleted = new is None or new.metadata.deletion_timestamp is not None
-        if claims and is_deleted and is_marked(new or pod):
+        if claims and is_deleted and is_marked(new or pod):  # marked for eviction by a taint
             self._evicted.update(self._uids_of_rules_evicting(pod, claims))
 
     def _uids_of_rules_evicting(self, pod: Pod, claims: list[ResourceClaim]) -> set[str]:
@@ -142,6 +144,7 @@ class TaintRules:
 
 
 def _selector_key(rule: DeviceTaintRule) -> str:
+    """Return a rule's key in the "selector" indexes; "" matches no device."""
     selector = rule.spec.device_selector
     return "" if selector is None else repr((selector.driver, selector.pool, selector.device))
 

@@ -1,4 +1,8 @@
-"""The EndpointSlice and Endpoints controllers."""
+"""The EndpointSlice and Endpoints controllers.
+
+Each function here connects informers to a work queue, and gathers (`observe`) what the pure
+`reconcile` in `core.networking` needs for one Service.
+"""
 
 from collections.abc import Iterator
 from functools import cache
@@ -15,7 +19,10 @@ from ...core.networking import endpoints, endpointslice, hints, membership
 from ..parts import ControllerContext, Loop
 
 AUTOMATIC = "automatic-hints"
-"""The index of the Services that have the topology mode annotation."""
+"""The index that lists, under the key "", the Services with the topology mode annotation.
+
+Their endpoints get zone hints in proportion to each zone's share of the CPUs.
+"""
 ENDPOINTS_COST = 5
 """The cost of rewriting a whole Endpoints object, relative to an EndpointSlice reconcile."""
 
@@ -89,9 +96,9 @@ def endpoint_slices(context: ControllerContext, _: Config) -> Loop:
             zone_shares.cache_clear()
             for service in caches.services.by_index(AUTOMATIC, ""):
                 controller.queue.add(key_of(service))
-        before = old.metadata.labels.get(well_known.ZONE, "") if old else None
-        after = new.metadata.labels.get(well_known.ZONE, "") if new else None
-        if before != after and (node := new or old):
+        old_zone = old.metadata.labels.get(well_known.ZONE, "") if old else None
+        new_zone = new.metadata.labels.get(well_known.ZONE, "") if new else None
+        if old_zone != new_zone and (node := new or old):
             for pod in caches.pods.by_index("node", node.metadata.name):
                 for service in _services_of(caches, pod):
                     controller.queue.add(key_of(service))
@@ -116,9 +123,11 @@ def endpoint_objects(context: ControllerContext, _: Config) -> Loop:
         existing = caches.endpoints.get(*key)
         if service is not None or existing is None:
             deleted_services.discard(key)
-        if service is None:
-            return None if existing is None else _without_service(existing, key in deleted_services)
-        return endpoints.Observed(service, existing, _candidates(caches, service))
+        if service is not None:
+            return endpoints.Observed(service, existing, _candidates(caches, service))
+        if existing is None:
+            return None
+        return _without_service(existing, was_service_deleted=key in deleted_services)
 
     def initial_keys() -> Iterator[Key]:
         """Yield the keys for a new leader, including Services that were deleted before.

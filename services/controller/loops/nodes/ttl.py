@@ -1,4 +1,8 @@
-"""The TTL controller: annotates nodes with how long their agents may trust their caches."""
+"""The TTL controller: annotates nodes with how long their agents may trust their caches.
+
+The TTL grows in steps with the number of nodes. While nodes keep joining a large cluster, the
+controller waits, so that it does not annotate every node again at each step.
+"""
 
 from pybernetes.api.core_v1 import Node
 
@@ -56,10 +60,10 @@ def node_ttls(context: ControllerContext, _: Config) -> Loop:
         if old is None:
             count += 1
             last_join_s = clock.monotonic_s()
-        before = step
+        old_step = step
         step = ttl.next_step(step, count)
         is_outdated = new is not None and not ttl.has_ttl(new, ttl.ttl_s(step))
-        if step != before or (is_outdated and is_growing()):
+        if step != old_step or (is_outdated and is_growing()):
             controller.queue.add_after(ALL, GROWING_S if step else 0)
         elif new is not None and is_outdated:
             controller.queue.add(new.metadata.name)

@@ -1,4 +1,4 @@
-"""Rewrites the stored objects of one resource, a page at a time.
+"""Rewrites the stored objects of one resource for a StorageVersionMigration, a page at a time.
 
 The API server stores the result of an empty patch if the object has an old storage version or
 encryption key. A rewritten object is newer than the migration, so a restart skips it.
@@ -40,7 +40,7 @@ _TRANSIENT = (
 
 
 class Rewriter:
-    """One migration's pass over the objects that are not newer than `version`."""
+    """One migration's pass over the objects whose resourceVersion is at most `version`."""
 
     def __init__(
         self,
@@ -55,7 +55,7 @@ class Rewriter:
         self._key = key
         self._version = version
         self._on_progress = on_progress
-        self._last = ""
+        self._last_rewritten_key = ""
         """The last rewritten object, at which a retry continues: lists are in key order."""
 
     async def run(self) -> None:
@@ -94,7 +94,7 @@ class Rewriter:
 
     async def _pages(self, resource: Resource) -> AsyncGenerator[list[Metadata], None]:
         """Yield, page by page, the objects that still need a rewrite."""
-        after = self._last
+        after = self._last_rewritten_key
         kind = metadata_type(resource)
         async with aclosing(self._context.client.pages(kind, limit=PAGE_OBJECTS)) as pages:
             async for page in pages:
@@ -113,7 +113,7 @@ class Rewriter:
             failure = failures.exceptions[0]
         if failure is not None:
             raise failure
-        self._last = _key(objects[-1])
+        self._last_rewritten_key = _key(objects[-1])
         self.state = replace(self.state, done=self.state.done + len(objects), error="")
 
     def _report(self, **changes: Any) -> None:

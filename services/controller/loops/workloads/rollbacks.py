@@ -1,5 +1,8 @@
 """Adds automatic rollback to the Deployment, StatefulSet and DaemonSet controllers.
 
+Automatic rollback is a feature of Pybernetes: if the rollout of a workload that has opted in by
+annotation fails, its previous pod template is restored.
+
 The state machine is in `core/workloads/rollback.py`, which is imported on first use. It is pure, so
 it raises `LookupNeeded` when it needs an object or a dry run. This module then makes the API call
 and runs it again.
@@ -81,16 +84,16 @@ class Rollbacks:
     def is_enabled(self, owner: Object) -> bool:
         """Whether the workload's annotation, or else its namespace's, turns rollback on."""
         meta = owner.metadata
-        value = meta.annotations.get(ENABLED) or self._namespace_annotations(meta.namespace).get(
-            ENABLED
-        )
+        own_value = meta.annotations.get(ENABLED)
+        value = own_value or self._namespace_annotations(meta.namespace).get(ENABLED)
         return value == "true"
 
     async def _decide(self, kind_observed: Any) -> Iterator[Action]:
         """Return the actions for a workload, given the `Observed` of its kind's reconciler."""
         owner = kind_observed.owner
         meta = owner.metadata
-        if meta.deletion_timestamp or not (STATE in meta.annotations or self.is_enabled(owner)):
+        has_rollback_state = STATE in meta.annotations
+        if meta.deletion_timestamp or not (has_rollback_state or self.is_enabled(owner)):
             return self._reconcile(kind_observed)
         from ...core.workloads import rollback, rollback_actions, rollback_kinds
         from ...core.workloads.rollback_inputs import LookupNeeded
@@ -114,6 +117,7 @@ class Rollbacks:
                     step,
                     lambda workload: self._reconcile(replace(kind_observed, owner=workload)),
                 )
+            # The request is a set of objects to read, or else a write to try as a dry run.
             if isinstance(request, set):
                 for reference in request:
                     observed.inputs.objects[reference] = await self._get(meta.namespace, reference)

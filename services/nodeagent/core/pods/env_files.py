@@ -7,8 +7,10 @@ import re
 from typing import Final
 
 _BLANK: Final = re.compile(r"[ \t]*(?:#[^\n]*)?(?:\n|$)")
+"""A line that is empty or only a comment."""
 _NAME: Final = re.compile(r"[ \t]*(?P<key>[^=\s]+)(?P<space>[ \t]*)=")
 _VALUE: Final = re.compile(r"'(?P<text>[^']*)'[ \t]*(?:#[^\n]*)?(?:\n|$)")
+"""A quoted value and the rest of its last line, which may have a comment."""
 _EMPTY_VALUE: Final = re.compile(r"[ \t][^\n]*(?:\n|$)")
 """Whitespace after `=` means an empty value; the rest of the line is ignored."""
 

@@ -107,14 +107,16 @@ class Plan:
     """Why the node is terminating the pod, if it is."""
 
     def during(self, running: "Plan") -> "Plan":
-        """Return this plan as an interim status shows it, while the plan `running` is performed.
+        """Return this plan, adjusted for a status that is reported while `running` is performed.
 
-        A container that is being replaced is shown as waiting, because the API server would not let
-        it leave the state `terminated`.
+        Such a status never shows the pod as ended. A container that is being replaced is shown as
+        waiting, because the API server would not let it leave the state `terminated`.
         """
         stopped = {step.name for step in running.steps if isinstance(step, StopContainer)}
         started = {step.name for step in running.steps if isinstance(step, StartContainer)}
-        waiting = dict.fromkeys(stopped & started, ("ContainerCreating", "")) | {**self.waiting}
+        replaced = stopped & started
+        waiting = dict.fromkeys(replaced, ("ContainerCreating", ""))
+        waiting.update(self.waiting)
         return replace(self, terminal="", ending=None, waiting=waiting)
 
 

@@ -93,7 +93,11 @@ def for_pressure(
     resource = RESOURCES.get(first.signal, STORAGE)
 
     def rank(pod: Pod) -> tuple[bool, bool, int, int]:
-        """Order by missing stats, usage above requests, priority, then size of the excess."""
+        """Return a key that is lowest for the pod to evict.
+
+        Pods without stats come first, then those above their request. Ties go to the lowest
+        priority, and then to the largest excess.
+        """
         usage = stats.get(pod.metadata.uid)
         priority = pod.spec.priority or 0
         if usage is None:
@@ -174,11 +178,13 @@ def _usage_of(usage: PodStats, signal: str, *, has_image_fs: bool) -> int:
         return _working_set_bytes(usage)
     if resource == PIDS:
         return (usage.process_stats.process_count or 0) if usage.process_stats else 0
-    is_image_fs = signal in _IMAGE_FS_SIGNALS
+    is_image_fs_signal = signal in _IMAGE_FS_SIGNALS
+    counts_writable_layers = is_image_fs_signal or not has_image_fs
+    counts_logs_and_volumes = not is_image_fs_signal or not has_image_fs
     parts: list[FsStats | None] = []
-    if not has_image_fs or is_image_fs:
+    if counts_writable_layers:
         parts += [container.rootfs for container in usage.containers]
-    if not has_image_fs or not is_image_fs:
+    if counts_logs_and_volumes:
         parts += [*(container.logs for container in usage.containers), *usage.volumes]
     if resource == INODES:
         return sum(part.inodes_used or 0 for part in parts if part)
@@ -226,7 +232,10 @@ def _annotations(resource: str, offenders: Sequence[_Offender]) -> dict[str, str
 
 
 def _over_requests(pod: Pod, resource: str, usage: PodStats) -> Iterator[_Offender]:
-    """Yield the pod and containers whose usage exceeds their requests."""
+    """Yield the containers whose usage exceeds their requests.
+
+    Under memory pressure, a pod with a pod-level request comes first, whatever its usage.
+    """
     pod_requests = pod.spec.resources.requests if pod.spec.resources else {}
     if resource == MEMORY and MEMORY in pod_requests:
         used = _working_set_bytes(usage)

@@ -228,6 +228,7 @@ def _profile(profile: str, localhost_ref: str) -> pb.SecurityProfile:
 
 
 def _apparmor(security: Security) -> str:
+    """Return the AppArmor profile in the form of CRI's older string field."""
     builtin: Mapping[str, str] = {UNCONFINED: "unconfined", RUNTIME_DEFAULT: "runtime/default"}
     return builtin.get(security.apparmor, f"localhost/{security.apparmor}")
 

@@ -182,12 +182,13 @@ class PodFiles:
         return [Container(directory / str(attempt)) for attempt in attempts]
 
     def outdated_runs(self, name: str, attempt: int) -> list[Container]:
-        """Return the runs to remove before starting `attempt`: all but the previous one.
+        """Return the runs to remove before starting `attempt`: all but the newest one.
 
-        They include a leftover of `attempt` itself, from a start that failed.
+        That one is removed too if it is a leftover of `attempt` itself, from a start that failed.
         """
         runs = self.runs(name)
-        kept = [run for run in runs[-KEPT_RUNS + 1 :] if run.path.name != str(attempt)]
+        newest = runs[-(KEPT_RUNS - 1) :]  # the new run will be one of those kept
+        kept = [run for run in newest if run.path.name != str(attempt)]
         return [run for run in runs if run not in kept]
 
     def run(self, name: str, attempt: int) -> Container:
@@ -200,7 +201,7 @@ class PodFiles:
             yield from self.runs(container)
 
     def storage(self) -> dict[str, Storage]:
-        """Return the disk usage of each container."""
+        """Return the disk usage of each container: its newest writable layer, and all its logs."""
         by_container = {SHARED: Storage(files_usage(self.path / name for name in ETC))}
         for run in self.all_runs():
             before = by_container.get(run.path.parent.name, Storage())
@@ -236,7 +237,7 @@ def _observe_run(run: Container) -> ContainerRun | None:
     is_running = run.is_alive(state)
     if not (run.path / "spec.json").exists():
         return None
-    uid, _, name, attempt = run.path.parts[-4:]
+    uid, _, name, attempt = run.path.parts[-4:]  # UID/containers/NAME/ATTEMPT
     image = labels.get("image", "")
     observed = ContainerRun(
         name=name,

@@ -59,6 +59,7 @@ def _allowed_origin(cors: Cors, request: Request) -> bytes | None:
     if not (origin := value_of(request.headers, b"origin")):
         return None
     text = canonical_origin(origin.decode("latin-1"))
+    # A `*` in a pattern stands for one DNS label in ingress-nginx, and for any number in HTTPRoute.
     wildcard = _LABEL if cors.is_nginx else _LABELS
     for pattern in cors.origins:
         if pattern in ("*", text):

@@ -13,13 +13,16 @@ FORMATS: Final = (
 
 _PLAIN: Final = b"{PLAIN}"
 _SHA_CRYPT: Final = rb"\$(rounds=[1-9][0-9]{3,4}\$)?[./A-Za-z0-9]{0,16}\$"
+"""The optional rounds, 1000 to 99999, and the salt."""
 _SCHEMES: Final = {
     "apr_md5_crypt": rb"\$apr1\$[./A-Za-z0-9]{0,8}\$[./A-Za-z0-9]{22}",
     "md5_crypt": rb"\$1\$[./A-Za-z0-9]{0,8}\$[./A-Za-z0-9]{22}",
     "sha256_crypt": rb"\$5" + _SHA_CRYPT + rb"[./A-Za-z0-9]{43}",
     "sha512_crypt": rb"\$6" + _SHA_CRYPT + rb"[./A-Za-z0-9]{86}",
+    # The cost, 4 to 14; a salt of 22 characters, whose last holds only two bits; the digest.
     "bcrypt": rb"\$2[aby]\$(0[4-9]|1[0-4])\$[./A-Za-z0-9]{21}[.Oeu][./A-Za-z0-9]{31}",
     "ldap_sha1": rb"\{SHA\}[+/A-Za-z0-9]{27}=",
+    # Base64 of the digest and the salt: 8 to 12 groups of four characters.
     "ldap_salted_sha1": rb"\{SSHA\}(?=(.{4}){8,12}$)[+/A-Za-z0-9]{32,}={0,2}",
 }
 """The pattern of a hash, by the name of passlib's scheme."""

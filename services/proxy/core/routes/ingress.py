@@ -132,12 +132,13 @@ def _settings(
     owner = f"Ingress {meta.namespace}/{meta.name}"
     try:
         settings = annotations.parse(owner, meta, destinations, secrets)
-    except Unread:
+    except Unread:  # a Secret that it needs has not been read yet
         settings = _closed_settings(ingress)
     except Invalid as error:
         effect = "the canary gets no requests" if is_canary(ingress) else "all requests get 503"
         problems.append(Problem(error.problem.reason, f"{error}; {effect}"))
         settings = _closed_settings(ingress)
+    # An unsupported annotation restricts access, so refuse every request.
     if ingress_annotations.restricting(meta.annotations):
         return replace(settings, template=Rule(owner=owner, status=403, is_protected=True))
     return settings

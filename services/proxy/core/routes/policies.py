@@ -1,4 +1,8 @@
-"""Parses the ingress-nginx annotations for CORS, canaries and cookie affinity."""
+"""Parses the ingress-nginx annotations for CORS, canaries and cookie affinity.
+
+`read(name, parse, default)` returns the parsed value of an Ingress's annotation
+`nginx.ingress.kubernetes.io/NAME`, or the default if it is absent.
+"""
 
 from typing import Final
 
@@ -17,6 +21,7 @@ _CORS_HEADERS: Final = (
     "Range,Authorization"
 )
 _CORS_MAX_AGE_S: Final = 1_728_000
+# `*`, `null`, or SCHEME://HOST[:PORT], where HOST may be `*` or start with `*.`.
 _check_origin_form: Final = values.matching(
     r"\*|null|[a-z][a-z0-9+.-]*://(\*|(\*\.)?[\w.-]+)(:[0-9]+)?", "an origin, such as https://a.org"
 )

@@ -3,10 +3,13 @@
 This speeds up any plugin with `pod_key` and `node_key` in large clusters. For TaintToleration, say,
 nodes with the same taints are one group, or "kind". Its result is cached by the pod's key (the
 tolerations), and spread over an array with one entry per node.
+
+For example, if four nodes are in the groups [0, 1, 0, 0], and the groups' scores are [10, 30], the
+nodes' scores are [10, 30, 10, 10]. The `Table` has one row for each node.
 """
 
 from collections import OrderedDict
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 from typing import Any
 
 import numpy as np
@@ -35,6 +38,7 @@ class _Results:
     values: Ints
     """For each group: its score, or its index in `reasons`, or `_UNKNOWN`."""
     reasons: list[Rejection | None]
+    """The filter's rejections. The first item is None, so the index 0 means that a group passes."""
 
 
 class GroupedForm:
@@ -47,7 +51,10 @@ class GroupedForm:
         self._score_results: OrderedDict[Hashable, _Results] = OrderedDict()
 
     def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
-        """Reject nodes, calling the filter once per group."""
+        """Record in `filtered` which nodes the filter rejects, calling it once per group.
+
+        Always returns True, which tells the caller that it need not call the filter for each node.
+        """
         pod_key = self._plugin.pod_key(pod)
         if pod_key is not None:
 
@@ -62,15 +69,22 @@ class GroupedForm:
         return True
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
-        """Score nodes, calling the plugin once per group."""
+        """Score the nodes in `rows`, calling the plugin once per group.
+
+        If all get the same score, return that number instead of an array.
+        """
         groups, results = self._results(self._plugin.pod_key(pod), table, self._score_results)
         raw = _evaluate(groups, results, table, lambda node: self._plugin.score(pod, node))[rows]
-        is_same = (raw == raw[0]).all()
-        distinct, inverse = (raw[:1], 0) if is_same else np.unique(raw, return_inverse=True)
+        if (raw == raw[0]).all():
+            return self._normalise([int(raw[0])])[0]
+        distinct, positions = np.unique(raw, return_inverse=True)
+        normalised: Ints = np.array(self._normalise(distinct.tolist()), np.int64)
+        return normalised[positions]
+
+    def _normalise(self, distinct_scores: list[int]) -> list[int]:
         # `normalise` takes scores by node name; each distinct score stands in as one node.
-        normalised = self._plugin.normalise({str(score): score for score in distinct.tolist()})
-        scores = np.array([normalised[str(score)] for score in distinct.tolist()], np.int64)
-        return int(scores[0]) if is_same else scores[inverse]
+        by_name = self._plugin.normalise({str(score): score for score in distinct_scores})
+        return [int(by_name[str(score)]) for score in distinct_scores]
 
     def _results(
         self, pod_key: Hashable, table: Table, cache: OrderedDict[Hashable, _Results]
@@ -79,23 +93,26 @@ class GroupedForm:
         groups, codes = table.coded(self, self._plugin.node_key, with_pods=self._with_pods)
         results = cache.get(pod_key)
         if results is None or results.codes is not codes:
-            results = cache[pod_key] = _Results(codes, np.zeros(0, np.int64), [None])
+            results = _Results(codes, values=np.zeros(0, np.int64), reasons=[None])
+            cache[pod_key] = results
             if len(cache) > POD_KEYS_MAX:
                 cache.popitem(last=False)
         cache.move_to_end(pod_key)
-        if len(results.values) < len(codes):
+        if len(results.values) < len(codes):  # there are new groups; leave room for more
             new = np.full(2 * len(codes) - len(results.values), _UNKNOWN, np.int64)
             results.values = np.concatenate((results.values, new))
         return groups, results
 
 
-def _evaluate(groups: Ints, results: _Results, table: Table, evaluate: Any) -> Ints:
-    """Return the result for each node, evaluating groups that are not cached yet."""
+def _evaluate(
+    groups: Ints, results: _Results, table: Table, evaluate: Callable[[NodeInfo], int]
+) -> Ints:
+    """Return the result for each node. A group without one is evaluated on its first node."""
     values: Ints = results.values[groups]
-    (unknown,) = (values == _UNKNOWN).nonzero()
-    if len(unknown):
-        new, first = np.unique(groups[unknown], return_index=True)
-        for group, index in zip(new.tolist(), first.tolist(), strict=True):
-            results.values[group] = evaluate(table.nodes[unknown[index]])
+    (unknown_rows,) = (values == _UNKNOWN).nonzero()
+    if len(unknown_rows):
+        new_groups, first_indexes = np.unique(groups[unknown_rows], return_index=True)
+        for group, index in zip(new_groups.tolist(), first_indexes.tolist(), strict=True):
+            results.values[group] = evaluate(table.nodes[unknown_rows[index]])
         values = results.values[groups]
     return values

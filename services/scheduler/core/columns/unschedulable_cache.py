@@ -42,8 +42,8 @@ class UnschedulableCache:
 
         The pod must not be nominated.
         """
-        # extended resources may be backed by DRA
-        if not (pod.claims or disks_of(pod) or any("/" in name for name in pod.requests)):
+        has_extended_resources = any("/" in name for name in pod.requests)  # DRA may back them
+        if not (pod.claims or disks_of(pod) or has_extended_resources):
             self._results[_cache_key(pod, profile)] = result
 
 

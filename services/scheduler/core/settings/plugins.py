@@ -99,6 +99,7 @@ def multi_point_plugins(defaults: tuple[PluginRef, ...], plugins: Plugins) -> tu
     """
     plugin_set = plugins.multi_point
     configured = {plugin.name: plugin for plugin in plugin_set.enabled}
+    # A configured plugin takes the place of the default of the same name. The others follow.
     merged = [
         configured.pop(plugin.name, plugin)
         for plugin in defaults
@@ -123,6 +124,7 @@ def enabled_at(
         for plugin in multi_point
         if implements(plugin.name, point) and not plugin_set.disables(plugin.name)
     }
-    ordered = {name: plugin for name, plugin in explicit.items() if name in inherited}
-    ordered |= {name: plugin for name, plugin in inherited.items() if name not in explicit}
-    return {name: plugin.weight or 1 for name, plugin in (ordered | explicit).items()}
+    first = {name: plugin for name, plugin in explicit.items() if name in inherited}
+    middle = {name: plugin for name, plugin in inherited.items() if name not in explicit}
+    last = {name: plugin for name, plugin in explicit.items() if name not in inherited}
+    return {name: plugin.weight or 1 for name, plugin in (first | middle | last).items()}

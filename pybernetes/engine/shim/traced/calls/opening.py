@@ -41,6 +41,11 @@ ACCESS_BY_OPEN_MODE = {
 
 
 def _open(where: FileArgument, root: Root, thread: Thread, flags: int | None = None) -> Action:
+    """Check an open call as the kernel would in a container, and redirect it to the host's file.
+
+    `where` says which of the call's arguments name the file. `flags` is given for creat(2), which
+    has no such argument.
+    """
     if flags is None:
         flags = thread.arguments[where.path_index + 1]
     if flags & os.O_PATH:  # such a call neither creates a file nor reaches its content
@@ -50,7 +55,7 @@ def _open(where: FileArgument, root: Root, thread: Thread, flags: int | None = N
     file, arguments = find_file(root, thread, where, follow=follow)
     status = file.status_if_exists
 
-    created_in = None
+    created_in = None  # the directory in which the call creates a file, if it does
     if must_be_new or (flags & os.O_CREAT and status is None):
         created_in = require_creatable(root, thread, file)
     elif status is None:
@@ -63,11 +68,12 @@ def _open(where: FileArgument, root: Root, thread: Thread, flags: int | None = N
         created_in = file
     elif file.path.startswith(b"/proc/") and (content := emulated_content(root, thread, file.path)):
         return _open_in_memory(thread, where, flags, content)
-    elif flags & (os.O_ACCMODE | os.O_TRUNC):
+    elif flags & (os.O_ACCMODE | os.O_TRUNC):  # a write, because O_RDONLY is 0
         arguments |= _prepare_for_writing(root, thread, file, where, flags)
     elif not flags & os.O_PATH:
         file.require_access(thread.credentials, os.R_OK)
 
+    # If several mounts show a file, its host path does not tell through which one it was opened.
     ambiguous_mount = None
     if root.overlapping_mounts:
         mount_point = root.mount_point_of(file.path)

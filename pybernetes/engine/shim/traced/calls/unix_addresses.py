@@ -30,7 +30,7 @@ class _BoundSocket(NamedTuple):
 
 
 class UnixAddresses:
-    """The aliases of one tracer."""
+    """Translates socket addresses for one tracer, and remembers the aliases of bound sockets."""
 
     def __init__(self, root: Root) -> None:
         self._root = root
@@ -80,6 +80,11 @@ class UnixAddresses:
         return sockaddr.with_unix_path(real, directory + b"/" + alias["name"])
 
     def _open_alias(self, thread: Thread, host_path: bytes) -> bytes:
+        """Return an alias of a socket's path.
+
+        The directory's descriptor is only lent to the thread: it is closed after the system call,
+        unless `keep_lent_descriptor` takes it over.
+        """
         directory, name = os.path.split(host_path)
         directory_link = thread.lend_descriptor(os.open(directory, os.O_PATH | os.O_DIRECTORY))
         alias = directory_link + b"/" + name

@@ -1,5 +1,9 @@
 """A compiled ValidatingAdmissionPolicy.
 
+A `Run` evaluates expressions that share one cost budget. A `Fault` is an expression that could not
+be evaluated, which the policy's failurePolicy may ignore. `OutOfBudget` is a fault that ends the
+whole evaluation.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/validating.
 """
 
@@ -82,6 +86,7 @@ class ValidatingPolicy:
         """Evaluate the policy against a request's CEL variables."""
         policy_result = PolicyResult()
         try:
+            # Match conditions have a budget of their own, and do not see the Namespace.
             run = Run({**values, "namespaceObject": None}, self._variables, CONDITIONS_BUDGET)
             if not is_met(self._conditions, run, ignores_faults=self.ignores_faults):
                 return policy_result
