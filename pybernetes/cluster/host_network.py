@@ -73,7 +73,7 @@ def route_restrictions(spec: ClusterSpec) -> list[Restriction]:
     if not outcome:
         return []
     cause = f"packets for pods {outcome} because of a routing rule (see `ip rule`)"
-    # Priority 0, because the proxy has already tried such a rule with priority 1.
+    # Priority 0, because the proxy's own rule of this kind goes no lower than 1.
     fix = f"sudo ip rule add to {spec.pod_cidr} lookup main priority 0"
     return [Restriction(cause, fix)]
 

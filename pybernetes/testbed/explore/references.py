@@ -285,9 +285,8 @@ class Baseline:
         ignores = self._shared.ignores
         if unmet := await run.wait_for_assertions():
             raise Stuck(unmet[0])
-        repeated_write = await run.wait_until_idle(quiet_s)
-        if repeated_write is not None:
-            self.repeats_writes = True
+        # The wait returns a write that the operator keeps repeating, if there is one.
+        self.repeats_writes |= await run.wait_until_idle(quiet_s) is not None
         self._idle_at[run] = time.monotonic()
         if "kopf" in " ".join(run.operator.command) or run.observer.has_seen_kopf:
             self._is_kopf = True

@@ -136,8 +136,7 @@ def _parent_cell(address: Json) -> str:
 
 
 def _address_name_errors(value: str) -> names.Messages:
-    canonical = True  # passed by position, because the function is memoized
-    return ips.address_errors(value, canonical)
+    return ips.address_errors(value, canonical=True)
 
 
 class IpAddresses(Strategy):
