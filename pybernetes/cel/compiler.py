@@ -3,6 +3,12 @@
 Each node becomes a closure that takes the frame. A frame is a list: `frame[0]` is the remaining
 cost budget, and each variable has a slot after it.
 
+For example, `self.replicas > 1` becomes roughly `lambda frame: frame[1]["replicas"] > 1`.
+
+Variables hold JSON trees, in which a timestamp, for example, is still a string. Such a scalar is
+*converted* to its CEL value when it is read. The items of a list or map are converted only when the
+list or map is used as a whole (`compile_value`).
+
 Unconditional costs are summed at compile time and charged up front; costs that depend on values or
 branches are charged at run time. Source: cel-go interpreter/runtimecost.go and decorators.go, with
 the options of Kubernetes.
@@ -50,7 +56,10 @@ class Code(NamedTuple):
     """The minimum cost of one evaluation."""
     constant: bool = False
     path: bool = False
-    """Whether this is a variable or attribute path, which costs one less as a branch or index."""
+    """Whether this reads a variable, or a field or an item of something, as `a.b[0]` does.
+
+    In cel-go, starting such a path costs 1, and each step costs 1 more.
+    """
 
 
 class Compiled(NamedTuple):
@@ -63,7 +72,7 @@ class Compiled(NamedTuple):
     size: int
     """The number of slots in a frame."""
     shares: bool
-    """Whether the result can hold lists and maps that belong to the program."""
+    """Whether the result may contain a constant list or map, which all evaluations share."""
 
 
 def compile_tree(tree: Node, scope: Scope) -> Compiled:
@@ -86,6 +95,7 @@ class _Compiler:
         self.slots: dict[str, int] = {}
         """The frame slots of the variables that the expression references."""
         self.locals: dict[str, int] = {}
+        """The frame slots of the loop and `cel.bind` variables that are in scope."""
         self.size = 1
         self.shares = False
 
@@ -141,22 +151,27 @@ class _Compiler:
         return Code(access.variable(slot, node.type), 1, path=True)
 
     def compile_select(self, node: Select) -> Code:
+        """Compile `a.b`, `a.?b` or `has(a.b)`."""
         if not node.field and isinstance(node.operand, Name):  # a qualified name
             return self.compile_name(node.operand)
         operand = self.compile(node.operand)
-        kind = node.operand.type
+        operand_type = node.operand.type
         key = node.key
-        inner = kind.parameters[0] if kind.kind == "optional" else kind
+        unwrapped_type = (
+            operand_type.parameters[0] if operand_type.kind == "optional" else operand_type
+        )
         run = operand.run
         if node.test:
-            of_object = inner.kind == "object"
+            of_object = unwrapped_type.kind == "object"
             return Code(
                 lambda frame: access.has(run(frame), key, of_object=of_object), operand.cost
             )
-        cost = operand.cost + (1 if operand.path else 2)
-        if node.optional or kind.kind == "optional":
-            return Code(_optional_field(run, key, inner, node.type.parameters[0]), cost, path=True)
-        if kind.kind == "object":
+        cost = _cost_with_step(operand)
+        if node.optional or operand_type.kind == "optional":
+            return Code(
+                _optional_field(run, key, unwrapped_type, node.type.parameters[0]), cost, path=True
+            )
+        if operand_type.kind == "object":
             slot = None
             if isinstance(node.operand, Name):
                 slot = self.locals.get(node.operand.name, self.slots.get(node.operand.name))
@@ -166,8 +181,10 @@ class _Compiler:
         return Code(_with_conversion(read, node.type), cost, path=True)
 
     def compile_call(self, node: Call) -> Code:
+        """Compile a call of a function or an operator."""
         if node.function in _INDEXES:
             return self.compile_index(node)
+        # `size` does not look at the items, and for equality they are converted below if needed.
         converts = node.function not in ("size", "_==_", "_!=_")
         codes = [
             self.compile_value(argument) if converts else self.compile(argument)
@@ -194,18 +211,19 @@ class _Compiler:
         return Code(run, cost + call_cost)
 
     def compile_index(self, node: Call) -> Code:
+        """Compile `a[b]` or `a[?b]`."""
         container, subscript = (self.compile(argument) for argument in node.arguments)
         run = container.run
         index = subscript.run
-        kind = node.arguments[0].type
-        cost = container.cost + _nested_cost(subscript) + (1 if container.path else 2)
+        container_type = node.arguments[0].type
+        cost = _cost_with_step(container) + _nested_cost(subscript)
         if node.function == "_[?_]":
 
             def optional_item(frame: Frame) -> Optional:
                 return access.optional_item(run(frame), index(frame))
 
             return Code(_with_optional_conversion(optional_item, node.type), cost, path=True)
-        if kind.kind == "map" and node.arguments[1].type.kind == "string":
+        if container_type.kind == "map" and node.arguments[1].type.kind == "string":
 
             def entry(frame: Frame) -> Any:
                 key = index(frame)
@@ -222,12 +240,14 @@ class _Compiler:
         return Code(_with_conversion(item, node.type), cost, path=True)
 
     def compile_logic(self, node: Logic) -> Code:
+        """Compile `&&` or `||`. Only the first term is always evaluated, and charged up front."""
         codes = [self.compile(term) for term in node.terms]
         terms = [Operand(code.run, code.cost) for code in codes]
         all_bool = all(term.type.kind == "bool" for term in node.terms)
         return Code(logic(terms, stop_at=node.is_or, is_bool=all_bool), codes[0].cost)
 
     def compile_choice(self, node: Choice) -> Code:
+        """Compile `a ? b : c`."""
         test = self.compile(node.test)
         yes = self.compile_value(node.yes)
         no = self.compile_value(node.no)
@@ -268,6 +288,7 @@ class _Compiler:
         return Code(lambda frame: _build_map(frame, parts), cost)
 
     def compile_make(self, node: Make) -> Code:
+        """Compile the construction of an object, such as `Object.spec{replicas: 3}`."""
         codes = self.compile_entries(node.fields)
         parts = [
             (entry.key, code.run, entry.optional)
@@ -300,18 +321,18 @@ class _Compiler:
         """Compile a macro such as `all` or `map`, with the costs of its expansion in cel-go."""
         collection = self.compile(node.range)
         slots = {name: self.allocate_slot() for name in node.names}
-        indexes = tuple(slots.values())
+        variable_slots = tuple(slots.values())
         test = self.compile_within(slots, node.test) if node.test else None
         cost = collection.cost + 1
         if node.macro in ("all", "exists") and test:
             is_exists = node.macro == "exists"
             iteration_cost = loops.EXISTS_STEP if is_exists else loops.ALL_STEP
-            iterate = loops.steps(collection.run, indexes, iteration_cost + test.cost)
+            iterate = loops.steps(collection.run, variable_slots, iteration_cost + test.cost)
             run = loops.quantifier(
                 iterate, test.run, stop_at=is_exists, exit_cost=iteration_cost - 1
             )
             return Code(run, cost)
-        iterate = loops.steps(collection.run, indexes, test.cost if test else 0)
+        iterate = loops.steps(collection.run, variable_slots, test.cost if test else 0)
         if node.macro == "exists_one" and test:
             return Code(loops.exactly_one(iterate, test.run), cost + 1)
         # `filter` has no step: its result is the item itself.
@@ -319,13 +340,14 @@ class _Compiler:
         step = self.compile_within(slots, step_node)
         filter_by = test.run if test else None
         if node.macro in ("transformMap", "transformMapEntry"):
-            key = indexes[0] if node.macro == "transformMap" else None
-            step_cost = step.cost + (3 if key else 2)
-            return Code(loops.mapping(iterate, filter_by, key, step.run, step_cost), cost)
+            key_slot = variable_slots[0] if node.macro == "transformMap" else None
+            step_cost = step.cost + (3 if key_slot else 2)
+            return Code(loops.mapping(iterate, filter_by, key_slot, step.run, step_cost), cost)
         step_cost = step.cost + loops.APPEND_COST + (0 if step.constant else LIST_CREATE_COST)
         return Code(loops.listing(iterate, filter_by, step.run, step_cost), cost)
 
     def compile_bind(self, node: Bind) -> Code:
+        """Compile `cel.bind(name, value, body)`, `value.optMap(name, body)` or `optFlatMap`."""
         value = self.compile(node.value)
         slot = self.allocate_slot()
         body = self.compile_within({node.name: slot}, node.body)
@@ -358,8 +380,13 @@ def _constant(value: Any) -> Code:
     return Code(lambda frame: value, 0, constant=True)
 
 
+def _cost_with_step(operand: Code) -> int:
+    """Return the cost of an operand and of reading one of its fields or items; see `Code.path`."""
+    return operand.cost + (1 if operand.path else 2)
+
+
 def _nested_cost(code: Code) -> int:
-    """Return the cost of a subexpression that is an index, or a branch of `? :`."""
+    """Return the cost of an index or a branch of `? :`, where starting a path is free."""
     return code.cost - 1 if code.path else code.cost
 
 
@@ -405,6 +432,7 @@ def _entry_reader(run: Run, key: str) -> Run:
 
 
 def _optional_field(run: Run, key: str, operand_type: CelType, kind: CelType) -> Run:
+    """Return the closure for `a.?key`. An object's field that is null counts as absent."""
     if operand_type.kind != "object":
         return _with_optional_conversion(
             lambda frame: access.optional_item(run(frame), key), optional_of(kind)

@@ -4,6 +4,18 @@ The parser's methods are named for the part of the grammar that they parse. Its 
 imitate ANTLR, which cel-go uses: a token is "extraneous" if parsing can go on without it, and
 otherwise "mismatched". `expecting` is the list of tokens that such a message names.
 
+From the lowest precedence to the highest, the methods call each other in this order:
+
+    expression   a ? b : c
+    logic        a || b, a && b
+    binary       a < b, a + b, a * b
+    unary        !a, -a
+    member       a.b, a.f(b), a[b], A{b: c}
+    primary      names, f(a), literals, (a), [a], {a: b}
+
+The `at` of a token or a node is its offset in the text. An operator becomes a call of a function
+such as `_+_`.
+
 Source: the grammar of cel-go, parser/gen/CEL.g4.
 """
 
@@ -24,6 +36,7 @@ DEPTH_MAX: Final = 250
 """Maximum nesting depth, as in cel-go."""
 
 _LEVELS: Final = (("<", "<=", ">=", ">", "==", "!=", "in"), ("+", "-"), ("*", "/", "%"))
+"""The binary operators, from the lowest precedence to the highest."""
 _OPERATORS: Final = {
     sign: (level, "@in" if sign == "in" else f"_{sign}_")
     for level, signs in enumerate(_LEVELS)
@@ -51,13 +64,14 @@ _EXPRESSION_STARTS: Final = frozenset(
         "IDENTIFIER",
     )
 )
-_NAMED: Final = ", NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}"
-_EXPRESSION: Final = "{'[', '{', '(', '.', '-', '!', 'true', 'false', 'null'" + _NAMED
-_FIELD: Final = "{'}', ',', '?', IDENTIFIER, ESC_IDENTIFIER}"
+# Values of `expecting`, spelled exactly as in cel-go's error messages.
+_NAMED_TOKENS: Final = ", NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}"
+_EXPECT_EXPRESSION: Final = "{'[', '{', '(', '.', '-', '!', 'true', 'false', 'null'" + _NAMED_TOKENS
+_EXPECT_FIELD: Final = "{'}', ',', '?', IDENTIFIER, ESC_IDENTIFIER}"
 _AFTER_BRACKET: Final = {
-    ")": "{'[', '{', '(', ')', '.', '-', '!', 'true', 'false', 'null'" + _NAMED,
-    "]": "{'[', ']', '{', '(', '.', ',', '-', '!', '?', 'true', 'false', 'null'" + _NAMED,
-    "}": "{'[', '{', '}', '(', '.', ',', '-', '!', '?', 'true', 'false', 'null'" + _NAMED,
+    ")": "{'[', '{', '(', ')', '.', '-', '!', 'true', 'false', 'null'" + _NAMED_TOKENS,
+    "]": "{'[', ']', '{', '(', '.', ',', '-', '!', '?', 'true', 'false', 'null'" + _NAMED_TOKENS,
+    "}": "{'[', '{', '}', '(', '.', ',', '-', '!', '?', 'true', 'false', 'null'" + _NAMED_TOKENS,
 }
 """The tokens that may follow an opening bracket, as listed in error messages."""
 
@@ -103,8 +117,8 @@ class _Parser:
     def parse_all(self) -> Node:
         tree = self.expression()
         if self.next.kind != "<EOF>":
-            alone = self.tokens[-1].kind == "<EOF>"
-            self.syntax_error("<EOF>", "extraneous" if alone else "mismatched")
+            is_last_token = self.tokens[-1].kind == "<EOF>"
+            self.syntax_error("<EOF>", "extraneous" if is_last_token else "mismatched")
         return tree
 
     def syntax_error(self, expecting: str, error_kind: str = "mismatched") -> None:
@@ -127,6 +141,7 @@ class _Parser:
         return True
 
     def expect(self, kind: str, expecting: str = "") -> Token:
+        """Take a token of this kind. Report and skip one stray token before it, or else abort."""
         if self.next.kind != kind:
             if self.tokens and self.tokens[-1].kind == kind:
                 self.syntax_error(expecting or f"'{kind}'", "extraneous")
@@ -136,7 +151,7 @@ class _Parser:
                 raise _Aborted
         return self.take()
 
-    def expression(self, expecting: str = _EXPRESSION) -> Node:
+    def expression(self, expecting: str = _EXPECT_EXPRESSION) -> Node:
         test = self.logic(expecting)
         if self.next.kind != "?":
             return test
@@ -145,24 +160,28 @@ class _Parser:
         self.expect(":")
         return Choice(at=offset, test=test, yes=yes, no=self.expression())
 
-    def logic(self, expecting: str = _EXPRESSION) -> Node:
+    def logic(self, expecting: str = _EXPECT_EXPRESSION) -> Node:
         """Parse `a && b || c && d`; one method handles both levels to save stack frames."""
-        options: list[Node] = []
-        offset = or_offset = -1
+        alternatives: list[Node] = []
+        and_offset = or_offset = -1
         while True:
             terms = [self.binary(0, expecting)]
             while self.next.kind == "&&":
-                offset = self.take().at
+                and_offset = self.take().at
                 terms.append(self.binary(0))
-            options.append(
-                terms[0] if len(terms) == 1 else Logic(at=offset, is_or=False, terms=terms)
+            alternatives.append(
+                terms[0] if len(terms) == 1 else Logic(at=and_offset, is_or=False, terms=terms)
             )
             if self.next.kind != "||":
                 break
             or_offset = self.take().at
-        return options[0] if len(options) == 1 else Logic(at=or_offset, is_or=True, terms=options)
+        return (
+            alternatives[0]
+            if len(alternatives) == 1
+            else Logic(at=or_offset, is_or=True, terms=alternatives)
+        )
 
-    def binary(self, level: int, expecting: str = _EXPRESSION) -> Node:
+    def binary(self, level: int, expecting: str = _EXPECT_EXPRESSION) -> Node:
         left = self.unary(expecting)
         return self.operators(left, level) if self.next.kind in _OPERATORS else left
 
@@ -183,7 +202,7 @@ class _Parser:
         self.issues.report(-1, f"expression recursion limit exceeded: {DEPTH_MAX}")
         return _Aborted()
 
-    def unary(self, expecting: str = _EXPRESSION) -> Node:
+    def unary(self, expecting: str = _EXPECT_EXPRESSION) -> Node:
         sign = self.next
         if sign.kind not in ("!", "-"):
             return self.member(self.primary(expecting))
@@ -195,7 +214,7 @@ class _Parser:
             self.take()
             count += 1
         operand = self.member(self.primary())
-        if count % 2 == 0:
+        if count % 2 == 0:  # `!!a` and `--a` are `a`
             return operand
         return Call(at=sign.at, function=f"{sign.kind}_", arguments=[operand])
 
@@ -206,15 +225,7 @@ class _Parser:
             if token.kind == ".":
                 self.take()
                 optional = self.accept("?")
-                name = self.next
-                if name.kind not in ("IDENTIFIER", "ESC_IDENTIFIER"):
-                    if name.kind in _KEYWORD_LITERALS:
-                        self.syntax_error("IDENTIFIER")
-                    else:
-                        problem = f"no viable alternative at input '.{name.text}'"
-                        self.issues.report(name.at, f"Syntax error: {problem}")
-                    raise _Aborted
-                self.take()
+                name = self.member_name()
                 if self.next.kind == "(" and name.kind == "IDENTIFIER" and not optional:
                     offset = self.take().at
                     node = self.call(offset, name.text, [node, *self.arguments(")")], member=True)
@@ -230,14 +241,26 @@ class _Parser:
                 function = "_[?_]" if self.accept("?") else "_[_]"
                 node = Call(at=token.at, function=function, arguments=[node, self.expression()])
                 self.expect("]")
-            elif token.kind == "{" and (type_name := _qualified(node)):
+            elif token.kind == "{" and (type_name := _qualified_name(node)):
                 self.take()
                 node = Make(at=token.at, name=type_name, fields=self.fields())
             else:
                 return node
         raise self.report_too_deep()
 
-    def primary(self, expecting: str = _EXPRESSION) -> Node:
+    def member_name(self) -> Token:
+        """Take the name that follows a dot; abort if there is none."""
+        name = self.next
+        if name.kind in ("IDENTIFIER", "ESC_IDENTIFIER"):
+            return self.take()
+        if name.kind in _KEYWORD_LITERALS:
+            self.syntax_error("IDENTIFIER")
+        else:
+            problem = f"no viable alternative at input '.{name.text}'"
+            self.issues.report(name.at, f"Syntax error: {problem}")
+        raise _Aborted
+
+    def primary(self, expecting: str = _EXPECT_EXPRESSION) -> Node:
         if self.next.kind not in _EXPRESSION_STARTS or self.next.kind in ("-", "!"):
             self.unexpected(expecting)
         token = self.take()
@@ -273,6 +296,7 @@ class _Parser:
         raise _Aborted
 
     def name(self, token: Token) -> Node:
+        """Parse a variable or a function call, whose first token is taken: its name or a dot."""
         dot = ""
         if token.kind == ".":
             dot = "."
@@ -287,6 +311,7 @@ class _Parser:
         return self.call(offset, token.text, self.arguments(")"), member=False)
 
     def call(self, offset: int, function: str, arguments: list[Node], *, member: bool) -> Node:
+        """Return the node of a call, or its expansion if it is a macro such as `has` or `all`."""
         expanded = macros.expand(
             offset, function, arguments, self.issues, member=member, binds=self.binds
         )
@@ -325,7 +350,9 @@ class _Parser:
     def arguments(self, close: str) -> list[Node]:
         nodes: list[Node] = []
         while self.next.kind != close or nodes:  # after a comma, an argument must follow
-            nodes.append(self.expression(_AFTER_BRACKET[close] if not nodes else _EXPRESSION))
+            nodes.append(
+                self.expression(_AFTER_BRACKET[close] if not nodes else _EXPECT_EXPRESSION)
+            )
             if not self.accept(","):
                 break
         self.expect(close)
@@ -338,7 +365,9 @@ class _Parser:
             if not entries and self.accept(","):
                 break
             optional = self.accept("?")
-            entries.append(parse_entry(optional, _EXPRESSION if entries else _AFTER_BRACKET[close]))
+            entries.append(
+                parse_entry(optional, _EXPECT_EXPRESSION if entries else _AFTER_BRACKET[close])
+            )
             if not self.accept(","):
                 break
         self.expect(close)
@@ -361,7 +390,9 @@ class _Parser:
     def fields(self) -> list[Entry]:
         def parse_field(optional: bool, _: str) -> Entry:
             if self.next.kind not in ("IDENTIFIER", "ESC_IDENTIFIER"):
-                self.syntax_error(_FIELD, "extraneous" if len(self.tokens) > 1 else "mismatched")
+                self.syntax_error(
+                    _EXPECT_FIELD, "extraneous" if len(self.tokens) > 1 else "mismatched"
+                )
                 raise _Aborted
             name = self.take().text.strip("`")
             offset = self.expect(":").at
@@ -370,7 +401,7 @@ class _Parser:
         return self.comma_separated("}", parse_field)
 
 
-def _qualified(node: Node) -> str:
+def _qualified_name(node: Node) -> str:
     """Return the qualified name `a.b.c` if the node is a plain select chain, else ""."""
     names: list[str] = []
     while isinstance(node, Select) and not node.optional and not node.test:

@@ -3,6 +3,9 @@
 A type parameter stands for a type that is not known yet, such as `A` in `list(A)`. It is bound to a
 type when the two are first compared, and may later be widened, for example to `dyn`.
 
+For example, `[1] + [dyn(2)]` is checked against the signature `(list(A), list(A))`. The first
+argument binds `A` to `int`, and the second widens it to `dyn`.
+
 Source: cel-go checker/types.go.
 """
 
@@ -20,62 +23,66 @@ class Bindings:
 
     def __init__(self) -> None:
         self.bound: dict[str, CelType] = {}
-        self.trail: list[tuple[str, CelType | None]] = []
+        self._undo_log: list[tuple[str, CelType | None]] = []
         """Previous bindings, for rolling back a failed unification."""
-        self.fresh = 0
+        self._variable_count = 0
 
     def new(self) -> CelType:
         """Return a fresh type variable, e.g. for the items of `[]`."""
-        self.fresh += 1
-        return CelType("parameter", f"_var{self.fresh - 1}")
+        self._variable_count += 1
+        return CelType("parameter", f"_var{self._variable_count - 1}")
 
     def instance(self, types: Iterable[CelType]) -> list[CelType]:
-        """Instantiate a signature with fresh type variables."""
+        """Return a signature's types with a new type variable for each of its type parameters.
+
+        That keeps the `A` of one call apart from the `A` of another.
+        """
         fresh: dict[str, CelType] = {}
 
-        def renew(kind: CelType) -> CelType:
-            if kind.kind == "parameter":
-                if kind.name not in fresh:
-                    fresh[kind.name] = self.new()
-                return fresh[kind.name]
+        def renew(type_: CelType) -> CelType:
+            if type_.kind == "parameter":
+                if type_.name not in fresh:
+                    fresh[type_.name] = self.new()
+                return fresh[type_.name]
             return (
-                _with_parameters(kind, tuple(map(renew, kind.parameters)))
-                if kind.parameters
-                else kind
+                _with_parameters(type_, tuple(map(renew, type_.parameters)))
+                if type_.parameters
+                else type_
             )
 
-        return [renew(kind) for kind in types]
+        return [renew(type_) for type_ in types]
 
-    def resolved(self, kind: CelType, *, final: bool = False) -> CelType:
+    def resolved(self, type_: CelType, *, final: bool = False) -> CelType:
         """Substitute a type's bound parameters; unbound ones become `dyn` if `final`."""
-        while kind.kind == "parameter":
-            bound = self.bound.get(kind.name)
+        while type_.kind == "parameter":
+            bound = self.bound.get(type_.name)
             if bound is None:
-                return DYN if final else kind
-            kind = bound
-        if not kind.parameters:
-            return kind
+                return DYN if final else type_
+            type_ = bound
+        if not type_.parameters:
+            return type_
         return _with_parameters(
-            kind, tuple([self.resolved(parameter, final=final) for parameter in kind.parameters])
+            type_, tuple([self.resolved(parameter, final=final) for parameter in type_.parameters])
         )
 
     def fits(self, actual: Iterable[CelType], expected: Iterable[CelType]) -> bool:
         """Return whether the types are assignable to the expected ones; if so, bind parameters."""
-        self.trail.clear()
+        self._undo_log.clear()
         if all(map(self._fits, actual, expected)):
             return True
-        for name, bound in reversed(self.trail):
+        for name, bound in reversed(self._undo_log):
             if bound is None:
                 del self.bound[name]
             else:
                 self.bound[name] = bound
         return False
 
-    def _bind(self, name: str, kind: CelType) -> None:
-        self.trail.append((name, self.bound.get(name)))
-        self.bound[name] = kind
+    def _bind(self, name: str, type_: CelType) -> None:
+        self._undo_log.append((name, self.bound.get(name)))
+        self.bound[name] = type_
 
     def _fits(self, left: CelType, right: CelType) -> bool:
+        """Return whether two types are compatible, binding the parameters of either as needed."""
         if right.kind == "parameter":
             fits, was_bound = self._try_bind(left, right)
             if fits or was_bound:
@@ -95,27 +102,30 @@ class Bindings:
             return False
         return all(map(self._fits, left.parameters, right.parameters))
 
-    def _try_bind(self, kind: CelType, parameter: CelType) -> tuple[bool, bool]:
-        """Return whether a parameter can bind to a type, and whether it was already bound."""
-        if kind == parameter:
+    def _try_bind(self, type_: CelType, parameter: CelType) -> tuple[bool, bool]:
+        """Bind a parameter to a type, or widen its binding. Return `(fits, was_bound_before)`."""
+        if type_ == parameter:
             return True, True
-        bound = self.bound.get(parameter.name)
-        if bound is None:
-            free = not self._occurs(parameter, kind)
-            if free:
-                self._bind(parameter.name, kind)
-            return free, False
-        if kind == bound:
+        current = self.bound.get(parameter.name)
+        if current is None:
+            can_bind = not self._occurs(parameter, type_)
+            if can_bind:
+                self._bind(parameter.name, type_)
+            return can_bind, False
+        if type_ == current:
             return True, True
-        if not self._fits(kind, bound):
+        if not self._fits(type_, current):
             return False, True
-        general = more_general(kind, bound)
+        general = more_general(type_, current)
         if not self._occurs(parameter, general):
             self._bind(parameter.name, general)
         return True, True
 
     def _occurs(self, parameter: CelType, within: CelType) -> bool:
-        """Whether a type contains the parameter, which binding it would make infinite."""
+        """Return whether a type contains the parameter, as `list(A)` contains `A`.
+
+        Binding the parameter to such a type would make it infinite.
+        """
         if within.kind == "parameter":
             if within == parameter:
                 return True
@@ -124,10 +134,10 @@ class Bindings:
         return any(self._occurs(parameter, inner) for inner in within.parameters)
 
 
-def _with_parameters(kind: CelType, parameters: tuple[CelType, ...]) -> CelType:
-    if parameters == kind.parameters and all(map(is_, parameters, kind.parameters)):
-        return kind
-    return CelType(kind.kind, kind.name, parameters, kind.size_max, kind.fields, kind.keys)
+def _with_parameters(type_: CelType, parameters: tuple[CelType, ...]) -> CelType:
+    if parameters == type_.parameters and all(map(is_, parameters, type_.parameters)):
+        return type_
+    return CelType(type_.kind, type_.name, parameters, type_.size_max, type_.fields, type_.keys)
 
 
 def more_general(left: CelType, right: CelType) -> CelType:

@@ -83,6 +83,7 @@ def _admin_access(spec: ClusterSpec) -> "Access":
     from pybernetes.component.trust import TlsFiles
 
     namespace = "default"
-    with temporary_directory() as scratch, suppress(KubeconfigError):  # the user may have edited it
-        namespace = load(scratch, spec.kubeconfig, spec.context).namespace
+    # Only the namespace comes from the kubeconfig, which a user's edit may have made invalid.
+    with temporary_directory() as scratch_dir, suppress(KubeconfigError):
+        namespace = load(scratch_dir, spec.kubeconfig, spec.context).namespace
     return Access(f"{spec.api_address}:{spec.api_port}", TlsFiles.of_admin(spec.pki), namespace)

@@ -28,15 +28,15 @@ def add_command(commands: Commands) -> None:
     )
     parser = commands.add_for_cluster("images", _images, help)
     parser.set_defaults(subcommand="list")
-    steps = Commands(parser, required=False)
+    subcommands = Commands(parser, required=False)
     help = "Remove images. Running containers are not affected."
-    remove = steps.add_for_cluster("remove", _remove, help, is_nested=True)
+    remove = subcommands.add_for_cluster("remove", _remove, help, is_nested=True)
     remove.add_argument("images", nargs="+", metavar="NAME|ID", help="an ID stands for all names")
     help = (
         "Free the build cache, and the layers of no cluster. Unless a flag selects a cluster, also"
         " remove the images that you have built without one."
     )
-    prune = steps.add_for_cluster("prune", _prune, help, is_nested=True)
+    prune = subcommands.add_for_cluster("prune", _prune, help, is_nested=True)
     help = "first remove the cluster's images that no running container uses, even loaded ones"
     prune.add_argument("--all", action="store_true", help=help)
     # `main` does not let the kubeconfig choose the cluster for a command that `removes`.

@@ -17,6 +17,10 @@ def add_command(commands: Commands) -> None:
 
 
 def _uninstall(arguments: argparse.Namespace) -> int:
+    """Remove the service.
+
+    A running cluster gets a new supervisor outside systemd; its pods stay.
+    """
     require_systemd("uninstall")
     directory = data_dir(arguments)
     if (file := service.find(directory)) is None:
@@ -26,8 +30,10 @@ def _uninstall(arguments: argparse.Namespace) -> int:
     service.lock(directory)
     supervisor = run_dir.locked_by(directory / "run")
     is_up = supervisor is not None or bool(run_dir.running_pids(directory / "run"))
+    # The new supervisor inherits the service's variables, unless the user has set them too.
     os.environ.update({**service.saved_environment(directory), **os.environ})
     if is_up and not arguments.force:
+        # The services restart, so the store must keep its quorum without this machine.
         require_spare_member(existing_cluster(arguments))
     if supervisor is not None:
         run_dir.end([supervisor], grace_s=0)  # SIGTERM would make the supervisor stop the pods

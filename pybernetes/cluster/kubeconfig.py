@@ -51,9 +51,10 @@ def renew(spec: ClusterSpec) -> None:
 
 
 def for_node(spec: ClusterSpec, token: str, settings: Mapping[str, str]) -> str:
-    """Return the kubeconfig of a new node, and of the proxy beside it.
+    """Return the kubeconfig with which a new node's agent and its proxy join the cluster.
 
-    It also has their flags. The proxy gets a new key, and a user name with the token's ID.
+    The agent uses the bootstrap `token`. The proxy gets a new certificate, whose user name has the
+    token's ID. `settings` are their flags, which are stored as an extension of the cluster's entry.
     Call `certificates.require_cas` first: a missing CA would be created.
     """
     from pybernetes.client.kubeconfig import NODE_SETTINGS, PROXY
@@ -100,6 +101,7 @@ def _trusted_cas(spec: ClusterSpec) -> bytes:
     """Return the CAs for a kubeconfig; a newly issued kubeconfig must not trust a replaced CA."""
     bundle = (spec.pki / "ca.crt").read_text()
     state = rotation_state.load(spec)
+    # In this phase of a CA rotation, the bundle has the new CA first and then the old one.
     is_replaced = state.phase == phases.SIGN and phases.CA in state.keys
     return (phases.blocks(bundle)[0] if is_replaced else bundle).encode()
 

@@ -33,6 +33,7 @@ POLL_LIST_S = 10.0
 LINGER_S = 30.0
 """How long a shared mirror keeps running after its last user has left."""
 LINGERING_MAX = 4
+"""How many mirrors without users keep running; the most recently opened are kept."""
 
 S = TypeVar("S", bound=Store)
 _log = get_logger("console")
@@ -50,8 +51,13 @@ class Selection:
     def query(self) -> Mapping[str, str]:
         """Return the field selector."""
         fields = (("metadata.name", self.name),) if self.name else self.fields
-        terms = [key + "=" + re.sub(r"[\\,=]", r"\\\g<0>", value) for key, value in fields]
+        terms = [f"{key}={_escape_selector_value(value)}" for key, value in fields]
         return {"fieldSelector": ",".join(terms)} if terms else {}
+
+
+def _escape_selector_value(value: str) -> str:
+    """Put a backslash before each backslash, comma and equals sign."""
+    return re.sub(r"[\\,=]", r"\\\g<0>", value)
 
 
 class Mirror(Generic[S]):
@@ -151,6 +157,7 @@ class Mirror(Generic[S]):
         self._finish_read(stale)
 
     def _finish_read(self, stale: set[tables.Key]) -> None:
+        """Remove the `stale` rows, which a complete read did not return, and notify the readers."""
         for key in stale:
             self.store.remove(key)
         self.is_complete = True
@@ -197,6 +204,8 @@ class Mirror(Generic[S]):
 
 @dataclass(slots=True)
 class _Shared:
+    """A running mirror with its number of users, and the timer that stops it once it has none."""
+
     mirror: Mirror[Any]
     task: asyncio.Task[None]
     users: int = 0
@@ -249,12 +258,15 @@ class Mirrors:
         finally:
             entry.users -= 1
             if not entry.users and self._shared.get(selection) is entry:
-                entry.expiry = asyncio.get_running_loop().call_later(
-                    LINGER_S, self._stop, selection
-                )
-                unused = [key for key, other in self._shared.items() if not other.users]
-                for key in unused[:-LINGERING_MAX]:
-                    self._stop(key)
+                self._linger(selection)
+
+    def _linger(self, selection: Selection) -> None:
+        """Schedule the end of a mirror without users, and stop the oldest if too many linger."""
+        loop = asyncio.get_running_loop()
+        self._shared[selection].expiry = loop.call_later(LINGER_S, self._stop, selection)
+        unused = [key for key, entry in self._shared.items() if not entry.users]
+        for key in unused[:-LINGERING_MAX]:
+            self._stop(key)
 
     def _stop(self, selection: Selection) -> None:
         entry = self._shared.pop(selection)

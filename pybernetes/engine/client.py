@@ -72,7 +72,11 @@ class Engine:
     async def _request(
         self, verb: str, directory: Path, descriptors: Sequence[int] = (), **fields: object
     ) -> Connection:
-        """Request a forked process; return the streams of its connection."""
+        """Have the server fork a process for a request; return the streams that lead to it.
+
+        Each request gets a new socket pair, whose other end is passed to the server. The fork reads
+        the request from it: its length, along with `descriptors`, and then its JSON.
+        """
         text = json.dumps({"verb": verb, "directory": str(directory), **fields}).encode()
         own_socket, shim_socket = socket.socketpair()
         with shim_socket, ExitStack() as on_failure:

@@ -46,8 +46,9 @@ def can_have_record(mode: int) -> bool:
 def real_mode(recorded_mode: int) -> int:
     """Return the st_mode that a file with this recorded mode has on the host.
 
-    A directory whose owner may not search it loses the bits of the group and the others too. So if
-    the real mode lets those search, every user may, and a path's check can skip the record.
+    The real owner always gets full access. If the recorded owner may not search a directory, the
+    bits of the group and the others are cleared. So a real mode that lets the group and the others
+    search proves that everyone may, and a permission check need not read the record.
     """
     if stat.S_ISDIR(recorded_mode):
         if not recorded_mode & stat.S_IXUSR:

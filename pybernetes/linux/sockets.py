@@ -5,7 +5,7 @@ import socket
 from . import IS_LINUX
 
 IP_FREEBIND = 15
-"""Python has no name for this option. On macOS, the number means another."""
+"""Python has no name for this option. On macOS, this number is a different option."""
 
 
 def allow_any_address(sock: socket.socket) -> None:
@@ -15,9 +15,10 @@ def allow_any_address(sock: socket.socket) -> None:
 
 
 def reserve_port(port: int) -> socket.socket:
-    """Return a socket that only one process at a time can have for a TCP port. Raises OSError.
+    """Take a machine-wide lock on a TCP port's number, without binding it. Raises OSError.
 
-    macOS has no abstract sockets, so there it is the UDP port of that number.
+    The lock is the returned socket, which has an abstract Unix address. macOS has no such
+    addresses, so there it is bound to the UDP port of that number.
     """
     reservation = socket.socket(socket.AF_UNIX if IS_LINUX else socket.AF_INET, socket.SOCK_DGRAM)
     try:

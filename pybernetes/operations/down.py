@@ -15,12 +15,14 @@ STOP_TIMEOUT_S = 60
 def stop(spec: ClusterSpec, supervisor: int | None, *, remove_pods: bool = False) -> None:
     """Stop a cluster's processes, and undo their changes to the host. Raises ClusterError.
 
+    `supervisor` is the PID of the process that runs the cluster's services, or None if none runs.
     The pods' logs and emptyDirs are kept, unless `remove_pods` is set.
     """
     if remove_pods:
         run_dir.discard_pods(spec.run)
     elif supervisor and not launch.is_current(spec):
-        run_dir.end([supervisor], 0)  # on SIGTERM an older release would remove the pods
+        # Kill it at once: on SIGTERM, the supervisor of an older release would remove the pods.
+        run_dir.end([supervisor], 0)
         supervisor = None
     if systemd.stop(spec.data_dir):
         supervisor = run_dir.locked_by(spec.run)

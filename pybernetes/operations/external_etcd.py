@@ -95,6 +95,7 @@ def _probe(spec: ClusterSpec, saved: ClusterSpec | None, paths: Mapping[str, Pat
 
 
 def _content_problem(spec: ClusterSpec, saved: ClusterSpec | None, *, has_keys: bool) -> str:
+    """Return why etcd's content does not suit this cluster, or "" if it does."""
     if saved is None and has_keys:
         return "it holds another cluster; to add a machine to that, use `pybernetes join`"
     if saved is not None and saved.etcd_servers != spec.etcd_servers and not has_keys:

@@ -42,27 +42,33 @@ def is_smaller(spec: ClusterSpec, saved: ClusterSpec) -> bool:
 
 def shortages(node: Node, pods: Iterable[Pod], capacity: Mapping[str, int]) -> Iterator[str]:
     """Describe each resource that would shrink below the requests of a node's pods."""
-    old = amounts(node.status.capacity)
+    old_capacity = amounts(node.status.capacity)
     allocatable = amounts(node.status.allocatable)
     requests = {
         f"{pod.metadata.namespace}/{pod.metadata.name}": requested(pod.spec) for pod in pods
     }
-    for name, amount in capacity.items():
-        loss = old.get(name, 0) - amount
-        left = max(0, allocatable.get(name, 0) - loss)
-        by_pod = {pod: request[name] for pod, request in requests.items() if request.get(name)}
-        if loss > 0 and sum(by_pod.values()) > left:
-            largest = sorted(by_pod, key=lambda pod: (-by_pod[pod], pod))
-            named = [
-                f"{pod} ({_format_amount(name, by_pod[pod])})" for pod in largest[:PODS_NAMED_MAX]
-            ]
-            if more := largest[PODS_NAMED_MAX:]:
-                named.append(f"and {len(more)} more")
+    for resource, amount in capacity.items():
+        loss = old_capacity.get(resource, 0) - amount
+        left = max(0, allocatable.get(resource, 0) - loss)
+        by_pod = {
+            pod: request[resource] for pod, request in requests.items() if request.get(resource)
+        }
+        total = sum(by_pod.values())
+        if loss > 0 and total > left:
             yield (
-                f"{node.metadata.name} would have {_format_amount(name, left)} allocatable {name},"
-                f" but its pods request {_format_amount(name, sum(by_pod.values()))}:"
-                f" {', '.join(named)}"
+                f"{node.metadata.name} would have {_format_amount(resource, left)} allocatable"
+                f" {resource}, but its pods request {_format_amount(resource, total)}:"
+                f" {_format_largest_requests(resource, by_pod)}"
             )
+
+
+def _format_largest_requests(resource: str, by_pod: Mapping[str, int]) -> str:
+    """List the pods that request the most, such as `default/db (2Gi), default/web (1Gi)`."""
+    largest = sorted(by_pod, key=lambda pod: (-by_pod[pod], pod))
+    named = [f"{pod} ({_format_amount(resource, by_pod[pod])})" for pod in largest[:PODS_NAMED_MAX]]
+    if more := largest[PODS_NAMED_MAX:]:
+        named.append(f"and {len(more)} more")
+    return ", ".join(named)
 
 
 def _format_amount(resource: str, amount: int) -> str:

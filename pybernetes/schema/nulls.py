@@ -1,6 +1,7 @@
-"""The nulls in Kubernetes' JSON: Go writes an unset time, pointer or list unless it is omitempty.
+"""Adds the nulls that Kubernetes' JSON has, such as `"lastProbeTime": null`.
 
-Stored trees have no nulls, and gRPC serves them as they are. The nulls are added wherever a client
+Go writes null for an unset time, and for an unset pointer, list or map without `omitempty`. Our
+stored trees have no nulls, and gRPC serves them as they are. The nulls are added wherever a client
 could notice their absence: in REST responses, JSON patches, admission requests and managedFields.
 """
 
@@ -39,9 +40,10 @@ def own_nulls(type_: Type) -> dict[str, None]:
 
 
 def in_json(type_: Type, raw: bytes, *, is_stored: bool = False) -> bytes:
-    """Return `with_nulls` of encoded JSON, at a quarter of the cost; `raw` if it lacks none."""
+    """Like `with_nulls` for encoded JSON, but four times faster. Return `raw` if it is complete."""
     if not has_nulls(type_):
         return raw
+    # The fast way cannot turn the empty lists of a stored object into nulls.
     if not is_stored or b":[]" not in raw:
         with suppress(msgspec.ValidationError):  # a stored object that does not fit the schema
             encoded = _ENCODER.encode(_decoder(type_).decode(raw))
@@ -51,14 +53,18 @@ def in_json(type_: Type, raw: bytes, *, is_stored: bool = False) -> bytes:
 
 def has_nulls(type_: Type) -> bool:
     """Return whether a value of the type can contain such a null."""
-    return type_.handling is None and _null_paths(type_) != ((), ())
+    is_built_in = type_.handling is None
+    return is_built_in and _null_paths(type_) != ((), ())
 
 
 def _is_nullable(field: Field) -> bool:
     """Whether Go writes null for the field when it is unset."""
-    if field.value and field.type is not None:
+    is_struct_by_value = field.value
+    if is_struct_by_value and field.type is not None:
         return field.type.json in _NULL_WHEN_ZERO
-    return field.keep and (field.presence or not field.single)
+    lacks_omitempty = field.keep
+    is_pointer_or_collection = field.presence or not field.single
+    return lacks_omitempty and is_pointer_or_collection
 
 
 @cache

@@ -77,7 +77,7 @@ def _has_rules(type_: Type) -> bool:
 
 
 def _any_rules(type_: Type, seen: set[Type]) -> bool:
-    if type_.json or type_ in seen:
+    if type_.json or type_ in seen:  # a special JSON form, such as a quantity, has no fields
         return False
     seen.add(type_)
     return any(
@@ -117,6 +117,7 @@ def _checker(type_: Type) -> _Checker | None:
 
 
 def _checked_fields(type_: Type) -> Iterator[Field]:
+    """Yield a type's fields, except the `status` of a top-level kind."""
     for field in type_.fields.values():
         if field.json != _STATUS or type_.kind is None:
             yield field
@@ -124,7 +125,8 @@ def _checked_fields(type_: Type) -> Iterator[Field]:
 
 def _needs_value(field: Field) -> bool:
     """Whether an absent or empty value is invalid; numbers and booleans are never empty."""
-    if not field.required or field.may_be_empty or field.value:
+    is_never_absent = field.value  # Go holds this struct by value
+    if not field.required or field.may_be_empty or is_never_absent:
         return False
     return not field.single or field.scalar in (Scalar.STRING, Scalar.BYTES, Scalar.MESSAGE)
 

@@ -31,6 +31,6 @@ async def settle(spec: ClusterSpec, timeout_s: float = TIMEOUT_S) -> None:
 
     A caller that waits repeatedly uses `components_of`, to stay connected.
     """
-    async with AsyncExitStack() as held:
-        connected = await components_of(spec, held)
+    async with AsyncExitStack() as stack:
+        connected = await components_of(spec, stack)
         await connected.settle(timeout_s)

@@ -19,7 +19,7 @@ URL: Final = opaque("kubernetes.URL")
 
 @dataclass(frozen=True, slots=True)
 class Url:
-    """A URL."""
+    """A parsed URL as a CEL value."""
 
     cel_type: ClassVar[CelType] = URL
 
@@ -43,7 +43,8 @@ def is_url(text: str) -> bool:
     return True
 
 
-def _part(name: str, part: Callable[[urls.Url], Any], result: CelType = STRING) -> Overload:
+def _getter(name: str, part: Callable[[urls.Url], Any], result: CelType = STRING) -> Overload:
+    """Return the CEL method `name`, which reads one part of a URL."""
     return Overload(name, (URL,), result, lambda value: part(value.parts), member=True)
 
 
@@ -51,12 +52,12 @@ URLS: Final = Library(
     (
         Overload("url", (STRING,), URL, url, cost=read_cost, estimate=rewrite_estimate),
         Overload("isURL", (STRING,), BOOL, is_url),
-        _part("getScheme", lambda parts: parts.scheme),
-        _part("getHost", lambda parts: parts.host),
-        _part("getHostname", lambda parts: parts.hostname),
-        _part("getPort", lambda parts: parts.port),
-        _part("getEscapedPath", lambda parts: parts.path),
-        _part("getQuery", lambda parts: parts.values(), map_of(STRING, list_of(STRING))),
+        _getter("getScheme", lambda parts: parts.scheme),
+        _getter("getHost", lambda parts: parts.host),
+        _getter("getHostname", lambda parts: parts.hostname),
+        _getter("getPort", lambda parts: parts.port),
+        _getter("getEscapedPath", lambda parts: parts.path),
+        _getter("getQuery", lambda parts: parts.values(), map_of(STRING, list_of(STRING))),
     ),
     types=(URL,),
 )

@@ -44,8 +44,8 @@ def dial(
 
     `keepalive` must be False for a third party's server: by default, gRPC servers close a
     connection that is pinged more than once in five minutes. Unix sockets, where CSI, DRA, CRI and
-    KMS plugins listen, are never pinged. Both kinds of server are called through h2 on either
-    transport, unless `pair` is given.
+    KMS plugins listen, count as third parties too, and are never pinged. A third party is always
+    called through h2, even in a cluster that uses grpcio, unless `pair` is given.
     """
     if limits is None:
         limits = FAILOVER_LIMITS if is_list(target) else CLIENT_LIMITS
@@ -95,6 +95,7 @@ def _context_loader(tls: TlsFiles | Path) -> Callable[[], ssl.SSLContext]:
 def _dial_grpcio(
     target: str, tls: TlsFiles | Path | None, server_name: str | None, limits: Limits
 ) -> grpc.aio.Channel:
+    """Return a grpcio channel, wrapped as needed to fail over and to reload its certificates."""
     if is_list(target):
         from .grpcio_failover import KEEPALIVE_S, KEEPALIVE_TIMEOUT_S, FailoverChannel
 
@@ -117,6 +118,7 @@ def _dial_grpcio(
     client_key_pair = None if isinstance(tls, Path) else key_pair(tls.cert, tls.key)
 
     def read() -> tuple[bytes, ...]:
+        """Return the current PEM files, in the order of `grpc.ssl_channel_credentials`."""
         ca = bundle.newest()
         if client_key_pair is None:
             return (ca,)

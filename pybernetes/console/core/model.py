@@ -62,6 +62,7 @@ class Model:
     def set_readable(self, kind: type[Any], namespaces: Iterable[str]) -> None:
         """Record the namespaces in which a kind has been listed; the empty one means all."""
         self._readable[kind] = set(namespaces)
+        # Forget the namespaces that were recorded before.
         self.snapshot.mark_unreadable(kind)
         for namespace in self._readable[kind]:
             self.snapshot.mark_read(kind, namespace)
@@ -108,21 +109,24 @@ class Model:
 
     def _apply_pod(self, old: Pod | None, new: Pod | None) -> None:
         """Subtract a pod's old version from the totals, and add its new one."""
-        changes = [(pod, pod_states.state(pod), step) for pod, step in ((old, -1), (new, 1)) if pod]
-        for pod, state, step in changes:
-            self.nodes.count_pod(pod, state, step)
+        changes = [
+            (pod, pod_states.state(pod), delta) for pod, delta in ((old, -1), (new, 1)) if pod
+        ]
+        for pod, state, delta in changes:
+            self.nodes.count_pod(pod, state, delta)
             for namespace in ("", pod.metadata.namespace):
                 counts = self._pod_states.get(namespace)
                 if counts is None:
                     counts = self._pod_states[namespace] = Counter()
-                counts[state] += step
-                if step < 0 and not counts.total():
+                counts[state] += delta
+                if delta < 0 and not counts.total():
                     del self._pod_states[namespace]
-        _, before, _ = changes[0]
-        _, after, _ = changes[-1]
-        if old and new and before == after and self.workloads.replace_pod(old, new, after):
+        _, old_state, _ = changes[0]
+        _, new_state, _ = changes[-1]
+        has_same_state = old_state == new_state
+        if old and new and has_same_state and self.workloads.replace_pod(old, new, new_state):
             return
         if old is not None:
-            self.workloads.remove_pod(old, before)
+            self.workloads.remove_pod(old, old_state)
         if new is not None:
-            self.workloads.add_pod(new, after)
+            self.workloads.add_pod(new, new_state)

@@ -55,7 +55,10 @@ class Row(Struct, frozen=True, gc=False):
     text: str
     """The searchable text, in lower case."""
     order: str
-    """The default sort key: namespace, then name."""
+    """The default sort key: the natural keys of namespace and name, and then both unchanged.
+
+    The four parts are joined by NUL, because one string compares faster than a tuple.
+    """
     subject: tuple[str, str, str, str] | None = None
     """For an Event, the group, kind, namespace and name of the object that it is about."""
 
@@ -153,7 +156,6 @@ class Rows:
         labels = [f"{name}={value}" for name, value in (meta.labels or {}).items()]
         text = "\n".join((*key, *cells, *labels)).lower()
         old = self._rows.get(key)
-        # One string compares faster than a tuple. The exact key at its end breaks ties.
         order = old.order if old else "\0".join((natural_key("\0".join(key)), *key))
         if self._usage_columns:
             cells += self._usage.get(key, _NO_USAGE)
@@ -205,14 +207,7 @@ class Rows:
         return {
             "columns": [column.name for column in self._all_columns()],
             "rows": [
-                {
-                    "namespace": entry.namespace,
-                    "name": entry.name,
-                    "created": entry.created,
-                    "cells": entry.cells,
-                }
-                | ({"subject": entry.subject} if entry.subject else {})
-                for entry in islice(rows, params.offset, params.offset + PAGE_ROWS)
+                _to_json(row) for row in islice(rows, params.offset, params.offset + PAGE_ROWS)
             ],
             "total": len(ordered),
             "matched": matched,
@@ -247,3 +242,15 @@ class Rows:
                 is_duration = column.type == "date" or sort in ("Duration", "Last Schedule")
                 return lambda row: (*cell_key(row.cells[index], is_duration), row.order)
         raise BadRequest(f'cannot sort by "{sort}": there is no such column')
+
+
+def _to_json(row: Row) -> Json:
+    fields: Json = {
+        "namespace": row.namespace,
+        "name": row.name,
+        "created": row.created,
+        "cells": row.cells,
+    }
+    if row.subject:
+        fields["subject"] = row.subject
+    return fields

@@ -34,9 +34,9 @@ def is_examined(resource: Resource) -> bool:
 
 @cache
 def kind_of(resource: Resource) -> type[Any]:
-    """Return a subclass of `GatewayObject` for a resource.
+    """Return a subclass of `GatewayObject` whose `resource` is this one.
 
-    Its version is known only at run time.
+    The class is created at run time, because the served version depends on the installed CRDs.
     """
     return types.new_class(
         resource.kind,
@@ -63,9 +63,7 @@ def gateways_of(route: GatewayObject) -> Iterator[tuple[str, str]]:
 def _resolve_reference(
     ref: Json, group: str, kind: str, route: GatewayObject
 ) -> Iterator[tuple[str, str]]:
-    """Yield the namespace and name in a route's reference, unless it names another group or
-    kind.
-    """
+    """Yield the namespace and name in a route's reference, if it has this group and kind."""
     if (ref.get("group", group), ref.get("kind", kind)) == (group, kind) and ref.get("name"):
         yield str(ref.get("namespace") or route.metadata.namespace), str(ref["name"])
 

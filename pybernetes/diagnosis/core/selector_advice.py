@@ -37,7 +37,9 @@ SEARCHES_MAX: Final = 10
 SIMILARITY_MIN: Final = 0.6
 """The mean similarity of its labels, from 0 to 1, that a candidate must exceed."""
 _OTHER_KEY_SIMILARITY: Final = 0.75
+"""The similarity of a label that has the selector's value under another key."""
 _ABSENT_LABEL_SIMILARITY: Final = 0.5
+"""The similarity if a candidate has neither the selector's key nor its value."""
 
 
 class _NearMiss(NamedTuple):
@@ -53,17 +55,17 @@ def advise_on_selector(inquiry: Inquiry, service: Service) -> tuple[list[str], S
     selector = service.spec.selector
     advice = "Correct the selector, or create pods that match it"
     general_step = steps.kubectl_get(advice, ref.namespace, "pods", "--show-labels")
-    search_counter = inquiry.cached("searches", count)
+    search_counter = inquiry.cached("searches", count)  # one counter for the whole diagnosis
     if next(search_counter) >= SEARCHES_MAX:
         return [], general_step
     if labelled := _find_pod_labelled_at_runtime(inquiry, service):
-        pod, current = labelled
-        keys = abbreviate(current)
+        pod, runtime_labels = labelled
+        keys = abbreviate(runtime_labels)
         evidence = [
-            f"{pod.title} has {labels.from_map(current)}. Its template lacks {keys}, so the"
+            f"{pod.title} has {labels.from_map(runtime_labels)}. Its template lacks {keys}, so the"
             " application sets that, as for a leader."
         ]
-        wanted = labels.from_map({key: selector[key] for key in current})
+        wanted = labels.from_map({key: selector[key] for key in runtime_labels})
         advice = f"Keep the selector, and check why the application gives no pod {wanted}"
         return evidence, steps.kubectl(advice, "logs", pod, "--all-containers")
     if (nearest := _find_similar_labels(inquiry, service)) is None:
@@ -105,6 +107,7 @@ def _find_similar_labels(inquiry: Inquiry, service: Service) -> _NearMiss | None
     selector = service.spec.selector
 
     def candidates() -> list[tuple[Ref, Mapping[str, str]]]:
+        """Return the workloads and pods that have no owner, each with the labels of its pods."""
         return sorted(
             (Ref.of(obj), (obj if kind is Pod else template_of(obj)).metadata.labels)
             for kind in LABELLED_KINDS

@@ -86,9 +86,7 @@ def check(inquiry: Inquiry, obj: Any) -> Iterator[Cause]:
 
 
 def _is_current(inquiry: Inquiry, event: Event, obj: Any) -> bool:
-    """Return whether an event warns of a problem that still exists and that no other rule
-    covers.
-    """
+    """Return whether an event warns of a remaining problem that no other rule covers."""
     involved = event.involved_object
     meta = obj.metadata
     if event.type != "Warning" or involved.uid not in ("", meta.uid):
@@ -103,13 +101,17 @@ def _is_current(inquiry: Inquiry, event: Event, obj: Any) -> bool:
 
 
 def _is_unrepaired(inquiry: Inquiry, event: Event, obj: Any) -> bool:
-    """Return whether to report an event that is not repeated on every retry."""
+    """Return whether the problem behind one of the `_RECORDED_ONCE` events still seems to exist.
+
+    It does until the object is edited. If edits cannot be told from the writes of components, it
+    does while the event is recent. For FailedListen, the proxy's report of its routes comes first.
+    """
     involved = event.involved_object
     meta = obj.metadata
     is_about_listening = event.reason == "FailedListen"
     routes = inquiry.snapshot.routes.get(f"{meta.namespace}/{meta.name}")
     if is_about_listening and routes and involved.kind != "Ingress":
-        # The proxy's report tells the current state. For a Service, `services` reports it.
+        # For a Service, the rule in `services.py` reports the route's error.
         return involved.kind == "Pod" and any(route.error for route in routes)
     if involved.kind in _WRITTEN_BY_COMPONENTS:
         return inquiry.now <= last_seen(event) + RECENCY

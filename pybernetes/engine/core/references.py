@@ -74,8 +74,8 @@ def parse(text: str) -> Reference:
 def is_loaded(reference: Reference, names: Iterable[str]) -> bool:
     """Return whether a runtime's image with these names was built or loaded, not pulled.
 
-    A pull or push records a digest under the repository's name. Differs: other images are never
-    pulled, even with `imagePullPolicy: Always`.
+    Only a pull or a push gives an image the name `REPOSITORY@DIGEST`. Differs: unlike in
+    Kubernetes, an image without that name is never pulled, even with `imagePullPolicy: Always`.
     """
     pulled_from = (_split_registry(name.partition("@")[0]) for name in names if "@" in name)
     return (reference.registry, reference.path) not in pulled_from

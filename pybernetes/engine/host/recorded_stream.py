@@ -1,5 +1,8 @@
 """Converts the file headers of a `tree_stream` between recorded owners and real ones.
 
+A tree stream is a sequence of directory trees: the header and then the content of each file, depth
+first. A header of depth 0 starts a tree.
+
 Where the host forbids namespaces, a tracer emulates containers with ptrace. One user then owns all
 files, and each file's "record", an extended attribute, has the owner and mode that the container
 sees. Archives get those values as if they were real, and unpacking turns them into records again.
@@ -29,7 +32,7 @@ def apply_records(items: Iterable[TreeItem], names: Collection[str]) -> Iterator
     Only the trees with these `names` are converted. A file of this user that has no record becomes
     root's. One that cannot have a record, such as a symlink, gets the owner of its directory.
     """
-    owner_by_depth = [ROOT]  # of the directory that the entries of each depth are in
+    owner_by_depth = [ROOT]  # at index N: the owner of the directory that has the depth N entries
     is_recorded = False
     for item in items:
         if isinstance(item, FileHeader) and item.depth == 0:

@@ -1,8 +1,11 @@
-"""Records whether the files of a rootless cluster's PV belong to the users that wrote them.
+"""Marks how the files of a PersistentVolume are owned, and converts them between two forms.
 
-With real user IDs they do. Otherwise, and in every PV of version 0.2.0 or older, the files of a
-container's user belong to root of the user namespace. The mark is an extended attribute of the
-volume's directory, so clones and snapshots have it too.
+With *real IDs*, each file belongs to the container's user that wrote it. With *one owner*, that
+user's files belong to root of the user namespace instead. That is the form in a rootless cluster
+that cannot give containers their own user IDs, and in every rootless PV of version 0.2.0 or older.
+
+The mark is an extended attribute of the volume's directory, so clones and snapshots have it too. A
+PV without a mark has one owner in a rootless cluster, and real IDs in a cluster that root runs.
 """
 
 import errno
@@ -22,10 +25,13 @@ ONE_OWNER: Final = b"no"
 
 
 def has_real_ids(volume: Path) -> bool | None:
-    """Return whether a volume is marked; None if its file system cannot tell. Raises OSError."""
+    """Return whether a rootless cluster's PV has real IDs. Raises OSError.
+
+    Return None if its file system cannot store the mark.
+    """
     try:
         return os.getxattr(volume, ATTRIBUTE) != ONE_OWNER
-    except PermissionError:  # it belongs to a subordinate ID
+    except PermissionError:  # it belongs to a container's user, which only real IDs allow
         return True
     except OSError as error:
         if error.errno == errno.ENODATA:
@@ -67,7 +73,7 @@ def convert(volume: Path, old: Ids, new: Ids) -> None:
                 if info.st_uid == old.uid:
                     gid = new.gid if info.st_gid == old.gid else -1
                     os.chown(name, new.uid, gid, dir_fd=directory, follow_symlinks=False)
-    if new.uid:
+    if new.uid != 0:  # giving the files to root converts them to one owner
         os.setxattr(volume, ATTRIBUTE, REAL_IDS)
     elif has_real_ids(volume):
         os.removexattr(volume, ATTRIBUTE)

@@ -3,6 +3,9 @@
 For containers that run without namespaces, under ptrace, owners are "recorded": they are stored in
 extended attributes, not set with chown.
 
+A *whiteout* is a member that hides files of the lower layers. An *implied* directory is one that
+occurs in a member's path, but has no member of its own.
+
 A member's path may try to escape through `..` or through a symlink that an earlier member has
 created. So its directories are resolved inside the layer, and its last name is never followed. A
 later member replaces an earlier one of the same path. Source: OCI image specification, layer.md.
@@ -37,7 +40,12 @@ class Extractor:
     def __init__(
         self, reader: LayerReader, *, root: str, last_ids: users.Ids, bytes_max: int
     ) -> None:
-        """`root` is the directory; empty after a chroot. `last_ids` also serve all higher IDs."""
+        """Prepare to extract into the directory `root`, which is "" if the process is chrooted to
+        it.
+
+        `last_ids` are the highest UID and GID available; a file with a higher one gets these
+        instead.
+        """
         self._reader = reader
         self._root = root
         self._last_ids = last_ids
@@ -55,7 +63,7 @@ class Extractor:
         self._implied_directories: set[str] = set()
 
     def extract(self, *, records_owners: bool) -> list[str]:
-        """Extract all members. Return the directories that have none of their own."""
+        """Extract all members, and return the implied directories. Raises LayerError."""
         if records_owners:  # the first record shows whether the file system can have any
             self._records_owners = ownership_records.write(self._root or "/", IMPLIED_DIRECTORY)
         for member in self._reader.members():
@@ -98,6 +106,7 @@ class Extractor:
         return self._resolved_directories[archive_path]
 
     def _read_link_or_imply_directory(self, layer_path: str) -> str:
+        """Return the target if a path is a symlink, or else "". Create a missing directory."""
         path = self._root + layer_path
         if os.path.islink(path):
             return os.readlink(path)

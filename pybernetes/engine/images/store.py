@@ -4,6 +4,9 @@
 - `names/HASH.json`: maps a name to an image, with the credentials that pulled it
 - `shared`: the path of the cluster's `LayerStore`; without this file, the layers are kept here
 
+The unpacked layers are in a `LayerStore`, which several clusters may share. Whoever uses a layer
+holds a shared lock on its directory, which keeps it from being removed.
+
 An image exists only while its record and all its layers do. It stays as long as it has a name or a
 container. Every change to the records holds the exclusive lock of the `LayerStore`.
 """
@@ -276,7 +279,7 @@ class Store:
             self.layers.sweep(released)
 
     def tidy(self) -> None:
-        """Remove nameless images, unfinished work and the cache's surplus; this may be slow."""
+        """Remove nameless images, and let the layer store drop what it no longer needs; slow."""
         try:
             self.remove_nameless()
             self.layers.sweep()
@@ -286,7 +289,10 @@ class Store:
             get_logger("images").warning("cannot remove unused layers", why=str(error))
 
     def remove_incomplete(self) -> None:
-        """Forget the damaged images, since they keep their other layers; this may be slow."""
+        """Check all layers, and forget the images that have a damaged one; this may be slow.
+
+        Otherwise such an image would keep its intact layers from being removed.
+        """
         for image_id in self._image_ids():
             self.find_intact(image_id)  # discards a damaged layer
         self.forget_incomplete()
@@ -360,7 +366,12 @@ class Store:
 
 
 class UnpackingStore(Store):
-    """A store that also takes new layers, for which it must know how owners are kept."""
+    """A store into which new layers can be unpacked.
+
+    `owners` says how this process preserves the owners of files. Layers that were unpacked in
+    different ways cannot be mixed, so the first character of a layer's name, its *kind*, tells the
+    way.
+    """
 
     def __init__(
         self, path: Path, owners: OwnerKeeping, *, borrowed_layers: LayerStore | None = None
@@ -369,7 +380,7 @@ class UnpackingStore(Store):
         self.owners = owners
 
     def layer_name(self, chain: str) -> str:
-        """Return the name of a layer that this process unpacks."""
+        """Return the directory name that this process gives the layer with this OCI chain ID."""
         suffix = OWNERS_SUFFIX if user_namespace.has_subordinate_ids() else ""
         return kind(self.owners) + chain[1:] + suffix  # the kind replaces the first character
 

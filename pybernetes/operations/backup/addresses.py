@@ -16,16 +16,24 @@ from pybernetes.cluster.networks import PREFIX_BITS
 
 _DOTTED: Final = rb"\d+(?:\.\d+){3,}"
 _TOKEN: Final = re.compile(
-    rb"(?<!\d)(?:(%b)(?:/(\d\d?)(?!\d)|(?: ?(?:-|\.\.) ?| to )(%b))?|(?:\d+\.){2,3}\*)"
-    % (_DOTTED, _DOTTED)
+    rb"(?<!\d)(?:"
+    rb"(%b)"  # an address,
+    rb"(?:/(\d\d?)(?!\d)"  # perhaps with a prefix length,
+    rb"|(?: ?(?:-|\.\.) ?| to )(%b))?"  # or with the end of a range after `-`, `..` or ` to `;
+    rb"|(?:\d+\.){2,3}\*"  # or a wildcard such as `10.96.*`
+    rb")" % (_DOTTED, _DOTTED)
 )
-"""Dotted numbers, with a prefix length or the end of a range; or a wildcard such as `10.96.*`."""
+"""A token. The groups are its first address, its prefix length and its last address."""
 _TOKEN_FRAGMENT: Final = re.compile(rb"\.\d+\.[\d*]")
 """A part of every token. Its literal first byte makes the search much faster."""
 _IP_BLOCK: Final = re.compile(rb'("ipBlock":\{[^{}]*\})')
 """The ipBlock of a NetworkPolicy."""
-_EMBEDDED: Final = re.compile(rb'(?:[A-Za-z](?<!\\[nrt])(?<!\\u00\w\w)|\w\.|"image":"[^"]+)\Z')
-"""What precedes a part of a longer word or of an image's tag. JSON's escapes separate words."""
+_EMBEDDED: Final = re.compile(
+    rb"(?:[A-Za-z](?<!\\[nrt])(?<!\\u00\w\w)"  # a letter, unless it ends an escape of JSON,
+    rb"|\w\."  # or a word and a dot,
+    rb'|"image":"[^"]+)\Z'  # or the start of an image reference
+)
+"""Matches the text before a token if the token is only part of a longer word or an image's tag."""
 CONTEXT_BYTES: Final = 300
 """How far before a token `_EMBEDDED` looks: enough for the name of an image."""
 
@@ -96,7 +104,10 @@ class Moves:
         return (self._prefixes.get(prefix, prefix) + address.removeprefix(prefix)).encode()
 
     def _still_covers(self, address: str, bits: int) -> bool:
-        """Return whether a wide range has the copy's networks if it has the original's."""
+        """Return whether a CIDR wider than /16 is right as it is, as 10.0.0.0/8 usually is.
+
+        It is if, for each old network that it contains, it also contains the new one.
+        """
         wide = IPv4Network((address, bits), strict=False)
         if str(wide.network_address) != address:  # a host with its network, or a mistake
             return _prefix(address) not in self._prefixes

@@ -1,11 +1,13 @@
-"""The program that packs and unpacks the process runtime's images; see `parts`.
+"""The child process that packs the process runtime's images into an archive, and unpacks them.
 
-The part `images` lists them, and `layer-N` is a layer in the OCI format. A layer that is packed
-again from its files has another digest than in the registry. It is stored under that digest, so an
-archive cannot change what the user's other clusters find in the shared store.
+The archive consists of named *parts* (see `parts.py`). The part `images` lists the images, and
+`layer-N` is a layer in the OCI format. A layer that is packed again from its files has another
+digest than in the registry. It is stored under that digest, so an archive cannot change what the
+user's other clusters find in the shared store.
 
-An image "has owners" if its files keep the UIDs and GIDs from its layers: as real IDs, or as
-records for containers that run under the tracer. Otherwise, all its files belong to one user.
+An image "has owners" if its files keep the UIDs and GIDs from its layers: as real IDs, or recorded
+in extended attributes for containers that run under the ptrace tracer. Otherwise, all its files
+belong to one user. A rootless user's layer with real IDs has OWNERS_SUFFIX in its name.
 """
 
 import asyncio
@@ -134,7 +136,8 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
     store = UnpackingStore(data_dir / "images", REAL_OWNERS)  # the caller has opened it
     try:
         for image in images:
-            # `parts.main` may have entered a user namespace, without recording that.
+            # `parts.main` may have entered a user namespace. The store uses its subordinate IDs
+            # only once `record_entry` has been called.
             is_entry_unrecorded = user_namespace.host_ids() != HOST_IDS
             if image.has_owners and is_entry_unrecorded:
                 # From now on, layers are named with OWNERS_SUFFIX.
@@ -160,12 +163,8 @@ async def _add_image(store: UnpackingStore, saved: Image, source: parts.Source) 
         id=saved.id, layers=(), size_bytes=saved.size_bytes, document=saved.document
     )
     with ExitStack() as locks:
-        for suffix in (OWNERS_SUFFIX, ""):
-            layer_names = tuple(layer.chain + suffix for layer in reversed(saved.layers))
-            image = replace(image, layers=layer_names)
-            loses_owners = saved.has_owners and user_namespace.has_subordinate_ids() and not suffix
-            if not loses_owners and store.reuse(image, locks):
-                break
+        if reused := _with_existing_layers(store, image, saved, locks):
+            image = reused
         else:
             # In place of a digest, each blob has the number of its part, for `content`.
             blobs = [Blob(str(layer.number), 0) for layer in saved.layers]
@@ -175,6 +174,22 @@ async def _add_image(store: UnpackingStore, saved: Image, source: parts.Source) 
         store.add(image)
         for name, (digest, keys) in saved.names.items():
             store.tag(replace(image, digest=digest, keys=keys), [name])
+
+
+def _with_existing_layers(
+    store: UnpackingStore, image: StoredImage, saved: Image, locks: ExitStack
+) -> StoredImage | None:
+    """Return the image with the store's own copies of its layers, locked; None if any is missing.
+
+    Layers with owners are preferred. Those without are not used if unpacking would restore owners.
+    """
+    for suffix in (OWNERS_SUFFIX, ""):
+        layer_names = tuple(layer.chain + suffix for layer in reversed(saved.layers))
+        candidate = replace(image, layers=layer_names)
+        loses_owners = saved.has_owners and user_namespace.has_subordinate_ids() and not suffix
+        if not loses_owners and store.reuse(candidate, locks):
+            return candidate
+    return None
 
 
 if __name__ == "__main__":

@@ -2,6 +2,10 @@
 
 Three specs appear throughout: `original` is the one in the backup, `old` belongs to the stopped
 cluster in the data directory, if there is one, and `spec` is the result.
+
+`Shared` has the control plane's keys, files and environment variables. A *drill* (`--copy`)
+restores into an independent cluster, and leaves the original alone. Each restore starts a new
+*epoch*, by which the other machines can tell that their control planes were replaced.
 """
 
 import asyncio
@@ -57,9 +61,9 @@ REPLACED = (
     local.JOINING,
     local.REMOVED,
 )
-"""Entries that are moved aside with the store.
+"""The entries of the data directory that a restore moves aside, together with the store.
 
-A new backup ID keeps retention from deleting earlier archives.
+They include the backup ID: with a new one, retention does not delete the earlier archives.
 """
 NODE_VARIABLES = tuple(
     environment_prefix(f"pybernetes-{service}") for service in control_plane.NODE_SERVICES
@@ -92,27 +96,27 @@ def restore(directory: Path, request: Request) -> ClusterSpec:
     spec = takeover.restored_spec(replace(original, name=request.name), old, request.given)
     if request.is_drill:
         spec = replace(spec, backup_to="", cluster_id=spec.cluster_id and local.new_cluster_id())
-    if spec.machine:
+    if spec.machine:  # only a multi-machine cluster names its machines
         spec = _as_machine(spec, original, old, machines, request)
     spec = takeover.new_epoch(spec, (original, old or original), SystemClock().now().timestamp())
     spec = _check_and_choose_ports(replace(spec, store_member=spec.machine))
     shared = _files_to_install(shared, spec, original, request)
-    others = peers.servers(spec, machines, roster.saved_copy(old) if old else {})
+    other_servers = peers.servers(spec, machines, roster.saved_copy(old) if old else {})
     if not (request.is_drill or request.replaces):
-        _refuse_responding(others)
+        _refuse_responding(other_servers)
     print(f"Verified the backup of {backup.manifest.time}: {len(backup.keys)} keys.", flush=True)
     backup = replace(
         backup, keys=takeover.restored_keys(backup.keys, spec, is_drill=request.is_drill)
     )
     with replacing.exclusive(directory):
         if old is not None:
-            _refuse_running(old)
+            _refuse_running(old)  # it may have been started since the first check
         systemd.stop(directory)  # until `up` has given it the backup's settings
         spec = _write(spec, old, shared, backup, request)
     if request.is_drill:
         print("This cluster is a drill: it has new CAs and keys, and knows no other machine.")
-    elif others:
-        print(replacing.rejoin_advice(spec, peers.describe(others)))
+    elif other_servers:
+        print(replacing.rejoin_advice(spec, peers.describe(other_servers)))
     if original.etcd_servers and not spec.etcd_servers:
         print("The cluster now uses the built-in store, not etcd.")
     if original.backup_to and not spec.backup_to:
@@ -241,6 +245,7 @@ def _write(
     spec: ClusterSpec, old: ClusterSpec | None, shared: Shared, backup: Backup, request: Request
 ) -> ClusterSpec:
     """Put the backup in place. Until that is complete, a marker file keeps the cluster down."""
+    # An interrupted restore has left its marker, whose ID this one takes over.
     earlier = progress.read(spec.data_dir) or Progress(secrets.token_hex(16), request.location)
     if spec.etcd_servers:
         asyncio.run(_load_etcd(spec, shared, backup, earlier))

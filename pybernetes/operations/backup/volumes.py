@@ -1,12 +1,14 @@
-"""The program that packs and unpacks a cluster's local PVs; see `parts`.
+"""The child process that packs a cluster's local PVs into an archive, and unpacks them.
 
-The part `volumes-N` has the directory trees of node N, and `volume-bytes` the size of all their
-data.
+The archive consists of named *parts* (see `parts.py`). The part `volumes-N` has the directory trees
+of node N, in which a header of depth 0 is a PV. `volume-bytes` has the size of all their data.
 
-An archive may be unpacked by a user with other privileges. So each PV's directory has a "mark", an
-extended attribute that says whether its files have their real owners or all have one owner.
-Containers without namespaces run under a tracer, which only records owners; those are packed as if
-they were real.
+An archive may be unpacked by a user with other privileges. So a PV's directory has a *mark*, an
+extended attribute: REAL_IDS if its files belong to the users that wrote them, or ONE_OWNER if they
+belong to root instead. Without a mark, root's PVs have real IDs, and those of other users do not.
+
+Containers without namespaces run under a ptrace tracer, which cannot chown, and only *records* the
+owners in extended attributes. Those owners are packed as if they were real.
 """
 
 import errno
@@ -74,7 +76,10 @@ def pack(data_dir: Path) -> None:
 
 
 def _mark_for_archive(volume: FileHeader, marks: dict[str, bytes]) -> None:
-    """Add the mark that a PV has only by implication. `marks` has those of the tracer's PVs."""
+    """Give a PV without a mark the one that it has by default, which the unpacker cannot know.
+
+    `marks` has the marks of the PVs with recorded owners, by name.
+    """
     name = os.fsdecode(volume.name)
     if not stat.S_ISDIR(volume.mode):
         raise OSError(f"the PV {name} is not a directory")
@@ -115,7 +120,10 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
 
 
 def _adapt_owners(items: Iterable[TreeItem], owners: OwnerKeeping) -> Iterator[TreeItem]:
-    """Give files the nearest IDs that this process has, or records, and mark the PVs."""
+    """Yield the items with owners that this process can set, and with the PVs' new marks.
+
+    An ID above this process's range becomes the highest one. If it cannot chown, it owns all files.
+    """
     last_uid, last_gid = users.last_ids()
     may_chown = os.geteuid() == 0 and privileges.can_switch_users() and not owners.are_recorded
     saved_mark = None
@@ -139,7 +147,10 @@ def _has_owner(file: FileHeader, mark: bytes | None) -> bool:
 
 
 def _mark_for_this_user(volume: FileHeader, *, has_ids: bool) -> None:
-    """Replace a PV's mark. Without one, root's PVs have real IDs, and other users' do not."""
+    """Replace a PV's mark; none is set if the result is this user's default.
+
+    `has_ids` says whether this process can give files to other users.
+    """
     if not stat.S_ISDIR(volume.mode):
         raise ValueError(f"the PV {os.fsdecode(volume.name)!r} is not a directory")
     had_ids = _mark_of(volume) == volume_owners.REAL_IDS

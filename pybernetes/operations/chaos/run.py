@@ -56,21 +56,31 @@ def run(
 
 
 async def _run(spec: ClusterSpec, seed: int, planned: Sequence[Fault], url: str) -> int:
+    """Inject the faults while sending requests to the API server and `url`; print the results.
+
+    Return the exit code: 1 if a process never recovered.
+    """
     injector = Injector(spec, partial(print, flush=True))
-    api: list[Request] = []
-    http: list[Request] = []
+    api_requests: list[Request] = []
+    http_requests: list[Request] = []
     async with connect(spec.kubeconfig) as client, load.session() as session:
         if url:
             await _check_url(session, url)
         print(f"Seed {seed}: {len(planned)} faults. --seed {seed} repeats them.", flush=True)
         async with TaskGroup() as tasks:
-            loads = [tasks.create_task(load.repeat(lambda: client.get(Namespace, "default"), api))]
+            loads = [
+                tasks.create_task(
+                    load.repeat(lambda: client.get(Namespace, "default"), api_requests)
+                )
+            ]
             if url:
-                loads.append(tasks.create_task(load.repeat(lambda: load.fetch(session, url), http)))
+                loads.append(
+                    tasks.create_task(load.repeat(lambda: load.fetch(session, url), http_requests))
+                )
             await injector.run(planned)
             for task in loads:
                 task.cancel()
-    requests = {"API": api, "HTTP": http} if url else {"API": api}
+    requests = {"API": api_requests, "HTTP": http_requests} if url else {"API": api_requests}
     print("\n" + format_table(injector.outcomes, requests))
     return int(any(math.isinf(outcome.recovered_s) for outcome in injector.outcomes))
 

@@ -22,6 +22,7 @@ from pybernetes.machinery.host_restrictions import RESTART, USE_FULL, Restrictio
 
 NO_DNS: Final = "pods share the host's network, and have no cluster DNS or `kubernetes` Service"
 
+# Typical errors in a container's log.
 _NETWORK_ERROR: Final = re.compile(
     r"name resolution|not known|no such host|bad address|resolve host|host not found|ENOTFOUND"
     r"|EAI_AGAIN|UnknownHost|address (already )?in use|EADDRINUSE|(bind|listen).*permission denied"
@@ -115,20 +116,26 @@ def _fix_with_restart(restriction: Restriction, spec: ClusterSpec) -> str:
 async def _rootless_restriction(
     spec: ClusterSpec, client: ObjectsClient, finding: Finding
 ) -> Restriction | None:
-    """Return the limit of a running rootless cluster that explains an error in a log."""
+    """Return the limit of a running rootless cluster that explains an error in a log, if any.
+
+    The error may be about a loopback address, about switching users, or about the owners of files.
+    `finding.wants_log` names the container whose log it is.
+    """
     log = "\n".join(finding.log)
     if spec.privileged or not finding.wants_log:
         return None
     is_about_users = _USER_ERROR.search(log)
     is_about_files = _OWNER_ERROR.search(log)
-    traced = finding.wants_log.traced_because
+    traced_because = finding.wants_log.traced_because
     if _ADDRESS_ERROR.search(log):
-        if traced and spec.has_rootless_network:
+        if traced_because and spec.has_rootless_network:
             return Restriction(
-                "its traced pods have loopback addresses", _fix_with_restart(traced, spec)
+                "its traced pods have loopback addresses", _fix_with_restart(traced_because, spec)
             )
         return _loopback_restriction(spec)
-    if traced or not (is_about_users or is_about_files):  # the tracer needs no subordinate IDs
+    if traced_because or not (
+        is_about_users or is_about_files
+    ):  # the tracer needs no subordinate IDs
         return None
     from pybernetes.cluster.host_isolation import user_id_restriction
 
@@ -144,10 +151,11 @@ async def _rootless_restriction(
 
 
 def _loopback_restriction(spec: ClusterSpec) -> Restriction | None:
+    """Return why the pods have loopback addresses, which some programs reject; else None."""
     from pybernetes.cluster import rootless
 
     cause = "its pods have loopback addresses"
-    holder = rootless.running(spec)
+    holder = rootless.running(spec)  # the process that keeps the pod network's namespaces
     if holder is None:
         return Restriction(f"without --full, {cause}", USE_FULL)
     _, network = holder
@@ -179,6 +187,7 @@ def _container_status(pod: Pod, container: str) -> ContainerStatus:
 
 
 def _is_on_image(status: ContainerStatus) -> bool:
+    """Return whether the process runtime ran a container on its image, not the host's files."""
     return status.container_id.startswith("process://") and "sha256:" in status.image_id
 
 

@@ -79,6 +79,7 @@ class Forwarder:
             await asyncio.sleep(CONNECT_RETRY_S)
 
     async def _connect(self, port: int) -> tunnel.Stream:
+        """Open a tunnel to a port in the container."""
         reader, writer = await asyncio.open_connection(
             LOOPBACK, self._tunnel_port, limit=REPORT_BYTES_MAX
         )
@@ -123,8 +124,11 @@ class Forwarder:
                 path.unlink(missing_ok=True)
         self._spec = spec = data_dirs.mirrored(self._directory)
         if spec is not None:
-            is_same = before and (before.api_port, before.context) == (spec.api_port, spec.context)
-            if is_same:
+            has_same_endpoint = before and (before.api_port, before.context) == (
+                spec.api_port,
+                spec.context,
+            )
+            if has_same_endpoint:
                 kubeconfig.renew(spec)
             else:
                 kubeconfig.write(spec)

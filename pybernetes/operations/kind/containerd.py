@@ -18,12 +18,12 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.nodeagent.runtime.choice import recorded_runtime
 
 AUTH_FIELDS = ("username", "password", "auth", "identitytoken")
-"""Docker's config.json has the same ones."""
+"""The fields of a login, which are the same for containerd and in Docker's config.json."""
 
 
 @dataclass(slots=True)
 class Registries:
-    """What the patches of a config set."""
+    """The registry settings that the patches of one kind config make."""
 
     mirrors: list[str] = field(default_factory=list)
     """Values of the node agent's --registry-mirrors."""

@@ -27,7 +27,7 @@ HEAD = ("MACHINE", "ROLE", "STATE", "ADDRESS", "VERSION", "CERTIFICATES EXPIRE",
 
 async def observe(spec: ClusterSpec) -> Json:
     """Return a listing: JSON with the key `machines`, or `machines_error` if the call fails."""
-    if spec.fenced_by:
+    if spec.fenced_by:  # a restore on another machine has replaced this control plane
         return {"machines_error": local.fenced_text(spec), "fenced_by": spec.fenced_by}
     try:
         reply = await _list(spec)
@@ -40,13 +40,15 @@ async def observe(spec: ClusterSpec) -> Json:
     tree = MessageToDict(
         reply, always_print_fields_with_no_presence=True, preserving_proto_field_name=True
     )
+    # The fields that a machine reports about itself are merged into its entry.
     return {"machines": [{**machine.pop("report"), **machine} for machine in tree["machines"]]}
 
 
 async def _list(spec: ClusterSpec) -> pb.ListMachinesReply:
-    """Ask the usual server, and soon the others too: one that is cut off is slow to fail.
+    """Return the first reply of a control-plane machine. Raises ApiError, OSError.
 
-    Raises ApiError, OSError.
+    The usual one is asked at once. The others are asked after RETRY_S, without waiting for its
+    error, because a machine that is cut off is slow to fail.
     """
     request = pb.ListMachinesRequest(secret=local.secret(spec))
     failures: list[ApiError | OSError] = []
@@ -111,22 +113,30 @@ def lines(listing: Json) -> Iterator[str]:
         (
             machine["name"],
             machine["role"] + (" (leader)" if machine["is_leader"] else ""),
-            *(machine[key] or "-" for key in ("state", "address", "version")),
-            *(machine[key] or "-" for key in ("certificates_expire", "last_backup")),
+            machine["state"] or "-",
+            machine["address"] or "-",
+            machine["version"] or "-",
+            machine["certificates_expire"] or "-",
+            machine["last_backup"] or "-",
         )
         for machine in listing["machines"]
     )
     yield from table(HEAD, rows)
+    yield from _advice(listing)
+
+
+def _advice(listing: Json) -> Iterator[str]:
+    """Yield what to do about machines that are down or must rejoin, and about a fragile quorum."""
     for problem in problems(listing).values():
         yield from (problem, ADVICE)
-    former = [machine for machine in listing["machines"] if machine["state"] == MUST_REJOIN]
-    current = [machine for machine in listing["machines"] if machine not in former]
+    must_rejoin = [machine for machine in listing["machines"] if machine["state"] == MUST_REJOIN]
+    current = [machine for machine in listing["machines"] if machine not in must_rejoin]
     servers = [machine for machine in current if machine["port"]]
-    if former and servers:
+    if must_rejoin and servers:
         server = servers[0]
         command = local.rejoin_command(f"{server['address']}:{server['port']}")
         yield f"Run `{command}` on each machine that must rejoin, or `pybernetes remove` it here."
-    if unfenced := ", ".join(machine["name"] for machine in former if machine["is_unfenced"]):
+    if unfenced := ", ".join(machine["name"] for machine in must_rejoin if machine["is_unfenced"]):
         yield f"Not reached since the restore, so they may still run the old cluster: {unfenced}"
     store_members = [machine for machine in current if machine["peer_port"]]
     if len(store_members) == 2:

@@ -13,10 +13,15 @@ from pybernetes.machinery import timestamps
 
 
 def begin(spec: ClusterSpec, state: State, keys: tuple[str, ...]) -> State:
-    """Return the first phase of a new rotation. Raises ClusterError, OSError."""
+    """Generate new keys, and return the first phase of their rotation.
+
+    `keys` names what to rotate: CAs, the service account key, or both. Raises ClusterError,
+    OSError.
+    """
     now = SystemClock().now()
     new_files: dict[str, str] = {}
     for key in keys:
+        # A signing key is one file, and a CA is three, in the order of `phases.FILES`.
         pems: tuple[bytes, ...] = (issuer.new_signing_key(),)
         if (directory := phases.CA_DIRECTORIES.get(key)) is not None:
             # The name differs from the old CA's, so that no verifier has to choose between them.

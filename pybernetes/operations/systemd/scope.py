@@ -1,7 +1,9 @@
-"""Moves a rootless supervisor into a delegated scope of the user's systemd instance.
+"""Gives a rootless cluster a cgroup of its own, so that it can enforce the limits of pods.
 
-There its nodes may create cgroups, and with lingering it outlives the login. systemd removes the
-scope and its cgroups when the last process has exited. Source: org.freedesktop.systemd1(5).
+The supervisor, which is the parent of the cluster's processes, asks the user's systemd instance to
+move it into a delegated scope. There its nodes may create cgroups. If the user has lingering
+(`loginctl enable-linger`), the scope outlives the login. systemd removes the scope and its cgroups
+when the last process has exited. Source: org.freedesktop.systemd1(5).
 """
 
 import hashlib
@@ -44,7 +46,7 @@ def enter(directory: Path) -> Callable[[], None]:
         call = ["AttachProcessesToUnit", "ssau", scope.name, f"/{delegation.LEAF}", "1", pid]
     else:
         scope = parent / f"{prefix}-{pid}.scope"  # systemd may still be removing the previous one
-        call = _start_call(scope.name, pid)
+        call = _new_scope_arguments(scope.name, pid)
         if "/session-" in delegation.own_cgroup() and not delegation.is_lingering():
             forks.fork(lambda: _keep_session(directory, scope, int(pid)))
     read_response = _start_busctl(
@@ -53,8 +55,9 @@ def enter(directory: Path) -> Callable[[], None]:
     return lambda: _wait_for_scope(read_response())
 
 
-def _start_call(name: str, pid: str) -> list[str]:
+def _new_scope_arguments(name: str, pid: str) -> list[str]:
     """Return busctl's arguments for the call that creates a scope with one process."""
+    # Each property is a name, a D-Bus type and a value.
     properties = (
         ("Description", "s", "Pybernetes cluster"),
         ("Slice", "s", SLICE),
@@ -64,6 +67,7 @@ def _start_call(name: str, pid: str) -> list[str]:
         ("PIDs", "au", "1", pid),
     )
     array = [str(len(properties)), *(word for entry in properties for word in entry)]
+    # The arguments are the unit's name, the job mode, the properties, and no auxiliary units.
     return ["StartTransientUnit", "ssa(sv)a(sa(sv))", name, "fail", *array, "0"]
 
 

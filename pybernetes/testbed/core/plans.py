@@ -47,7 +47,7 @@ SPAN_STEPS_MAX = 3
 READS_MAX = 2
 """How many of the same reads in one step get a plan."""
 URGENT_ALIKE_MAX = 3
-"""How many plans that are alike may run before all ordinary ones."""
+"""How many similar plans, such as one failed write for different objects, may count as urgent."""
 UNDISTURBED = "undisturbed runs"
 """The name that selects only the runs without faults, where a plan's name is expected."""
 
@@ -218,6 +218,8 @@ def plans_of(
         alike_counts[likeness] += 1
         if alike_counts[likeness] > URGENT_ALIKE_MAX:
             urgency = _ORDINARY
+        # The first plan of each likeness runs in turn 1, the second in turn 2, and so on. A plan
+        # that spans three steps waits one more turn.
         turn = alike_counts[likeness] + extra_steps // 2
         ranks[plan] = (-urgency, turn, list(KINDS).index(plan.kind))
     return sorted(ranks, key=lambda plan: ranks[plan])
@@ -287,7 +289,11 @@ def _kinds_for(request: Request) -> tuple[str, ...]:
 
 
 def _fault_sites(requests: Sequence[Request], stable: frozenset[str]) -> dict[_FaultSite, int]:
-    """Return the sites in one step of one run, each with the `Fault.occurrence` that hits it."""
+    """Return the requests of one step of one run that a plan can disturb.
+
+    Each maps to the `Fault.occurrence` that hits it: its position among the requests that its
+    selector matches, counted from 1.
+    """
     numbers: Counter[Fault] = Counter()
     occurrences: dict[_FaultSite, int] = {}
     for index, request in enumerate(requests):

@@ -27,6 +27,7 @@ REFERENCES = 3
 REFERENCES_MAX = 16
 JOBS_MAX = 48
 """The most runs at a time; each needs two of the host's networks."""
+# The defaults of `Options.retry_delay_s`: for most operators, and for those built on kopf.
 RETRY_S = 5.0
 KOPF_RETRY_S = 60.0
 WEBHOOK_IS_DOWN = re.compile("failed calling webhook|conversion webhook for .* failed")
@@ -103,7 +104,7 @@ class Options:
     references: int = REFERENCES
     """The number of reference runs."""
     jobs: int | None = None
-    """The number of runs that work at once. None uses all cores; with 1, only one exists."""
+    """How many runs are active at a time; None uses all cores. With 1, runs never overlap."""
     faults: Sequence[str] = ()
     """The kinds of fault to try, out of `plans.KINDS`. Empty means all."""
     ignore: Sequence[str] = ()

@@ -171,6 +171,7 @@ class Case:
 
     def _read_step(self, files: list[Path]) -> CaseStep:
         """Read a step's files, and those that its TestStep names."""
+        # A step is named after its first file to apply, or else after its first file.
         namesake = min(files, key=lambda file: role_of(file) != "apply")
         step = CaseStep(str(namesake.relative_to(self.directory)))
         for path in files:

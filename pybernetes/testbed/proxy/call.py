@@ -3,6 +3,10 @@
 A `Call` first asks which fault, if any, hits its request. Some faults act before the request is
 forwarded (delay, kill_before, fail), `stale_list` rewrites it, and some act once the API server has
 responded (kill_after, lose_response). Faults on watch events are left to `WatchRelay`.
+
+A *stale list* is answered from an old revision. A *streaming list* is a watch that first sends all
+objects (`sendInitialEvents`). A stale one is emulated by a list at the old revision, whose items
+become the initial events, and a watch from that revision.
 """
 
 import asyncio
@@ -78,8 +82,12 @@ class Call:
         self._reply = reply
         now = time.monotonic()
         request = messages.describe(incoming.method, incoming.path, Query(incoming.query), body)
+        # The request's position among similar ones. Whether objects count by name or by
+        # generateName prefix is decided in `_record`, since the response may reveal a generated
+        # name.
         self._occurrence_by_name, self._occurrence_by_prefix = session.log.count(request)
         self._hit = session.faults.pick(request, now)
+        """The fault that hits this request, if any."""
         self._action = self._hit.fault.action if self._hit else ""
         self.request = replace(request, time=now, fault=self._action)
         self._is_websocket_watch = request.verb == "watch" and incoming.upgrade == "websocket"
@@ -95,8 +103,8 @@ class Call:
         try:
             if self._hit and self._action == "delay":
                 await self._delay(self._hit)
-            counts = not self.request.is_heartbeat
-            self._in_flight.enter_context(self._session.activity.busy(counts=counts))
+            counts_as_work = not self.request.is_heartbeat
+            self._in_flight.enter_context(self._session.activity.busy(counts=counts_as_work))
             if self._session.ended.is_set():
                 return False
             if self._action == "kill_before":
@@ -232,12 +240,11 @@ class Call:
         self._session.log.note_revision(request, content.revision)
         if request.verb in ("list", "watch") and not request.is_heartbeat:
             self._session.has_listed.set()
+        is_generated = bool(request.generate_name)
         self._session.log.append(
             replace(
                 request,
-                occurrence=self._occurrence_by_prefix
-                if request.generate_name
-                else self._occurrence_by_name,
+                occurrence=self._occurrence_by_prefix if is_generated else self._occurrence_by_name,
                 code=code,
                 message="" if is_ok else content.message[:MESSAGE_CHARS_MAX],
                 changed=request.is_write and is_ok and is_change,

@@ -82,6 +82,7 @@ class FrameReader:
 
     def __init__(self) -> None:
         self._buffer = bytearray()
+        # The data frame that is being read: its stream, the bytes still to come, and its FIN flag.
         self._stream = 0
         self._remaining = 0
         self._ends = False
@@ -172,8 +173,8 @@ def parse_headers(uncompressed: bytes) -> dict[str, str]:
             raise SpdyError("too many headers")
         offset = _U32.size
         for _ in range(count):
-            name, offset = _text(uncompressed, offset)
-            value, offset = _text(uncompressed, offset)
+            name, offset = _read_text(uncompressed, offset)
+            value, offset = _read_text(uncompressed, offset)
             if not name or name in headers:
                 raise SpdyError("empty or duplicate header name")
             headers[name] = value.partition("\0")[0]
@@ -191,7 +192,8 @@ def format_headers(headers: Headers) -> bytes:
     return b"".join(parts)
 
 
-def _text(uncompressed: bytes, offset: int) -> tuple[str, int]:
+def _read_text(uncompressed: bytes, offset: int) -> tuple[str, int]:
+    """Return the length-prefixed string at an offset, and the offset after it."""
     (size,) = _U32.unpack_from(uncompressed, offset)
     end = offset + _U32.size + size
     if end > len(uncompressed):

@@ -23,7 +23,7 @@ from .role_escalation import only_gc_fields_changed
 
 SKEW_MAX: Final = timedelta(minutes=5)
 _SIGNER = "spec.signerName"
-_START = "status.notBefore"
+_NOT_BEFORE = "status.notBefore"
 
 
 class ClusterTrustBundleAttest:
@@ -55,9 +55,10 @@ class ClusterTrustBundleAttest:
 
 
 class PodCertificateSigning:
-    """Changing a PodCertificateRequest's status requires `sign`, and a certificate that is new.
+    """Changing a PodCertificateRequest's status requires the `sign` verb on its signer.
 
-    In Kubernetes both are part of validation, so they cannot be disabled, and the error is Invalid.
+    The certificate's notBefore must also be within SKEW_MAX of the current time. In Kubernetes both
+    checks are part of validation, so they cannot be disabled, and the error is Invalid.
     """
 
     name = "PodCertificateSigning"
@@ -76,10 +77,10 @@ class PodCertificateSigning:
         if user is None or trees.members(new, "status") == trees.members(old, "status"):
             return
         signer = trees.text(old, _SIGNER)
-        start = trees.text(new, _START)
-        if start and abs(timestamps.parse(start) - self._clock.now()) >= SKEW_MAX:
+        not_before = trees.text(new, _NOT_BEFORE)
+        if not_before and abs(timestamps.parse(not_before) - self._clock.now()) >= SKEW_MAX:
             detail = "must be set to within 5 minutes of kube-apiserver's current time"
-            cause = checks.invalid(_START, start, detail)
+            cause = checks.invalid(_NOT_BEFORE, not_before, detail)
         elif await may_use_signer(self._authorizers, user, "sign", signer):
             return
         else:

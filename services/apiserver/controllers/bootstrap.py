@@ -119,10 +119,10 @@ class Bootstrap:
 
     async def run(self) -> None:
         """Create the missing objects and update this server's endpoint."""
-        maps = self._resources.find("", "v1", "configmaps")
+        config_maps = self._resources.find("", "v1", "configmaps")
         # Users may delete the default StorageClass, so it is created at the first start only. That
         # start is recognised by the absence of the ConfigMap that is created below.
-        if self._has_default_class and not self._cached(maps, "kube-system", TRACKING):
+        if self._has_default_class and not self._cached(config_maps, "kube-system", TRACKING):
             await self._create_default_class()
         for name in NAMESPACES:
             await self.create("", "v1", "namespaces", "", {"metadata": {"name": name}})
@@ -131,8 +131,12 @@ class Bootstrap:
             priority_class["description"] = f"Used for system critical pods that {description_end}."
             await self.create("scheduling.k8s.io", "v1", "priorityclasses", "", priority_class)
         await self.create("", "v1", "services", "default", self._service())
-        since = {"metadata": {"name": TRACKING}, "data": {"since": str(self._clock.now().date())}}
-        await self.create("", "v1", "configmaps", "kube-system", since)
+        # This ConfigMap records since when the uses of legacy ServiceAccount tokens are tracked.
+        tracking = {
+            "metadata": {"name": TRACKING},
+            "data": {"since": str(self._clock.now().date())},
+        }
+        await self.create("", "v1", "configmaps", "kube-system", tracking)
         if self._address:
             await self.put_endpoints([(self._address, self._port)])
 

@@ -6,6 +6,10 @@
 - A list at an exact revision is read from the store.
 - A later page of a list is read from the first page's snapshot, or else from the store.
 
+`served` is a resource in the requested API version, and `stored` is the same in its storage
+version. An object is *unreadable* if its stored value cannot be decoded. The caches record such
+keys, and `unreadable.check` raises if a read would include one.
+
 Source: https://kubernetes.io/docs/reference/using-api/api-concepts/#resource-versions, and
 Kubernetes staging/src/k8s.io/apiserver/pkg/storage/cacher/delegator.go.
 """
@@ -129,15 +133,18 @@ class Reader:
     ) -> Listed:
         """Return the selected objects. Raises Gone if the requested revision is compacted."""
         stored = versions.stored_as(served)
-        selection, fields = split_selection(served, selection, self._caches.fields_of(stored))
+        # With a conversion webhook, a field selector can be applied only after the conversion.
+        selection, converted_fields = split_selection(
+            served, selection, self._caches.fields_of(stored)
+        )
         list_result = await self._list(served, selection, options)
         self._caches.unreadable.check(stored, selection.namespace, selection.name)
         if options.limit <= 0 and options.message_bytes < inf:
             _check_size(list_result, options.message_bytes)
         await ensure_converted(list_result.items, served)
-        if fields is None:
+        if converted_fields is None:
             return list_result
-        matching = [entry for entry in list_result.items if fields.match(entry)]
+        matching = [entry for entry in list_result.items if converted_fields.match(entry)]
         return replace(list_result, segments=tuple(cut(matching)), remaining=None)
 
     def has_any(self, served: ResourceType, namespace: str) -> bool:
@@ -180,13 +187,15 @@ class Reader:
         start: str = "",
     ) -> Listed:
         """Return a list that is not older than a resourceVersion."""
-        revision = await self._wait_for_cache(version, LIST_CACHE_WAIT_S)
-        if revision is not None:
+        missing_revision = await self._wait_for_cache(version, LIST_CACHE_WAIT_S)
+        if missing_revision is not None:
             try:
-                return await self._list_store(stored, prefix, start, revision, selection, options)
+                return await self._list_store(
+                    stored, prefix, start, missing_revision, selection, options
+                )
             except CompactedError:
                 # Also raised for an unreadable object, which the cache reports once it is current.
-                await self._caches.require_revision(revision)
+                await self._caches.require_revision(missing_revision)
         return await self._list_cache(stored, prefix, selection, options, start)
 
     async def _list_continued(
@@ -269,7 +278,7 @@ class Reader:
                     items_left = result_page.count - index - 1
                     is_full = limit > 0 and (len(items) == limit or size >= options.page_bytes)
                     if is_full and items_left:
-                        following = item.key[len(prefix) :] + "\0"
+                        following = item.key[len(prefix) :] + "\0"  # the next possible key
                         remaining = items_left if selection.selects_all else None
                         return _page_to_list(Page(items, following, remaining), revision)
         return _page_to_list(Page(items, following="", remaining=None), revision)

@@ -21,9 +21,10 @@ async def expire_regularly(
 ) -> None:
     """Drop watch history and list snapshots that are older than the period, until cancelled.
 
-    `forget_metrics` are called with the resources of CRDs that were deleted before that.
+    `forget_lists` is called with the revision of one period ago. Each of `forget_metrics` is called
+    with the resources whose CRDs were deleted before that revision.
     """
-    revisions = deque([0] * STEPS)
+    revisions = deque([0] * STEPS)  # the revision at each step of the last period, oldest first
     while True:
         await asyncio.sleep(period_s / STEPS)
         revisions.append(caches.revision)

@@ -105,6 +105,8 @@ WARNINGS_CHARS_MAX = 4 << 10
 def limited_warnings(texts: Iterable[str], overhead: int = 0) -> Iterator[str]:
     """Yield the warnings that fit into a response's headers; long ones are truncated.
 
+    `overhead` is the size that each warning takes beyond its text.
+
     Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/filters/warning.go.
     """
     room = WARNINGS_CHARS_MAX

@@ -140,6 +140,7 @@ class Preparer:
         self._emulation.drop(served, new)
         _fill_empty_status(served, new)
 
+        # Many objects share a spec, such as the pods of a workload, and it is validated only once.
         spec_key = self._valid_specs.key(strategy, new)
         is_validated = spec_key in self._valid_specs
         structural = _schema_errors(served, new, is_validated=is_validated)
@@ -201,7 +202,7 @@ class Preparer:
             release=self._release,
             ip_families=self._ip_families,
         )
-        if not strategy.counts_dropped_fields:
+        if not strategy.counts_dropped_fields:  # or else they must still raise the generation
             self._emulation.drop(served, new, old)
         # Equal values, such as the quantities 1000m and 1, must not count as a change.
         comparable_old = aligned(served.type, old, new, is_status=subresource == "status")
@@ -227,6 +228,7 @@ class Preparer:
             # Kubernetes allocates before it validates, so an allocation error takes precedence.
             self._allocate(resource, old, new, options.dry_run)
             raise
+        # An update may keep errors that the old object has, but such a spec is not cached as valid.
         if has_no_tolerated_errors and subresource != "status":
             self._valid_specs.add(spec_key)
         set_managed_fields(new, managed_fields, comparable_old)

@@ -60,7 +60,8 @@ def _add(link: Path, container_id: str) -> None:
         _refuse_symlinks(parent)
         public_paths.create_directory(parent)
     for old in directory.glob(f"*{SUFFIX}"):
-        if old.stem != str(int(link.stem) - 1):
+        is_previous_run = old.stem == str(int(link.stem) - 1)
+        if not is_previous_run:
             _remove_container_symlinks(root, old)
             old.unlink()
     suffix = f"_{namespace}_{directory.name}-{container_id}{SUFFIX}"

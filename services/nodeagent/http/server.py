@@ -96,15 +96,18 @@ class KubeletServer:
             return text_response(error.message, error.http_code)
 
     async def _authorize(self, request: Request) -> None:
-        """Authenticate and authorize a request. Raises RequestError."""
+        """Authenticate and authorize a request. Raises RequestError.
+
+        A path may have several subresources of the Node; access to any one of them is enough.
+        """
         try:
             user = await self._callers.identify(request)
         except Unauthorized as error:
             log.info("authentication failed", path=request.path, why=error.message)
             raise RequestError(401, "Unauthorized") from None
         verb = VERBS.get(request.method, "")
-        needed = subresources(request.path)
-        for subresource in needed:
+        candidates = subresources(request.path)
+        for subresource in candidates:
             access = Access(verb, resource="nodes", subresource=subresource, name=self._node_name)
             try:
                 if await self._callers.may(user, access):
@@ -115,7 +118,5 @@ class KubeletServer:
                     f"user={user.name}, verb={verb}, resource=nodes, subresource={subresource}"
                 )
                 raise RequestError(500, f"Authorization error ({attributes})") from None
-        attributes = (
-            f"user={user.name}, verb={verb}, resource=nodes, subresource(s)=[{' '.join(needed)}]"
-        )
+        attributes = f"user={user.name}, verb={verb}, resource=nodes, subresource(s)=[{' '.join(candidates)}]"
         raise RequestError(403, f"Forbidden ({attributes})\n")

@@ -162,27 +162,24 @@ class Counts:
         ):
             name = f"kubelet_started_user_namespaced_pods_{suffix}"
             yield labelled(name, help, (), [((), self._user_namespaced[suffix])])
-        for name, help, labels, timings in (
-            (
-                f"{operations}_duration_seconds",
-                "Latency of container runtime operations.",
-                by_type,
-                self._operations,
-            ),
-            (
-                "kubelet_pod_worker_duration_seconds",
-                "Duration of pod syncs.",
-                by_type,
-                self._syncs,
-            ),
-            (
-                "kubelet_pod_start_duration_seconds",
-                "Time from first seeing a pod until it runs.",
-                (),
-                self._starts,
-            ),
-        ):
-            yield labelled_histogram(name, help, labels, timings.items())
+        yield labelled_histogram(
+            f"{operations}_duration_seconds",
+            "Latency of container runtime operations.",
+            by_type,
+            self._operations.items(),
+        )
+        yield labelled_histogram(
+            "kubelet_pod_worker_duration_seconds",
+            "Duration of pod syncs.",
+            by_type,
+            self._syncs.items(),
+        )
+        yield labelled_histogram(
+            "kubelet_pod_start_duration_seconds",
+            "Time from first seeing a pod until it runs.",
+            (),
+            self._starts.items(),
+        )
 
     def probes(self) -> "Iterator[Metric]":
         """Yield the probe metrics."""

@@ -15,7 +15,10 @@ from .zone import Target
 
 
 class CustomNames:
-    """The server blocks of all ConfigMaps. As in CoreDNS, a name gets those of its longest zone."""
+    """The server blocks of all ConfigMaps, by zone.
+
+    As in CoreDNS, only the blocks of the longest zone that contains a name apply to that name.
+    """
 
     def __init__(self, blocks: Iterable[tuple[str, Block]]) -> None:
         self._blocks: dict[bytes, list[Block]] = {ROOT: []}
@@ -37,11 +40,13 @@ class CustomNames:
         target = name if text == original else _wire_name(text)
         addresses = [packed(address) for block in blocks for address in block.hosts.get(text, ())]
         has_own_servers = zone != ROOT and any(block.forwards for block in blocks)
-        return Target(target, name if has_own_servers else target, address_records(addresses))
+        # A zone's own servers also get the names that its rules have rewritten to another zone.
+        forwarded_as = name if has_own_servers else target
+        return Target(target, forwarded_as, address_records(addresses))
 
 
 def forwarding_of(blocks: Iterable[tuple[str, Block]], own_server: Server) -> Forwarding:
-    """Return the servers by domain. A `forward` to cluster DNS itself is not needed."""
+    """Return the upstream servers by domain, without any `forward` to cluster DNS itself."""
     forwarding = {}
     for zone, block in blocks:
         for domain, servers in block.forwards.items():

@@ -1,6 +1,7 @@
 """The cluster's DNS zone and its reverse records, updated one Service at a time.
 
-A Service's records are built at the first query after it changed.
+A Service's records are built at the first query after it changed. A name in `bytes` is in the wire
+format of DNS, and an address in `bytes` is packed. The *apex* is the zone's own name.
 
 Differs: namespaces are not watched. `<namespace>.svc` exists only while it has a Service, and pod
 names resolve in any namespace.
@@ -67,17 +68,23 @@ class Zone:
         self._apex_labels = wire.labels_of(self._apex)
         self._sources: dict[Key, Source] = {}
         self._built: dict[Key, dict[bytes, RecordSets]] = {}
+        """The records by name of each Service that has been queried since it last changed."""
         self._namespaces: Counter[str] = Counter()
+        """The number of Services in each namespace."""
         self._hosts: dict[bytes, dict[str, bool]] = {}
         """Address → its names, and whether it is the ClusterIP of that name."""
         self._localhost = LocalhostNames()
         self._nodes: Mapping[str, str] = {}
         self._host_address = b""
         self._server = self._wire_name("ns.dns")
-        glue = address_records([packed(server_address)])
+        self._fixed = self._fixed_records(server_address)
+
+    def _fixed_records(self, server_address: str) -> dict[bytes, RecordSets]:
+        """Return the names that exist without any Service, with their records."""
+        glue = address_records([packed(server_address)])  # accompanies the NS record
         version = bytes((len(SCHEMA_VERSION),)) + SCHEMA_VERSION
         name_server = wire.record(wire.NS, TTL_S, self._server)
-        self._fixed: dict[bytes, RecordSets] = {
+        return {
             self._apex: {
                 wire.NS: Answer((name_server,), (self._server + glue[wire.A].records[0],))
             },
@@ -122,6 +129,7 @@ class Zone:
         labels = wire.labels_of(name)
         depth = len(self._apex_labels)
         if labels[-depth:] != self._apex_labels:
+            # Outside the zone, we serve nodes, the host, `.localhost` names and reverse lookups.
             if len(labels) == 1 and labels[0] in self._nodes:
                 return address_records([packed(self._nodes[labels[0]])])
             if name in HOST_WIRE_NAMES and self._host_address:
@@ -136,7 +144,7 @@ class Zone:
                 return {}
             case [_, "pod"]:
                 return {}
-            case [dashed, _, "pod"]:
+            case [dashed, _, "pod"]:  # such as 10-244-0-5.default.pod
                 address = packed(dashed.replace("-", ".")) or packed(dashed.replace("-", ":"))
                 return address_records([address]) if address else Missing.NO_NAME
         return self._fixed.get(name, Missing.NO_NAME)

@@ -7,6 +7,9 @@ which tells the user the cause and a fix.
 A *backend* is a variant of iptables, "legacy" or "nft". A *kill switch* is a firewall that denies
 the host's own outgoing connections, as VPN clients do; pods must not bypass it.
 
+firewalld lets no other program add rules, so there the pods' bridge is put into the zone `trusted`.
+That allows too much, so a table of our own, the *guard*, limits the bridge to the openings.
+
 Everything here blocks.
 """
 
@@ -33,6 +36,7 @@ FIREWALLD: Final = "firewalld"
 """The name of firewalld's table, and the prefix of its temporary tables during a reload."""
 LEGACY_TABLES: Final = Path("/proc/thread-self/net/ip_tables_names")
 INCOMPATIBLE: Final = re.compile("is incompatible|Parsing nftables rule failed")
+"""Matches the errors of iptables-nft for a table that has rules which only `nft` understands."""
 PROGRAM_TIMEOUT_S: Final = 60.0
 INTERFACE_NAME_BYTES: Final = 16
 BRIDGE_PREFIX: Final = ANY_BRIDGE.removesuffix("+")
@@ -49,8 +53,12 @@ class HostFirewall:
         self._nftables = Nftables()
         self._guard_table = f"pybernetes-firewalld-{pods.network_address}"
         self._guarded: Sequence[Opening] = ()
+        """The openings that the guard table was last written with."""
         self._pods_in_rule = b"\1\0" + pods.network_address.packed[:2]
-        """Occurs in a rule that names the pod network: NFTA_DATA_VALUE, and its first two bytes."""
+        """The bytes by which an encoded nftables rule that names the pod network is recognised.
+
+        They are the attribute type NFTA_DATA_VALUE, followed by the network's first two bytes.
+        """
 
     def apply(self, desired: Sequence[Opening]) -> list[Restriction]:
         """Replace the cluster's rules; return the remaining restrictions. Raises OSError."""
@@ -61,7 +69,8 @@ class HostFirewall:
                 restrictions += self._apply_iptables(backend, _list_iptables(backend), desired)
             except OSError as error:
                 if INCOMPATIBLE.search(str(error)):
-                    # Only nft can edit this table. On other tables its rules would break iptables.
+                    # Its chains stay in `chains`, and are edited through nftables below. That is
+                    # done only for such a table, since those rules would break iptables.
                     continue
                 has_denying_chain = any(chain.is_iptables and chain.denies for chain in chains)
                 if desired and (backend == "legacy" or has_denying_chain):
@@ -69,7 +78,7 @@ class HostFirewall:
                     restrictions.append(
                         Restriction(cause, "install iptables where the cluster runs")
                     )
-            if backend == "nft":
+            if backend == "nft":  # these chains are done
                 chains = [chain for chain in chains if not chain.is_iptables]
         for (_, table), group in groupby(chains, lambda chain: (chain.family, chain.table)):
             if table == FIREWALLD:
@@ -88,6 +97,7 @@ class HostFirewall:
     def _apply_iptables(
         self, backend: str, listing: Sequence[str], desired: Sequence[Opening]
     ) -> Iterator[Restriction]:
+        """Update our rules in one backend, whose `iptables -S` is `listing`; yield what failed."""
         if desired and (restriction := self._kill_switch_restriction(backend, listing)):
             yield restriction
         for chain in (*openings.HOOKS, "DOCKER", "DOCKER-USER"):
@@ -107,8 +117,10 @@ class HostFirewall:
 
     def _kill_switch_restriction(self, backend: str, listing: Sequence[str]) -> Restriction | None:
         """Return the restriction if a kill switch leaves pods no way out."""
-        denies = openings.kill_switch(listing)
-        if openings.ANY_INTERFACE not in denies or not all(denies.values()):
+        denied_by_interface = openings.kill_switch(listing)
+        if openings.ANY_INTERFACE not in denied_by_interface or not all(
+            denied_by_interface.values()
+        ):
             return None
         if openings.allows_egress(listing, self._pods, self._bridge):
             return None
@@ -155,9 +167,10 @@ class HostFirewall:
             yield Restriction(f"{name} drops the packets of pods, and {cause}", fix)
 
     def _apply_firewalld(self, desired: Sequence[Opening]) -> Iterator[Restriction]:
-        """Put the bridge into the zone `trusted`; firewalld's table is closed to other programs.
+        """Put the bridge into the zone `trusted`, unless it or the pod network has a zone already.
 
-        As a pattern, the name does not conflict with the zone that Docker gives its bridges.
+        The bridge is added as the pattern `NAME+`, which does not conflict with the zone that
+        Docker gives its bridges. Without `desired` openings, it is removed again.
         """
         name = (self._bridge or BRIDGE_PREFIX).encode()
         name_as_pattern = nft.encode({nfta.DATA_VALUE: name})

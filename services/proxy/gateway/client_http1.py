@@ -1,4 +1,4 @@
-"""A client's HTTP/1.1 connection to the gateway.
+"""A client's HTTP/1.1 connection to the gateway, the HTTP server behind Ingresses and Gateways.
 
 The connection serves one request at a time:
 
@@ -8,6 +8,9 @@ The connection serves one request at a time:
 3. The response comes back through the `Client` methods (see `peers`).
 4. Once the response has ended, the connection closes, or goes on to the next request. Pipelined
    requests wait in the reader's buffer until then.
+
+A connection with unread input *lingers* before it closes: it sends its FIN, and discards input
+until the client closes too or `check` aborts it.
 """
 
 import asyncio
@@ -114,7 +117,7 @@ class Http1Client(BatchingProtocol):
                     has_started = reader.head_bytes > 0
                     if (request := http1.read_request(reader)) is not None:
                         self._begin_request(request)
-                    elif not has_started:
+                    elif not has_started:  # the timeout for the head runs from its first bytes
                         self._since_s = monotonic()
                 if monotonic() > until_s:
                     self._yield_to_others()
@@ -193,7 +196,7 @@ class Http1Client(BatchingProtocol):
             if is_end:
                 length = len(body)
             elif is_http_10:
-                self._is_last_request = True
+                self._is_last_request = True  # without chunks, only closing can end the body
             else:
                 self._is_chunked = True
                 body = format_chunk(body)
@@ -209,7 +212,8 @@ class Http1Client(BatchingProtocol):
             hop_headers += b"Connection: keep-alive\r\n"
         if is_end and self._is_last_request:
             tcp.hold_until_fin(self._transport)
-        # A response that needs no backend is not held: the client's EOF may be read next.
+        # A backend's complete response is written in the loop's next iteration. One made during
+        # `_advance` needs no backend, and goes out at once: the client's EOF may be read next.
         write = self._write_soon if is_end and not self._is_advancing else self._write
         write(http1.format_response(response, hop_headers, body))
         if is_end:

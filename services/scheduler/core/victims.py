@@ -7,6 +7,10 @@ Most plugins can report an `Excess`: by how much a limit is exceeded, and how mu
 holds. For them the check is arithmetic. The others are simulated on the cluster cache: pods are
 removed from the node and added back.
 
+For example, a node lacks 2 CPUs, and the lower pods A, B and C hold 1, 2 and 1. Evicting all would
+free 4, so the *slack* is 2. A is reprieved, which leaves 1. B does not fit into that, and is the
+victim. C is reprieved.
+
 Source: kube-scheduler plugins/defaultpreemption (SelectVictimsOnNode).
 """
 
@@ -59,15 +63,19 @@ class Victims:
         return bool(self._simulated.filters)
 
     def find_excesses(self, node: NodeInfo, lower: Sequence[PodInfo]) -> Rejection | list[Excess]:
-        """Return the node's excesses; the rejection if evicting all of `lower` would not help."""
+        """Return the node's excesses, or the rejection if evicting all of `lower` would not help.
+
+        Pods that are nominated for the node ahead of the preemptor count as running there. As in
+        Kubernetes, the filters must also pass without them, since they may never arrive.
+        """
         if not (ahead := self._nominations.pods_ahead(self._pod, node)):
             return self._excesses(node, lower)
         with self._cluster.with_pods(ahead, node.name):
-            all_excesses = self._excesses(node, lower)
-        if isinstance(all_excesses, Rejection):
-            return all_excesses
+            with_nominated = self._excesses(node, lower)
+        if isinstance(with_nominated, Rejection):
+            return with_nominated
         without_nominated = self._excesses(node, lower)
-        return without_nominated if isinstance(without_nominated, Rejection) else all_excesses
+        return without_nominated if isinstance(without_nominated, Rejection) else with_nominated
 
     def select(
         self, node: NodeInfo, lower: Sequence[PodInfo], excesses: Sequence[Excess]
@@ -90,6 +98,7 @@ class Victims:
             return _reprieve(lower, excesses, can_stay)
 
     def _excesses(self, node: NodeInfo, lower: Sequence[PodInfo]) -> Rejection | list[Excess]:
+        """Like `find_excesses`, for the pods that the cache has on the node at this moment."""
         all_excesses: list[Excess] = []
         for entry in self._filters:
             plugin = entry.plugin

@@ -4,6 +4,8 @@ Messages are built by hand here, and only here: the generated classes would deco
 every record of a list once more. Each function names the message that it writes.
 
 In protobuf, a field is its tag, and then either a varint, or a varint length and that many bytes.
+A record's `wire` is already a whole field with the number 2, which most messages use for it.
+`as_field_3` gives it the number of `prev_kv` in an Event, and of `prev_kvs`.
 """
 
 from collections.abc import Iterable, Sequence
@@ -121,6 +123,7 @@ def events(records: Iterable[KeyValue], previous: Sequence[KeyValue | None] | No
     """Return the events of a WatchResponse: bytes that follow its other fields."""
     parts: list[bytes] = []
     for index, record in enumerate(records):
+        # Version 0 marks a deletion. The type PUT is protobuf's default, so it is left out.
         event = record.wire if record.version else _DELETED_EVENT + record.wire
         previous_record = previous[index] if previous is not None else None
         if previous_record is not None:

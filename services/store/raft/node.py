@@ -146,9 +146,9 @@ class Node(Generic[Outcome]):
         self._applied_term = 0
 
         self.leader_changes = 0
-        self._leader_changed = asyncio.Event()
-        self._leader_gone = asyncio.Event()
-        self._new_leader = LeaderChanges(clock)
+        self._leader_changed = asyncio.Event()  # wakes `wait_for_leader`
+        self._leader_gone = asyncio.Event()  # wakes `wait_for_leader_loss`
+        self._new_leader = LeaderChanges(clock)  # the requests that wait for one, with deadlines
 
         journal.on_synced = self._on_synced
         self._work.set()  # the log may hold a persisted commit index
@@ -160,7 +160,9 @@ class Node(Generic[Outcome]):
             await self._work.wait()
             self._work.clear()
             self.queue.flush()
-            if self.engine.is_alone:  # with peers, send to them before syncing
+            # A single member may sync its log right here, which is faster than in a thread. With
+            # peers, that would delay sending the entries to them.
+            if self.engine.is_alone:
                 has_readers = self._reads.take_count() > 0
                 is_only_client = was_idle and not has_readers and len(self._pending) == 1
                 self._journal.write_inline(is_only_client=is_only_client)

@@ -29,13 +29,14 @@ def mount_public(source: str, directory: str) -> str:
     """
     for name in ("empty", "public"):
         os.makedirs(f"{directory}/{name}")
-    # That user could not reach the paths. A read-only overlay needs a second layer.
-    with opened(source) as top, opened(f"{directory}/empty") as bottom, opened(directory) as held:
+    # The directories are passed as open descriptors, since that user could not traverse their
+    # paths. The empty one is there because a read-only overlay needs two layers.
+    with opened(source) as top, opened(f"{directory}/empty") as bottom, opened(directory) as parent:
         with suppress(PermissionError):  # this user namespace has no groups
             os.setgroups([])
         users.set_owner(UNUSED_UID)
         try:
-            mount_overlay([top, bottom], f"{held}/public", MS.RDONLY)
+            mount_overlay([top, bottom], f"{parent}/public", MS.RDONLY)
         finally:
             users.set_owner(0)
     return f"{directory}/public"

@@ -1,14 +1,14 @@
-"""The one list of steps from a fork to a container's program.
+"""The steps that turn a forked process into a container's program, in their order.
 
-The shim, the process that watches the container, forks and calls `become_program` in the child. The
-tracer emulates a container with ptrace where the host forbids namespaces.
+The shim, the process that watches the container, forks and calls `become_program` in the child.
+That is the same for a container's first process, an `exec`, a probe and a Dockerfile's `RUN`. They
+differ only in that a first process creates the namespaces and the root, which the others join.
 
-A container's first process, an `exec`, a probe and a `RUN` all take it. They differ only in that a
-first process creates the namespaces and the root, which the others join. Under the tracer the steps
-make the same system calls, and the tracer answers them in place of the kernel.
+Where the host forbids namespaces, a tracer emulates the container with ptrace. The steps then make
+the same system calls, and the tracer answers them in place of the kernel.
 
-The fork server has already reset the shell's limits and signals (`inherited.forget_shell`).
-Source: runc, libcontainer (standard_init_linux.go, setns_init_linux.go, finalizeNamespace).
+The fork server has already reset the shell's limits and signals (`inherited.forget_shell`). Source:
+runc, libcontainer (standard_init_linux.go, setns_init_linux.go, finalizeNamespace).
 """
 
 import os
@@ -58,13 +58,14 @@ def become_program(
     # 3. Become the container's user, in its working directory.
     spec = with_home(with_resolved_user(spec))
     is_nested = switch_user.needs_nested_namespace(spec)
-    # The directory may be open only to root, or only to the user, as on NFS. Both try.
+    # The working directory may be open only to root or, as on NFS, only to the user. So it is tried
+    # before the switch of user, and if that fails, after it.
     is_in_directory = _enter_directory_as_root(spec)
     confinement.apply_before_user(spec, is_nested=is_nested)
     switch_user.switch(spec, user_namespace)
     if not is_in_directory:
         os.chdir(spec.working_dir or "/")
-    prctl.die_with_parent()  # as right after the fork, because changing the user clears it
+    prctl.die_with_parent()  # set again, because changing the user has cleared it
 
     # 4. Give up the remaining privileges, and run the program.
     confinement.apply_after_user(spec, is_nested=is_nested)

@@ -1,9 +1,9 @@
 """A thread's users, groups and capabilities, and the kernel's rules for them.
 
-The tracer emulates a container with ptrace where the host forbids namespaces.
+Where the host forbids namespaces, a tracer emulates a container with ptrace. These credentials
+exist only in that tracer: for the kernel, every process belongs to the node's user. A set of
+capabilities is a bit mask.
 
-They exist only in the tracer: for the kernel, every process is the node's user.
-A set of capabilities is a bit mask.
 Source: credentials(7), capabilities(7), path_resolution(7); Linux, security/commoncap.c.
 """
 

@@ -110,6 +110,7 @@ class CertificateSigningRequests(Strategy):
             status["conditions"] = _with_timestamps(conditions, old_conditions, ctx.now)
 
     def unowned(self, subresource: str) -> Sequence[str]:
+        """Return the fields that this endpoint resets, so that its writers do not manage them."""
         kept = {"status": "status.conditions", "approval": "status.certificate"}
         return "spec", kept.get(subresource, "status")
 

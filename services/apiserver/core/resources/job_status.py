@@ -104,9 +104,8 @@ def _validate_conditions(true_types: set[str], status: Json) -> Causes:
         yield checks.invalid(field, completion_time, text)
     elif not completion_time and "Complete" in true_types:
         yield checks.required(field, "completionTime is required for Complete jobs")
-    if completion_time and completion_time < trees.text(
-        status, "startTime"
-    ):  # both are normalised to UTC
+    # The texts can be compared, because both times are normalised to UTC.
+    if completion_time and completion_time < trees.text(status, "startTime"):
         yield checks.invalid(field, completion_time, "must be equal to or after `startTime`")
     for final, interim in _FINAL.items():
         if final in true_types and interim not in true_types:

@@ -51,14 +51,21 @@ class Workloads(Strategy):
     def after_strategic_merge(
         self, type_: Type, merged: Any, old: Json, patch: Json, manager: str
     ) -> Any:
-        """Drop the list items that a rollback restored and that its user's patch does not name."""
+        """After a rollback, drop the restored list items that a client's patch does not name.
+
+        Helm 3 deletes only the items of its last release, so it would leave the restored ones
+        behind.
+        """
         annotations = trees.annotations_of(old)
         if STATE not in annotations or not auto_rollback.state_of(annotations).rejected:
             return merged
         return rollback_ownership.without_unnamed(type_, merged, old, patch, manager)
 
     def after_update(self, type_: Type, new: Json, old: Json, writer: Manager) -> None:
-        """After a rollback, return its fields to the user's manager. Record any other write."""
+        """Update the field managers after a rollback, or the state after any other write.
+
+        The fields that the controller has restored are handed to the user's field manager.
+        """
         if writer.subresource == "status" or STATE not in trees.annotations_of(old):
             return
         if writer.name == auto_rollback.MANAGER:
@@ -103,7 +110,11 @@ def warnings(obj: Json) -> Iterator[str]:
 
 
 def _after_client_write(state: State, new: Json, old: Json, writer: Manager) -> State:
-    """Return the state after a client's write, which usually acknowledges the last rollback."""
+    """Return the state after a client's write.
+
+    Usually the write marks the last rollback as *acknowledged*, which means that a client has
+    written the workload since.
+    """
     last = state.last
     if last is None:
         return state

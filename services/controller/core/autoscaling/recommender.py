@@ -80,10 +80,14 @@ class Peak:
 def with_memory(
     usage: Usage, peak: Peak | None, used: int, sampled_at: datetime, *, is_oom: bool = False
 ) -> tuple[Usage, Peak]:
-    """Add a memory sample; the histogram holds one peak per container and day."""
+    """Return the usage and the container's peak after a memory sample of `used` bytes.
+
+    The histogram holds one peak per container and day, so a higher sample replaces that day's
+    entry.
+    """
     peak = peak or Peak(sampled_at)
     memory = usage.memory
-    if sampled_at >= peak.until:
+    if sampled_at >= peak.until:  # a new day begins
         periods = (sampled_at - peak.until) // PEAK_PERIOD + 1
         peak = Peak(peak.until + periods * PEAK_PERIOD)
     elif used <= peak.bytes:

@@ -1,4 +1,8 @@
-"""The kube_pod_* families. Container families cover `spec.containers`, not init containers."""
+"""The `kube_pod_*` metrics, as kube-state-metrics exports them.
+
+Each family has a function that returns one pod's `Samples`: a value for each tuple of label values.
+The families about containers cover `spec.containers`, not init containers.
+"""
 
 from collections.abc import Callable, Mapping
 from typing import Final

@@ -3,9 +3,12 @@
 Its goal is that a workload is never less available than it would be without it. So a rollback is
 only an attempt: the user's release is kept, and returns when the old revision is no better.
 
-A revision is the name of a ReplicaSet or ControllerRevision, and a release is the revision of the
-template that the user last wrote. Its window is how long it is still watched after its rollout has
-completed. The `State` is stored in an annotation of the workload, and is one of:
+A *revision* is the name of a ReplicaSet or ControllerRevision. The *release* is the revision of the
+template that the user last wrote. Its *window* is how long it is still watched after its rollout
+has completed. A revision's *digests* are hashes of the ConfigMaps and Secrets that its pods read.
+
+The `State` is stored in an annotation of the workload. Its field `last` records the latest
+rollback, which has `recovered` once the good revision was fully available again. The states are:
 
     STABLE       The spec has the `good` revision, or no revision is known to be good.
     TRIAL        The user's release, the `candidate`, is rolling out or is within its window.
@@ -89,7 +92,10 @@ class Step(NamedTuple):
 
 
 def advance(observed: Observed, state: State) -> Step:
-    """Take one step of the state machine. Raises LookupNeeded."""
+    """Take one step of the state machine.
+
+    Raises LookupNeeded if `observed.inputs` lacks an object or a dry run that the decision needs.
+    """
     if is_rewriting(observed, state):
         return Step(state)
     if state.notice is not None and state.notice.revision != observed.current:
@@ -111,6 +117,7 @@ def desired_revision(observed: Observed, state: State) -> str:
     if is_rolled_back(observed, state):
         return state.good
     last = state.last
+    # The spec is unchanged since `_return_to_release`, so the release is yet to be written back.
     if last and last.generation == observed.owner.metadata.generation:
         return last.revision if last.revision in observed.revisions else observed.current
     return observed.current
@@ -138,6 +145,7 @@ def _watch_release(observed: Observed, state: State) -> Step:
     now = observed.now.replace(microsecond=0)
     current = observed.current
     available_revision = _fully_available_revision(observed)
+    # Without a good revision, the first one that is fully available becomes it.
     if state.good not in observed.revisions:
         if available_revision:
             state = _accept(observed, state, available_revision)
@@ -149,10 +157,11 @@ def _watch_release(observed: Observed, state: State) -> Step:
         if was_available and current != state.good and _has_run_steadily(observed, state.candidate):
             state = _accept(observed, state, state.candidate)
         state = _without_candidate(state)
+    # The good revision is complete and is what the user wants, so the last rollback is history.
     if available_revision and current == state.good == available_revision:
         state = replace(state, last=None)
     if not state.good or current in ("", state.good):
-        return Step(state)
+        return Step(state)  # STABLE: there is nothing to return to, or nothing new to try
     started = None if _is_paused(observed) else (state.started or now)
     state = replace(state, candidate=current, started=started)
     if state.completed is None and available_revision == current:
@@ -165,18 +174,20 @@ def _judge_candidate(observed: Observed, state: State) -> Step:
     now = observed.now
     recheck_times = []
     if state.started is not None:
-        due = _failure(observed, state.candidate, state.good, state.started, is_rollback=False)
-        if due is not None and due.at <= now:
+        timed_failure = _first_own_failure(
+            observed, state.candidate, state.good, state.started, is_rollback=False
+        )
+        if timed_failure is not None and timed_failure.at <= now:
             obstacle = next(_obstacles(observed, state.good), "")
             if not obstacle:
-                return Step(_roll_back(observed, state, due.failure))
+                return Step(_roll_back(observed, state, timed_failure.failure))
             if state.notice is None or state.notice.reason != auto_rollback.BLOCKED:
                 text = f"Not rolled back to {state.good}, which cannot run: {obstacle}."
-                text += f" The failure: {due.failure.message}"
+                text += f" The failure: {timed_failure.failure.message}"
                 state = replace(state, notice=Notice(state.candidate, auto_rollback.BLOCKED, text))
         recheck = now + RECHECK_PERIOD
-        if due is not None and due.at > now:
-            recheck = min(due.at, recheck)
+        if timed_failure is not None and timed_failure.at > now:
+            recheck = min(timed_failure.at, recheck)
         recheck_times.append(recheck)
     if state.completed is not None:
         window_end = state.completed + auto_rollback.duration(
@@ -224,8 +235,12 @@ def _watch_rollback(observed: Observed, state: State) -> Step:
         return Step(state)
     if not last.recovered and _fully_available_revision(observed, STEADY_S) == state.good:
         return Step(replace(state, last=replace(last, recovered=True)))
-    due = _failure(observed, state.good, last.revision, last.at, is_rollback=True)
-    failure = due.failure if due is not None and due.at <= now else None
+    timed_failure = _first_own_failure(
+        observed, state.good, last.revision, last.at, is_rollback=True
+    )
+    failure = (
+        timed_failure.failure if timed_failure is not None and timed_failure.at <= now else None
+    )
     if (is_reapplied or failure) and _may_return(observed, state, is_down=failure is not None):
         return Step(_return_to_release(observed, state, failure))
     is_quiet = (
@@ -267,10 +282,14 @@ def _return_to_release(observed: Observed, state: State, failure: Failure | None
     return replace(state, candidate=last.revision)
 
 
-def _failure(
+def _first_own_failure(
     observed: Observed, name: str, other: str, started: datetime, *, is_rollback: bool
 ) -> TimedFailure | None:
-    """Return the first failure of a revision that the `other` one would not share."""
+    """Return the first failure of a revision that the `other` one would not share, if any.
+
+    Its time `at` may be in the future: the revision then fails at that time, unless something
+    changes.
+    """
     owner = observed.owner
     revisions = observed.revisions
     deadline = auto_rollback.duration(observed.settings, auto_rollback.DEADLINE)

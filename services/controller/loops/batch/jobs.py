@@ -32,7 +32,9 @@ class JobController:
         self._caches = context.caches
         self._jobs = context.caches.of(Job)
         self._failures: dict[str, Failures] = {}
+        """The pod failures that determine each Job's backoff, by the Job's UID."""
         self._start_revision: int | None = None
+        """The store's revision at this leader's first reconcile, which both caches must reach."""
         self._jobs.add_index("selector", lambda job: (selector_key(job, job.spec.selector),))
         self._caches.pods.add_index("job", _job_keys)
         self._controller = context.controller(
@@ -74,6 +76,10 @@ class JobController:
         return job.Observed(owner, (*owned, *orphans), failures, self._context.clock.now())
 
     def _job_changed(self, old: Job | None, new: Job | None) -> None:
+        """Enqueue a Job.
+
+        Rebuild the failures of a newly seen one, and drop those of an ended one.
+        """
         if new is None or job_conditions.final_condition(new) is not None:
             for version in (old, new):
                 if version is not None:

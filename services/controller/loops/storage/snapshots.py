@@ -59,6 +59,7 @@ class Snapshots:
             needs=(self._claims, self._volumes, self._storage_classes),
         )
         self._enqueue = self.controller.queue.add
+        # PVCs by the data source that they wait for, and PVs by the snapshots that they list.
         self._claims.add_index("restore", sources.pending_source)
         self._volumes.add_index("listed", sources.snapshots_in)
         self._claims.add_handler(self._claim_changed)
@@ -82,18 +83,13 @@ class Snapshots:
         informer.add_handler(self._snapshot_object_changed)
 
     def _get(self, kind: type[T], namespace: str, name: str) -> T | None:
-        return (
-            self._informer_by_kind[kind].get(namespace, name)
-            if kind in self._informer_by_kind
-            else None
-        )
+        informer = self._informer_by_kind.get(kind)
+        return None if informer is None else informer.get(namespace, name)
 
     def _find_related(self, kind: type[T], key: str) -> list[T]:
-        return (
-            self._informer_by_kind[kind].by_index("related", key)
-            if kind in self._informer_by_kind
-            else []
-        )
+        """Return the objects of a kind for which `_related_keys` yields `key`."""
+        informer = self._informer_by_kind.get(kind)
+        return [] if informer is None else informer.by_index("related", key)
 
     def _snapshot_object_changed(self, old: object, new: object) -> None:
         match new or old:
@@ -202,7 +198,11 @@ class Snapshots:
         return snapshot if snapshot is not None and content.is_for(snapshot) else None
 
     async def _pending_restores(self, snapshot: VolumeSnapshot) -> tuple[str, ...]:
-        """Return the PVCs that delay a snapshot's deletion; the cache may miss a new one."""
+        """Return the names of the PVCs that still have to be restored from a deleted snapshot.
+
+        They delay its removal. If the cache has none, the API server is asked: it may miss a new
+        one.
+        """
         meta = snapshot.metadata
         key = f"VolumeSnapshot/{snapshot.key}"
         if meta.deletion_timestamp is None or not self._volumes.by_index("listed", snapshot.key):
@@ -215,7 +215,13 @@ class Snapshots:
 
 
 def _related_keys(obj: object) -> Iterator[str]:
-    """Index snapshots by content and source PVC, contents by PV name, and classes under "all"."""
+    """Yield the keys of an object in the index "related", which `_find_related` searches.
+
+    - A snapshot has `content/NAME`. Until it is bound, it also has `unbound`, and
+      `claim/NAMESPACE/NAME` for its source PVC.
+    - A content has the name of the PV that stores it, and until it is ready, that of its source PV.
+    - A class has `all`.
+    """
     match obj:
         case VolumeSnapshot(metadata=meta, spec=spec, status=status):
             yield f"content/{obj.content_name}"

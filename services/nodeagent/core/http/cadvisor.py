@@ -1,7 +1,8 @@
 """`/metrics/cadvisor`: cAdvisor metrics of the node, its pods and their containers. Pure.
 
 Series with an `image` label describe a container, series with only `pod` a whole pod, and series
-with `id="/"` the node.
+with `id="/"` the node. A sample is `(label values, value, timestamp)`; here the timestamp is always
+None, which means now.
 
 Source: cAdvisor, metrics/prometheus.go, with the labels that the kubelet sets.
 """
@@ -135,8 +136,8 @@ def cadvisor_metrics(groups: Sequence[Group], now_s: float) -> Iterator[Family]:
         (*LABELS, "cpu"),
         [((*group.labels, "total"), group.usage.cpu_ns / NANOS, None) for group in groups],
     )
-    yield from _families(USAGE_METRICS, groups)
-    yield from _families(
+    yield from _usage_families(USAGE_METRICS, groups)
+    yield from _usage_families(
         THROTTLING_METRICS,
         [group for group in groups if group.limits is None or group.limits.cpu_milli],
     )
@@ -189,9 +190,10 @@ def machine_metrics(
     yield Family("cadvisor_version_info", "Kernel and operating system versions.", versions, values)
 
 
-def _families(
+def _usage_families(
     table: Mapping[str, tuple[str, Callable[[Usage], float]]], groups: Iterable[Group]
 ) -> Iterator[Family]:
+    """Yield a family for each entry of `table`, which has its help text and reads its value."""
     all_groups = list(groups)
     for name, (help, read) in table.items():
         values = [(group.labels, read(group.usage), None) for group in all_groups]
@@ -206,6 +208,7 @@ def _family(
 
 
 def _limit_families(groups: Iterable[Group]) -> Iterator[Family]:
+    """Yield the `container_spec_*` families: the containers' configured CPU and memory."""
     limited = [(group.labels, group.limits) for group in groups if group.limits is not None]
     for name, help, read in (
         ("cpu_period", "CFS period in microseconds.", lambda _: PERIOD_US),

@@ -1,7 +1,8 @@
 """Computes the status that the agent reports for a pod, and the patch that writes it. Pure.
 
-`inits` are the statuses of a pod's init containers and sidecars, and `mains` are those of its
-regular containers. `pods/reporter.py` sends the patch.
+A `Report` has the `inputs` of one sync, which include the pod and what the runtime has observed,
+and the `plan` that was made from them. `inits` are the statuses of a pod's init containers and
+sidecars, and `mains` are those of its regular containers. `pods/reporter.py` sends the patch.
 
 Source: kubelet, pkg/kubelet/kubelet_pods.go and pkg/kubelet/status.
 """
@@ -178,14 +179,15 @@ def _terminate_waiting(pod: Pod, inits: Statuses, mains: Statuses) -> tuple[Stat
             replace(entry, state=NEVER_RAN) if entry.state.waiting else entry for entry in statuses
         )
 
+    # The turn has come for the init containers up to the last that started, and for the first.
     started = (count for count, init in enumerate(inits, start=1) if init.container_id)
-    reached = max(started, default=1)
+    reached_count = max(started, default=1)
     was_initialised = (
         not inits or any(main.container_id for main in mains) or was_true(pod, "Initialized")
     )
     if was_initialised:
         mains = mark_never_ran(mains)
-    return mark_never_ran(inits[:reached]) + inits[reached:], mains
+    return mark_never_ran(inits[:reached_count]) + inits[reached_count:], mains
 
 
 def terminations(before: PodStatus, after: PodStatus) -> Iterator[tuple[str, str, str]]:

@@ -191,7 +191,8 @@ class CriRuntime(ContainerRuntime):
         containers = sorted(
             await self._client.containers(uid, config.name), key=lambda run: run.metadata.attempt
         )
-        old = [run.id for run in containers[: -KEPT_RUNS + 1]]
+        earlier_runs_kept = KEPT_RUNS - 1  # the new run is kept too
+        old = [run.id for run in containers[:-earlier_runs_kept]]
         for run in containers:
             if run.id in old or run.metadata.attempt == config.attempt:
                 await self._remove(run.id)
@@ -271,6 +272,10 @@ class CriRuntime(ContainerRuntime):
         session = await connect(ExecSession, url, tty=tty, stdin=stdin)
 
         async def end() -> None:
+            """Kill the command.
+
+            CRI has no call for that, so it is found among the host's processes.
+            """
             with suppress(RpcError):  # the container is gone, and the command with it
                 pid = (await self._client.inspect_run(id)).pid
                 await in_thread(kill_command, id, pid, command, since)

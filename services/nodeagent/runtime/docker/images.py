@@ -37,6 +37,7 @@ class DockerImages:
     """Image operations on the Docker engine."""
 
     checks_access = False
+    """Any pod can find any of Docker's images, whichever credentials pulled it."""
 
     def __init__(self, docker: Docker, image_store: Path) -> None:
         self._docker = docker
@@ -60,8 +61,8 @@ class DockerImages:
     async def find_image(self, name: str) -> Image | None:
         """Look up an image by name; None if it is absent.
 
-        Callers recognize a loaded image by its lack of a repository digest. Docker may give it one,
-        which is removed here.
+        Callers tell an image from `pybernetes build` or `load` from a pulled one by its lack of a
+        repository digest (`NAME@sha256:...`). Docker may give it one, which is removed here.
         """
         image = await self._inspect(name)
         if image is None or not await in_thread(self._is_loaded, name, image.id):
@@ -100,6 +101,7 @@ class DockerImages:
         return self._users[id]
 
     async def _read_user_from_container(self, id: str) -> str:
+        """Read an image's `USER` from a temporary container that is never started."""
         try:
             async with asyncio.timeout(CREATE_TIMEOUT_S):
                 container = await self._docker.containers.create({"Image": id, "Cmd": ["none"]})

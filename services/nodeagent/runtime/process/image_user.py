@@ -20,6 +20,7 @@ def with_image_user(spec: Spec, owners: OwnerKeeping) -> Spec:
     image = image_tree([Path(layer) for layer in spec.layers], owners)
 
     def locate(path: str) -> str:
+        """Return where the host has a file of the image; a missing one reads as empty."""
         file = image.follow(path)
         return file.host_path if file else os.devnull
 

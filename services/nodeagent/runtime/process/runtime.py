@@ -148,9 +148,8 @@ class ProcessRuntime(ContainerRuntime):
         for layer in PodFiles(self._root / uid).volume_layers():
             lock = await in_thread(self._images.store.lock_layer, layer)
             if lock is not None:
-                volumes = self._volume_locks.setdefault(
-                    uid, {"": ExitStack()}
-                )  # the volume is unknown
+                # The record does not name a layer's volume, so all share the name "".
+                volumes = self._volume_locks.setdefault(uid, {"": ExitStack()})
                 volumes[""].callback(os.close, lock)
 
     async def run_events(self) -> None:
@@ -201,12 +200,12 @@ class ProcessRuntime(ContainerRuntime):
         sandbox = files.sandbox()
         if sandbox is None:
             raise StartError("CreateContainerError", "the pod sandbox no longer exists")
-        group = str(sandbox.get("cgroup", ""))
+        cgroup = str(sandbox.get("cgroup", ""))
         with ExitStack() as locks:
             spec = await self._prepare_spec(files, sandbox, config, locks, emit)
             try:
                 procs_files, oom_file = await in_thread(
-                    self._groups.add_container, group, config.name, config.limits
+                    self._groups.add_container, cgroup, config.name, config.limits
                 )
             except OSError as error:
                 raise StartError("CreateContainerError", f"cgroup: {error}") from error
@@ -222,7 +221,7 @@ class ProcessRuntime(ContainerRuntime):
                 # A cancellation must wait for this, or the pod's removal would race with it.
                 run = await finish(self._engine.create(path, spec))
             await finish(self._start(uid, run))
-        if text := self._groups.not_enforced(group, config.limits):
+        if text := self._groups.not_enforced(cgroup, config.limits):
             emit("LimitsNotEnforced", text)
         if not spec.layers and self._config.images != NEVER:
             text = f'the host\'s file system, not on image "{config.image}"'
@@ -244,13 +243,7 @@ class ProcessRuntime(ContainerRuntime):
             self._has_reported_restriction = True
             log.warning("containers may read all files of this user", why=restriction.cause)
         can_trace = bool(restriction) and self.shares_network and await self._engine.can_trace()
-        lacks_network = self.shares_network and not sandbox.get("host_network")
-        # A tracer stands in for a pod network that has failed.
-        traced_ip = sandbox["ip"] if lacks_network and can_trace and self._holder_failure else ""
-        if lacks_network and not traced_ip:
-            warning = rootless.shared_network_warning(self._holder_failure, files, config.name)
-            if warning:
-                emit("SharedHostNetwork", warning)
+        traced_ip = self._choose_traced_ip(files, sandbox, config, emit, can_trace=can_trace)
 
         if self._images.is_needed(config):
             if not can_trace:
@@ -280,6 +273,28 @@ class ProcessRuntime(ContainerRuntime):
             spec = spec._replace(labels={**spec.labels, "traced_because": str(restriction)})
         spec = spec._replace(ip=traced_ip, ports=str(files.ports))
         return spec._replace(**self._high_ports._asdict()) if self._high_ports else spec
+
+    def _choose_traced_ip(
+        self,
+        files: PodFiles,
+        sandbox: SandboxRecord,
+        config: ContainerConfig,
+        emit: EmitEvent,
+        *,
+        can_trace: bool,
+    ) -> str:
+        """Return the pod's IP if a tracer must emulate it, because the pod network has failed.
+
+        Otherwise return "", and warn if the pod gets the host's network without asking for it.
+        """
+        if not self.shares_network or sandbox.get("host_network"):
+            return ""
+        traced_ip: str = sandbox["ip"] if can_trace and self._holder_failure else ""
+        if not traced_ip:
+            warning = rootless.shared_network_warning(self._holder_failure, files, config.name)
+            if warning:
+                emit("SharedHostNetwork", warning)
+        return traced_ip
 
     async def _restriction(self) -> Restriction | None:
         """Return the restriction that forbids namespaces on a rootless node. Raises StartError."""
@@ -313,11 +328,11 @@ class ProcessRuntime(ContainerRuntime):
     async def resize_container(self, uid: str, name: str, limits: Limits) -> None:
         running = self._require_running(uid, name)
         sandbox = PodFiles(self._root / uid).sandbox()
-        group = str(sandbox.get("cgroup", "")) if sandbox else ""
-        if not group:
+        cgroup = str(sandbox.get("cgroup", "")) if sandbox else ""
+        if not cgroup:
             raise StartError("ResizeError", "this node does not enforce cpu or memory limits")
         try:
-            await in_thread(self._groups.resize, group, name, limits)
+            await in_thread(self._groups.resize, cgroup, name, limits)
         except OSError as error:
             raise StartError("ResizeError", str(error)) from error
         running.write_spec(with_limits(running.spec(), limits))

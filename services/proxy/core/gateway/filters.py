@@ -1,4 +1,9 @@
-"""Route filters: backend selection, redirects, rewrites and header changes."""
+"""Applies a routing rule of the built-in Ingress and Gateway API server to an HTTP request.
+
+That covers the choice of a backend, redirects, rewrites and header changes. A `Target` is a
+backend, whereas a *request target* is, as in HTTP, a path with its query. An `Origin` describes the
+client's connection; its `server_name` is None without TLS.
+"""
 
 import random
 import re
@@ -15,10 +20,10 @@ from .model import HeaderChanges, Match, PathChange, Redirect, Rule, Target
 from .routing import path_groups
 
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
-_GROUP: Final = re.compile(r"\$([1-9])")
+_GROUP_REFERENCE: Final = re.compile(r"\$([1-9])")
 _GROUPS_MAX: Final = 9
-_NAME: Final = re.compile(rb"[\w!#$%&'*+.^`|~-]+")
-_VALUE: Final = re.compile(rb"[\t\x20-\x7e\x80-\xff]*")
+_HEADER_NAME: Final = re.compile(rb"[\w!#$%&'*+.^`|~-]+")
+_HEADER_VALUE: Final = re.compile(rb"[\t\x20-\x7e\x80-\xff]*")
 
 
 def pick_target(targets: Sequence[Target], rng: random.Random) -> Target | None:
@@ -30,7 +35,11 @@ def pick_target(targets: Sequence[Target], rng: random.Random) -> Target | None:
 
 
 def changed_target(change: PathChange | None, match: Match, path: str, query: str) -> str:
-    """Return the path and query after a rewrite. Raises HttpError."""
+    """Return the request target after a rewrite; `query` includes its `?`. Raises HttpError.
+
+    A change replaces the whole path, or the matched prefix, or is a template such as `/$2`, which
+    is filled with the groups of a regex path.
+    """
     if change is None:
         return path + query
     value = paths.escape(change.value)
@@ -40,9 +49,10 @@ def changed_target(change: PathChange | None, match: Match, path: str, query: st
     elif change.kind == "template":
         groups = path_groups(match, path) if match.path_type == "regex" else None
         padded = (*(groups or ()), *[None] * _GROUPS_MAX)  # a missing group is empty
-        value = _GROUP.sub(lambda reference: padded[int(reference[1]) - 1] or "", value)
+        value = _GROUP_REFERENCE.sub(lambda reference: padded[int(reference[1]) - 1] or "", value)
         paths.check_length(value)
-        # A group may begin or end within a segment, and so create a dot segment. This rejects that.
+        # A group may begin or end within a segment, and so create a `..` segment. This call raises
+        # then.
         paths.lenient_reading(value.partition("?")[0])
     if "?" in value and query:
         query = "&" + query[1:]
@@ -122,6 +132,6 @@ def _encode_changes(changes: HeaderChanges) -> tuple[frozenset[bytes], Fields, b
 
 def _encode_header_value(name: bytes, text: str) -> bytes:
     value = text.encode()
-    if not _NAME.fullmatch(name) or not _VALUE.fullmatch(value):
+    if not _HEADER_NAME.fullmatch(name) or not _HEADER_VALUE.fullmatch(value):
         raise HttpError(500, "the route sets an invalid header")
     return value

@@ -7,6 +7,9 @@ The rest of this module keeps requests from slipping past a *protected* rule, on
 access, or a *closed* one, which has a fixed error status. A path with escapes or dot segments is
 routed in each way that a backend might read it (see `paths`). And a host with protected Ingresses
 has `locations`: its paths as ingress-nginx would match them, which are checked first.
+
+For example, `/public` is open and `/admin` needs a password. A request for `/public/../admin` gets
+the rule of `/admin`, and is forwarded as `/admin`.
 """
 
 import re
@@ -192,9 +195,11 @@ class Router:
         return rule, path, mark + query
 
     def route_auth(self, request: Request, is_own_host: bool) -> tuple[Rule, str, str]:
-        """Like `route`, for a request to an auth-url, which no fallback may answer.
+        """Like `route`, for the subrequest to an Ingress's `auth-url`.
 
-        `is_own_host` says that its host is that of the protected request, which may be a wildcard.
+        Only a rule that was written for that host may answer it: a 200 from a default backend would
+        grant access. `is_own_host` says that the host is that of the protected request, which may
+        be a wildcard.
         """
         rule, path, query = self.route(request, server_name=None)
         host, _ = parse_authority(request.authority)
@@ -239,7 +244,10 @@ def _access(rule: Rule) -> object:
 
 
 def _lacks_groups(rule: Rule, path: str) -> bool:
-    """Return whether a regex location matches only the decoded path, so cannot rewrite this one."""
+    """Return whether a rule's rewrite needs regex groups that this spelling does not provide.
+
+    That happens if the regex matches only the decoded path.
+    """
     is_template = rule.rewrite_path is not None and rule.rewrite_path.kind == "template"
     return is_template and not _matches_path(rule.match, path)
 

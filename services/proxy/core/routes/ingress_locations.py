@@ -91,6 +91,8 @@ def by_host(ingresses: list[NginxView]) -> dict[str, list[Location]]:
 
     A host's first location is its root, the prefix "/". Of two equal paths, the older one wins.
     """
+    # Each host starts with the root of its oldest Ingress. Only an Ingress without rules can
+    # provide that of the default host.
     hosts: dict[str, list[Location]] = {}
     for ingress in ingresses:
         if ingress.is_canary:
@@ -99,6 +101,8 @@ def by_host(ingresses: list[NginxView]) -> dict[str, list[Location]]:
             if root.entry.host != DEFAULT_HOST or not ingress.has_rules:
                 hosts.setdefault(root.entry.host, [root])
 
+    # Then the paths are added. An exact path and a prefix of the same text do not conflict, and the
+    # oldest prefix "/" replaces the root.
     oldest_by_path: dict[tuple[str, str], Location] = {}  # by host and path
     if DEFAULT_HOST in hosts:  # no rule replaces the default backend of an Ingress without rules
         oldest_by_path[DEFAULT_HOST, "/"] = hosts[DEFAULT_HOST][0]

@@ -1,4 +1,9 @@
-"""Compiles one HTTPRoute, GRPCRoute or TLSRoute, independently of the Gateways it attaches to."""
+"""Compiles one HTTPRoute, GRPCRoute or TLSRoute, independently of the Gateways it attaches to.
+
+The result is a list of the `Rule`s that the built-in gateway serves. A `Rule` has exactly one
+match, so a rule of the spec with three matches becomes three. Each comes with a `Rank`, the sort
+key that gives its precedence.
+"""
 
 import re
 from collections.abc import Iterable, Iterator
@@ -82,6 +87,7 @@ class Route:
 
     kind: str
     age: Age
+    """The route's creation time, namespace and name. The oldest route wins a conflict."""
     generation: int
     parents: tuple[Parent, ...]
     hostnames: tuple[str, ...] = ()

@@ -21,7 +21,10 @@ class _Copy:
 
 
 SPARSE_RATIO = 8
-"""A tally with pods in under one of this many domains is cheap to convert, so is not cached."""
+"""A tally is sparse if it counts pods in less than 1/SPARSE_RATIO of all domains.
+
+Such a tally is cheap to convert, so its array is not cached.
+"""
 
 
 def counts_by_domain(tally: Tally, codes: Codes) -> Ints:
@@ -35,6 +38,7 @@ def counts_by_domain(tally: Tally, codes: Codes) -> Ints:
             if (code := codes.lookup(domain)) > 0:
                 counts[code] = count
         return counts
+    # Start a new array if there is none, or if it is for other codes or has become too short.
     if not isinstance(copy, _Copy) or copy.codes is not codes or len(copy.counts) < len(codes):
         counts = np.zeros(2 * len(codes), np.int64)  # with room for new domains
         copy = tally.copy_of = _Copy(codes, counts)

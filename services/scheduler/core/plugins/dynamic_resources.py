@@ -96,15 +96,18 @@ class DynamicResources:
         return scaled(scores)
 
     def device_nodes(self, pod: PodInfo) -> tuple[Collection[str], Collection[str]] | None:
-        """Return the nodes that have devices, and the extended resources that can replace devices.
+        """Return what a node needs to pass, so that large clusters can reject the others in bulk.
 
-        All other nodes get the same result. Return None if each node must be checked.
+        The result is `(nodes, resources)`. A node must be one of `nodes`, which have DRA devices,
+        or advertise one of these extended `resources` itself. All other nodes get the same result
+        from `filter`. None means that each node must be checked.
         """
         needs = self._needs_of(pod)
         nodes = self._devices.nodes
         if nodes is None or isinstance(needs, str) or not (needs.pending or needs.extended):
             return None
-        return nodes, () if needs.pending else needs.extended.keys()
+        resources = () if needs.pending else needs.extended.keys()
+        return nodes, resources
 
     def _needs_of(self, pod: PodInfo) -> Needs | str:
         return self._needs if self._pod_uid == pod.uid else self._devices.needs(pod)

@@ -44,7 +44,10 @@ class VolumeRestrictions:
         return IN_USE if pod.claims and self._count_exclusive_users(pod) else None
 
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
-        """Yield the numbers of other users of the pod's disks and ReadWriteOncePod PVCs."""
+        """Yield, for preemption, how many users of the pod's disks and PVCs would have to leave.
+
+        Each `Excess` also has a function that says how many of them one victim accounts for.
+        """
         if disks := disks_of(pod):
             conflicts = partial(_conflicts, disks)
             if count := sum(map(conflicts, node.pods.values())):
@@ -54,7 +57,10 @@ class VolumeRestrictions:
             yield Excess(IN_USE, users, lambda other: len(exclusive.intersection(other.claims)))
 
     def pod_key(self, pod: PodInfo) -> Hashable:
-        """Return the pod's disks, and whether one of its ReadWriteOncePod PVCs is in use."""
+        """Return the pod's disks, and whether one of its ReadWriteOncePod PVCs is in use.
+
+        Large clusters cache the results of `filter` by this and `node_key`.
+        """
         disks = tuple(disks_of(pod))
         is_claim_in_use = bool(pod.claims and self._count_exclusive_users(pod))
         return (disks, is_claim_in_use) if disks or is_claim_in_use else None

@@ -1,8 +1,9 @@
 """VolumeSnapshots of local PVs.
 
-A VolumeSnapshot is bound to a VolumeSnapshotContent, whose data is in a PV that no PVC can bind.
-The node agent fills that PV as it fills a clone. Its annotation names the VolumeSnapshots that are
-ready, so the binder restores them without knowing the CRDs.
+A VolumeSnapshot is bound to a VolumeSnapshotContent. The snapshot's data is kept in a PV of its
+own, which no PVC can bind, and into which the node agent copies the source as it does for a clone.
+An annotation on that PV names the VolumeSnapshots that are ready, so the PV binder can restore from
+them without reading the snapshot CRDs.
 
 A snapshot-controller may run too, for CSI drivers. It then also handles our objects, so the
 content's name and the status written here are the ones that it would write.
