@@ -57,7 +57,7 @@ class Row(Struct, frozen=True, gc=False):
     order: str
     """The default sort key: the natural keys of namespace and name, and then both unchanged.
 
-    The four parts are joined by NUL, because one string compares faster than a tuple.
+    The latter break ties. All are joined by NUL, since one string compares faster than a tuple.
     """
     subject: tuple[str, str, str, str] | None = None
     """For an Event, the group, kind, namespace and name of the object that it is about."""

@@ -106,8 +106,8 @@ class KubeletServer:
             log.info("authentication failed", path=request.path, why=error.message)
             raise RequestError(401, "Unauthorized") from None
         verb = VERBS.get(request.method, "")
-        candidates = subresources(request.path)
-        for subresource in candidates:
+        needed = subresources(request.path)
+        for subresource in needed:
             access = Access(verb, resource="nodes", subresource=subresource, name=self._node_name)
             try:
                 if await self._callers.may(user, access):
@@ -118,5 +118,7 @@ class KubeletServer:
                     f"user={user.name}, verb={verb}, resource=nodes, subresource={subresource}"
                 )
                 raise RequestError(500, f"Authorization error ({attributes})") from None
-        attributes = f"user={user.name}, verb={verb}, resource=nodes, subresource(s)=[{' '.join(candidates)}]"
+        attributes = (
+            f"user={user.name}, verb={verb}, resource=nodes, subresource(s)=[{' '.join(needed)}]"
+        )
         raise RequestError(403, f"Forbidden ({attributes})\n")
