@@ -1,4 +1,4 @@
-"""Type conversions such as `int()` and `string()`.
+"""The type conversions of CEL (Common Expression Language), such as `int()` and `string()`.
 
 Source: the ConvertToType of each type in cel-go.
 """
@@ -9,7 +9,7 @@ from math import isfinite, isnan
 from typing import Any, Final
 
 from .errors import EvaluationError
-from .overloads import Estimate, Overload, Size, bounded, traversal
+from .overloads import Argument, Estimate, Overload, Size, bounded, traversal
 from .times import SECOND, format_duration, format_timestamp, parse_duration, parse_timestamp
 from .times import duration as duration_of
 from .times import timestamp as timestamp_of
@@ -111,87 +111,62 @@ def _traversal_cost(result: Any, value: Any) -> int:
     return traversal(value)
 
 
-_CONVERSIONS: Final = (
-    ("bool", BOOL, ((BOOL, _identity), (STRING, _bool_of_text))),
-    ("double", DOUBLE, ((DOUBLE, _identity), (INT, float), (STRING, _real_of_text), (UINT, float))),
-    (
-        "duration",
-        DURATION,
-        ((DURATION, _identity), (INT, duration_of), (STRING, parse_duration)),
-    ),
-    (
-        "int",
-        INT,
-        (
-            (INT, _identity),
-            (DOUBLE, _int_of_real),
-            (DURATION, lambda span: span.nanoseconds),
-            (STRING, _int_of_text),
-            (TIMESTAMP, lambda moment: moment.nanoseconds // SECOND),
-            (UINT, lambda number: int64(int(number))),
-        ),
-    ),
-    (
-        "string",
-        STRING,
-        (
-            (STRING, _identity),
-            (BOOL, lambda value: "true" if value else "false"),
-            (DOUBLE, format_double),
-            (DURATION, format_duration),
-            (INT, str),
-            (TIMESTAMP, format_timestamp),
-            (UINT, str),
-        ),
-    ),
-    (
-        "timestamp",
-        TIMESTAMP,
-        (
-            (TIMESTAMP, _identity),
-            (INT, lambda seconds: timestamp_of(seconds * SECOND)),
-            (STRING, parse_timestamp),
-        ),
-    ),
-    (
-        "uint",
-        UINT,
-        ((UINT, _identity), (DOUBLE, _uint_of_real), (INT, uint64), (STRING, _uint_of_text)),
-    ),
-)
-"""Each conversion's name and result type, with a function for each type that it accepts."""
+def _estimate_decoding(value: Argument) -> Estimate:
+    """Estimate the cost and length of `string(bytes)`. A character takes one to four bytes."""
+    return Estimate(value.size.times(0.1), Size(value.size.least // 4, value.size.most))
 
-NAMES: Final = frozenset((*(name for name, _, _ in _CONVERSIONS), "bytes", "dyn", "type"))
-"""Conversions that are constant-folded when their argument is a constant."""
+
+def _estimate_encoding(value: Argument) -> Estimate:
+    """Estimate the cost and length of `bytes(string)`. A character takes one to four bytes."""
+    return Estimate(value.size.times(0.1), Size(value.size.least, bounded(value.size.most * 4)))
+
 
 CONVERSIONS: Final = (
-    *(
-        Overload(name, (source_type,), result, function)
-        for name, result, sources in _CONVERSIONS
-        for source_type, function in sources
-    ),
+    # The function's name, its argument types, its result type and its implementation.
+    Overload("bool", (BOOL,), BOOL, _identity),
+    Overload("bool", (STRING,), BOOL, _bool_of_text),
+    Overload("double", (DOUBLE,), DOUBLE, _identity),
+    Overload("double", (INT,), DOUBLE, float),
+    Overload("double", (STRING,), DOUBLE, _real_of_text),
+    Overload("double", (UINT,), DOUBLE, float),
+    Overload("duration", (DURATION,), DURATION, _identity),
+    Overload("duration", (INT,), DURATION, duration_of),
+    Overload("duration", (STRING,), DURATION, parse_duration),
+    Overload("int", (INT,), INT, _identity),
+    Overload("int", (DOUBLE,), INT, _int_of_real),
+    Overload("int", (DURATION,), INT, lambda span: span.nanoseconds),
+    Overload("int", (STRING,), INT, _int_of_text),
+    Overload("int", (TIMESTAMP,), INT, lambda moment: moment.nanoseconds // SECOND),
+    Overload("int", (UINT,), INT, lambda number: int64(int(number))),
+    Overload("string", (STRING,), STRING, _identity),
+    Overload("string", (BOOL,), STRING, lambda value: "true" if value else "false"),
+    Overload("string", (DOUBLE,), STRING, format_double),
+    Overload("string", (DURATION,), STRING, format_duration),
+    Overload("string", (INT,), STRING, str),
+    Overload("string", (TIMESTAMP,), STRING, format_timestamp),
+    Overload("string", (UINT,), STRING, str),
+    Overload("timestamp", (TIMESTAMP,), TIMESTAMP, _identity),
+    Overload("timestamp", (INT,), TIMESTAMP, lambda seconds: timestamp_of(seconds * SECOND)),
+    Overload("timestamp", (STRING,), TIMESTAMP, parse_timestamp),
+    Overload("uint", (UINT,), UINT, _identity),
+    Overload("uint", (DOUBLE,), UINT, _uint_of_real),
+    Overload("uint", (INT,), UINT, uint64),
+    Overload("uint", (STRING,), UINT, _uint_of_text),
     Overload(
         "string",
         (BYTES,),
         STRING,
         _text_of_bytes,
         cost=_traversal_cost,
-        estimate=lambda value: Estimate(
-            value.size.times(0.1), Size(value.size.least // 4, value.size.most)
-        ),
+        estimate=_estimate_decoding,
     ),
     Overload("bytes", (BYTES,), BYTES, _identity),
     Overload(
-        "bytes",
-        (STRING,),
-        BYTES,
-        str.encode,
-        cost=_traversal_cost,
-        estimate=lambda value: Estimate(
-            value.size.times(0.1), Size(value.size.least, bounded(value.size.most * 4))
-        ),
+        "bytes", (STRING,), BYTES, str.encode, cost=_traversal_cost, estimate=_estimate_encoding
     ),
     Overload("dyn", (parameter("A"),), DYN, _identity),
     Overload("type", (parameter("A"),), type_of_type(parameter("A")), type_of),
 )
-"""The overloads of all conversions. A character takes one to four bytes, hence the estimates."""
+
+NAMES: Final = frozenset(overload.name for overload in CONVERSIONS)
+"""Conversions that are constant-folded when their argument is a constant."""

@@ -1,6 +1,7 @@
-"""CEL values that have no Python type, and operations common to all values.
+"""The values of CEL (Common Expression Language) that Python has no built-in type for.
 
 All others are plain: None, bool, int, float, str, bytes, list and dict, as JSON trees have them.
+The functions here copy any value, and find its CEL type.
 """
 
 from collections.abc import Mapping

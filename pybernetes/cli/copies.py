@@ -19,11 +19,11 @@ from pybernetes.operations.backup import locations
 from pybernetes.operations.up import bring_up
 
 SETTLE_S = 5.0
-"""How long a copy may take to route to its Ready pods. Its other work may never end."""
+"""How long to wait for Services to route to the Ready pods. A busy cluster may never settle."""
 NAMED_MAX = 10
 """The most pods that a message lists by name."""
 DESCRIPTORS_MAX = 253
-"""The most that Linux passes in one message."""
+"""The most file descriptors that Linux passes in one message."""
 
 
 def start_copy(
@@ -33,7 +33,9 @@ def start_copy(
     if not arguments.archive:
         raise ClusterError("--from: Required value")
     activity.doing("verifying and unpacking the archive")
-    pods, reserved = _create(directory, name, overrides, locations.parse(arguments.archive))
+    pods, reserved = _unpack_in_child(
+        directory, name, overrides, locations.parse(arguments.archive)
+    )
     activity.doing("starting the cluster")
     until_s = time.monotonic() + arguments.timeout
     spec = bring_up(
@@ -43,14 +45,15 @@ def start_copy(
     return spec
 
 
-def _create(
+def _unpack_in_child(
     directory: Path, name: str, overrides: Mapping[str, Any], location: str
 ) -> tuple[list[tuple[str, str]], list[socket.socket]]:
-    """Create the copy's data directory in a fork, so that no service inherits the archive in
-    memory.
+    """Unpack the archive into the copy's data directory.
 
+    A child process does this, because the services are later forked from this one, and must not
+    inherit the archive in memory.
     Returns the pods that were Ready, as namespace and name, and the sockets that reserve the copy's
-    networks and ports. The fork sends the sockets first, and then the pickled pods or its error.
+    networks and ports. The child sends the sockets first, and then the pickled pods or its error.
     """
     parent_end, child_end = socket.socketpair()
 
@@ -83,7 +86,7 @@ def _create(
             _, descriptors, _, _ = socket.recv_fds(parent_end, 1, DESCRIPTORS_MAX)
             response = rest.read()
     finally:
-        code = forks.wait(pid)  # after Ctrl-C it removes the data directory
+        code = forks.wait(pid)  # after Ctrl-C, this lets the child remove the data directory
     if code:
         raise ClusterError(f"--from: unpacking the archive ended with {code}")
     result = pickle.loads(response)

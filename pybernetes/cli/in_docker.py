@@ -85,12 +85,13 @@ def _doctor(container: Container, arguments: argparse.Namespace, command: list[s
 
         return report.run(None, arguments.outside, as_json=arguments.json)
     container.run(command)
-    if not run_dir.locked_by(container.directory / "run"):
+    if not run_dir.locked_by(container.directory / "run"):  # the forwarder holds this lock
         raise ClusterError(NO_FORWARDER)
     return 0
 
 
 def _status(container: Container, arguments: argparse.Namespace, command: list[str]) -> int:
+    """Print the cluster's own status, and add the container's name and its forwarded ports."""
     if not container.is_running():
         print("The cluster is down.")
         return 1
@@ -120,7 +121,8 @@ def _logs(container: Container, arguments: argparse.Namespace, command: list[str
         with container.attach(command) as process:
             while process.poll() is None:
                 logs.pause()
-        if process.returncode != 128 + signal.SIGKILL:
+        has_container_stopped = process.returncode == 128 + signal.SIGKILL
+        if not has_container_stopped:
             return 1
     else:
         container.save_logs()
@@ -143,7 +145,7 @@ def _down(container: Container, arguments: argparse.Namespace, _: list[str]) -> 
         return
     if container.is_running():
         try:
-            list(container.lines(["down"]))
+            list(container.lines(["down"]))  # run it to its end, and discard the output
         finally:
             container.stop()
         container.save_logs()
@@ -152,7 +154,7 @@ def _down(container: Container, arguments: argparse.Namespace, _: list[str]) -> 
 
 
 def _build(container: Container, arguments: argparse.Namespace, _: list[str]) -> int:
-    """Build on the host, which has the context."""
+    """Build on the host, which has the build context, and load the image into the container."""
     platforms.require_linux("`pybernetes build`")
     if output_file := build.archive_path(arguments):
         build.build_into_archive(arguments, selected_or_none(arguments), output_file)

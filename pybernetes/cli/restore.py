@@ -56,7 +56,11 @@ def _restore(arguments: argparse.Namespace) -> int:
 
 
 def exec_up(spec: ClusterSpec, timeout_s: float) -> NoReturn:
-    """Exec `pybernetes up`. A fork would give every service the backup's memory and keys."""
+    """Replace this process with `pybernetes up`.
+
+    Services are forked, so starting them from here would give each a copy of the backup's data and
+    keys.
+    """
     activity.stop()
     up = ("up", f"--data-dir={spec.data_dir}", f"--timeout={timeout_s}")
     os.execv(sys.executable, (sys.executable, "-P", "-m", "pybernetes", *up))

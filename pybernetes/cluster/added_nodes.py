@@ -91,6 +91,7 @@ class RealNodes:
         nodes: Informer[Node],
         wake: Callable[[], None],
     ) -> None:
+        """`minimum` nodes always run. `wake` makes the autoscaler look at the group again."""
         self._spec = replace(spec, nodes=minimum)
         self._agents = agents
         self._client = client
@@ -178,7 +179,7 @@ class RealNodes:
             await cleanup(config, cluster_clock())
             await in_thread(container_files.remove, config.data_dir)
         run_dir.forget(spec.run, name)  # left if a supervisor was killed
-        if run_dir.pid_of(spec.run, NETWORK):
+        if run_dir.pid_of(spec.run, NETWORK):  # this process holds a rootless cluster's network
             address = f"{config.node_ip}/{spec.pod_cidr.partition('/')[2]}"
             if holder := RootlessNetwork.find(spec.run, spec.pod_cidr, spec.service_cidr):
                 await in_thread(partial(holder.call, "remove_node", address=address))

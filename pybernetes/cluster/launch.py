@@ -1,7 +1,8 @@
 """The launch record of a running cluster: code version, environment settings and owner.
 
-The record exists from `up` until `down`. With it a later `up` detects a package upgrade, and
-replaces the supervisor without losing a setting such as the encryption configuration.
+The record exists from `pybernetes up` until `down`. With it a later `up` detects a package upgrade,
+and replaces the supervisor (the process that runs the services) without losing a setting. A
+"setting" here is an environment variable that configures a service, such as its encryption.
 """
 
 import os
@@ -12,7 +13,7 @@ import orjson
 
 from pybernetes.component import code_version
 from pybernetes.component.config import environment_prefix, variable_of
-from pybernetes.component.rpc.transports import VARIABLE
+from pybernetes.component.rpc.transports import VARIABLE as TRANSPORT_VARIABLE
 from pybernetes.linux.files import replace_file
 from pybernetes.linux.pids import read_proc_file, start_time
 from pybernetes.primitives.dataclass import dataclass
@@ -134,8 +135,9 @@ def forget(spec: ClusterSpec) -> None:
 def refuse_other_settings(spec: ClusterSpec, environ: Mapping[str, str]) -> None:
     """Raise ClusterError for a variable that differs from that of the running services."""
     launch = read(spec)
-    running = {**launch.settings, VARIABLE: spec.transport}
-    requested = {**settings_of(environ), VARIABLE: environ.get(VARIABLE) or spec.transport}
+    transport = environ.get(TRANSPORT_VARIABLE) or spec.transport
+    running = {**launch.settings, TRANSPORT_VARIABLE: spec.transport}
+    requested = {**settings_of(environ), TRANSPORT_VARIABLE: transport}
     for name, value in requested.items():
         if launch.code and running.get(name, "") != value:
             detail = "with another value" if name in running else "without it"

@@ -1,8 +1,12 @@
-"""Allocates ports that services keep across a crash.
+"""Chooses the TCP ports of a cluster's services, which keep them across a crash.
 
+Each port belongs to a named listener, such as `scheduler`, `store-1-peer` or `node-2`.
 The kernel assigns the ephemeral ports of `ip_local_port_range` to outgoing connections. A service
-that is restarting could lose such a port for as long as a connection lasts, so allocated ports lie
+that is restarting could lose such a port for as long as a connection lasts, so chosen ports lie
 below that range.
+A cluster listens seconds after it has chosen its ports. To keep other clusters from choosing them
+meanwhile, a caller passes a list as `claims`. It gets a socket for each port, which reserves that
+port until the caller closes it.
 """
 
 import math
@@ -36,21 +40,23 @@ def choose(
 ) -> dict[str, int]:
     """Return the port of every listener, by name: its previous port, or a free one.
 
-    Listeners in `listening` keep their ports, and a running store stays without a metrics port.
-    Stores and the Machines service always keep theirs, because peers know them. Nodes use the
-    kubelet's port if it is free on their address. With `claims`, see `take`.
+    `listening` names the listeners that are running already; they keep their ports. Stores and the
+    Machines service, through which other machines join, always keep theirs, because peers know
+    them. Nodes use the kubelet's port if it is free on their address.
     """
     new_ports = {}
     assigned = {spec.api_port, *spec.ports.values()}
     for name in listeners(spec):
         port = spec.ports.get(name, 0)
         if not port and name in listening and name.endswith(METRICS_SUFFIX):
-            continue
+            continue  # a store that runs without a metrics port stays without one
         if name.startswith("node-") and name not in listening and not spec.is_loopback_only:
-            if is_free(KUBELET_PORT, spec.node_ip(int(name.removeprefix("node-")))):
+            node_number = int(name.removeprefix("node-"))
+            if is_free(KUBELET_PORT, spec.node_ip(node_number)):
                 new_ports[name] = KUBELET_PORT
                 continue
-            port = 0 if port == KUBELET_PORT else port
+            if port == KUBELET_PORT:  # another program has taken it since the last start
+                port = 0
         is_fixed = name.startswith(("store-", MACHINE)) and not name.endswith(METRICS_SUFFIX)
         # `take` comes before `is_fixed`, so that a fixed port is reserved too.
         keeps_port = port and (name in listening or take(port, claims) or is_fixed)
@@ -72,8 +78,8 @@ def without_store_metrics(ports: Mapping[str, int]) -> dict[str, int]:
 def free_port(assigned: Collection[int] = (), claims: list[socket.socket] | None = None) -> int:
     """Return a port in PORT_RANGE that is not `assigned`, and is not in use on this machine.
 
-    Successive calls return different ports, and none that is reserved. With `claims`, see `take`.
-    Raises LookupError if none is free.
+    Successive calls return different ports, and none that is reserved. Raises LookupError if none
+    is free.
     """
     for port in islice(_candidate_ports(), len(PORT_RANGE)):
         if port in assigned:
@@ -105,11 +111,7 @@ def reserved_port() -> Iterator[int]:
 
 
 def take(port: int, claims: list[socket.socket] | None, host: str = "127.0.0.1") -> bool:
-    """Return whether a port is free, and with `claims`, add a socket to them that reserves it.
-
-    A cluster listens seconds after it has chosen its ports. Until that socket is closed, other
-    clusters that start meanwhile cannot take the port.
-    """
+    """Return whether a port is free. If so, and `claims` is given, reserve it there."""
     if not is_free(port, host):
         return False
     if claims is not None:

@@ -37,11 +37,12 @@ LOAD_BALANCER_BITS = 4
 """By default, load balancers use the last sixteenth of the Service network."""
 EXTERNAL_ETCD = "external-etcd"
 KIND_LOGINS = "registry-logins.json"
-"""The logins of a kind config, which are written before cluster.json."""
+"""The file with the registry logins of a `pybernetes kind` cluster; written before cluster.json."""
 FENCED = "fenced"
-"""The prefix of the marker file fenced.EPOCH.SERVER, which `save_fence` creates on a full disk.
+"""The prefix of the marker file fenced.EPOCH.SERVER; `ClusterSpec.fenced_by` explains fencing.
 
-Its name overrides `fenced_epoch` and `fenced_by` of cluster.json until the next `save`.
+`save_fence` creates the marker if the disk is full. Its name overrides `fenced_epoch` and
+`fenced_by` of cluster.json until the next `save`.
 """
 ADDED_NODES = "added-nodes"
 CLUSTERS = "clusters"
@@ -56,7 +57,7 @@ class ClusterSpec(ClusterSettings):
     added_nodes: tuple[int, ...] = ()
     """The numbers of the nodes that the autoscaler has added, read from `added_nodes_dir`."""
     scales_simulated: bool = False
-    """Whether `simulated_config` had a group with a `max` when the cluster was started."""
+    """Whether a group of simulated nodes could autoscale (had a `max`) when the cluster started."""
     privileged: bool = True
     """Whether the cluster was created by root. A rootless cluster's CIDRs are in 127/8."""
     is_loopback_only: bool = False
@@ -195,7 +196,9 @@ class ClusterSpec(ClusterSettings):
         return self.control_address_of(os.getuid())
 
     def control_address_of(self, uid: int) -> str:
-        """Like `control_address`, in a user namespace; `uid` is the user's on the host."""
+        """Return `control_address` for a user's ID on the host, which differs in a user
+        namespace.
+        """
         digest = hashlib.sha256(str(self.data_dir).encode()).hexdigest()
         return f"\0pybernetes-{uid}-{digest[:16]}"
 
@@ -443,9 +446,7 @@ def _refuse_impossible_changes(
 
 
 def _next_version(saved: ClusterSpec | None, desired: ClusterSpec) -> str:
-    """Return the requested Kubernetes version as MAJOR.MINOR; an empty one keeps the saved
-    version.
-    """
+    """Return the requested Kubernetes version, or else the saved one, as MAJOR.MINOR."""
     version = desired.kubernetes_version or (saved.kubernetes_version if saved else "")
     try:
         release = releases.parse(version)

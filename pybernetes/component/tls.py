@@ -104,9 +104,11 @@ def rpc_client_ssl_context(files: TlsFiles | Path) -> ssl.SSLContext:
 def _shared_context(
     create: Callable[[TlsFiles], ssl.SSLContext], files: TlsFiles
 ) -> ssl.SSLContext:
-    """Return the same context for the same files, until their contents change.
+    """Return the same context for the same files, until the key pair changes or a CA is removed.
 
-    An added CA is no change: contexts load it themselves, and connections can stay open.
+    An added CA is no change: contexts load it themselves, and connections can stay open. Two caches
+    are involved: `_resolve_files` finds the files' readers, and `_context_cache` keeps the context
+    for their current content.
     """
     directories = {os.path.dirname(path) or "." for path in (files.ca, files.cert, files.key)}
     try:
@@ -140,7 +142,10 @@ def _resolve_files(
 def _context_cache(
     create: Callable[[TlsFiles], ssl.SSLContext], files: TlsFiles
 ) -> Callable[[Hashable], ssl.SSLContext]:
-    """Return a cache that keeps only the newest context, so that rotation uses no memory."""
+    """Return a function that calls `create` only when its argument, the files' content, changes.
+
+    It keeps only the newest context, so that rotating certificates does not accumulate them.
+    """
     return lru_cache(maxsize=1)(lambda _content: create(files))
 
 

@@ -86,12 +86,16 @@ SUPPORTED: Final = frozenset(
 ALLOW_HTTP: Final = "kubernetes.io/ingress.allow-http"
 
 _URL: Final = r"(https?|\$\{?(pass_access_)?scheme\}?)://(?![/?#])[!-~]+"
-_VALUE_FORMS: Final = {
+"""Matches a URL with a host. Its scheme may be nginx's $scheme or $pass_access_scheme."""
+
+_BOOLEAN_NAME: Final = (
     r"use-regex|(force-)?ssl-redirect|from-to-www-redirect|ssl-passthrough|ingress\.allow-http"
-    r"|enable-cors|cors-allow-credentials|canary|session-cookie-secure|auth-always-set-cookie": (
-        r"(?i)true|t|1|false|f|0",
-        "true or false",
-    ),
+    r"|enable-cors|cors-allow-credentials|canary|session-cookie-secure|auth-always-set-cookie"
+)
+
+# `[!-~]` is all of visible ASCII. Similar classes leave characters out: `[!-#%-~]` lacks `$`.
+_VALUE_FORMS: Final = {
+    _BOOLEAN_NAME: (r"(?i)true|t|1|false|f|0", "true or false"),
     r".*-(timeout|max-age|expires)": (r"[0-9]{1,9}s?", "a number of seconds"),
     r"canary-weight(-total)?": (r"[0-9]{1,9}", "a number"),
     r"proxy-body-size": (r"(?i)[0-9]{1,15}[kmg]?", "a size such as 512k or 8m, or 0 for no limit"),
@@ -137,7 +141,9 @@ _HOST_WIDE_NAME: Final = r"auth-tls-|server-snippet|client-ca|tls\.options"
 _HOST_NAME: Final = r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?"
 _OFF: Final = r"false|off|0"
 _SATISFIED_VALUES: Final = {
+    # An allowlist that includes 0.0.0.0/0 admits everyone.
     r"(allow|white)-?list(-source-range)?|inbound-cidrs": r"(.*[\s,])?0\.0\.0\.0/0([\s,].*)?",
+    # These ask for nothing if they are empty.
     r"(deny|black)-?list(-source-range)?|.*snippets?|plugins|router\.middlewares": r"",
     r"enable-(global-auth|modsecurity|owasp-core-rules)|ssl-passthrough|proxy-ssl-verify": _OFF,
     r"auth-tls-(verify-client|pass-certificate-to-upstream)": _OFF,
@@ -162,6 +168,7 @@ _HARMLESS_DIRECTIVE: Final = (
 """Matches an nginx directive that cannot restrict access, or the empty text after the last one."""
 
 _QUOTED_OR_COMMENT: Final = r"""(?<!\S)(?:"[^"\\]*"|'[^'\\]*'|#.*)"""
+"""Matches a comment in nginx configuration, or a quoted argument without escapes."""
 
 
 def unsupported(annotations: Mapping[str, str]) -> list[str]:

@@ -68,6 +68,7 @@ class Release:
 
     @cached_property
     def _is_missing(self) -> dict[str, bool]:
+        """Whether each feature is missing, by its name."""
         table = _table()
         missing = {feature.name for feature in self.missing}
         return {
@@ -80,7 +81,10 @@ class Release:
         return [entry for feature in self.missing for entry in feature.lists.get(key, ())]
 
     def disables(self, gate: str) -> bool:
-        """Whether a gate of the table is off, or a release such as `1.37` is later than this."""
+        """Whether a feature is missing from this release.
+
+        `gate` names a feature gate, or a release: `disables("1.37")` is true before 1.37.
+        """
         return self._is_missing[gate]
 
     def serves(self, group: str, plural: str, version: str = "") -> bool:
@@ -90,7 +94,7 @@ class Release:
         return names.isdisjoint(self.without("resources"))
 
     def warnings(self, texts: Sequence[str]) -> list[str]:
-        """Return the API warnings of the latest release as this one sends them."""
+        """Return API warnings without the parts that only missing features would send."""
         if not texts:
             return []
         for pattern in self.without("warnings"):
@@ -130,7 +134,8 @@ def gate_problem(minor: int, gate: str, enabled: bool) -> str:
     if gate in table.unimplemented and enabled:
         return f"{subject} is not implemented"
     if fixed := table.fixed.get(gate):
-        # A fixed gate may only be set to its default, in this release or in a later DEFAULT.
+        # Pybernetes cannot switch this gate, so it accepts only the gate's default: in this
+        # release or, for one older than DEFAULT, in DEFAULT.
         defaults = (fixed.is_on(minor), fixed.is_on(max(minor, DEFAULT.minor)))
         if enabled in defaults or gate in table.unimplemented:
             return ""

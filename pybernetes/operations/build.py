@@ -1,6 +1,10 @@
-"""Builds an image, and delivers it to a cluster, to the user's own images or into an archive.
+"""Builds a container image for `pybernetes build`, and delivers it to one of three places.
 
-It may move this process into new namespaces, so only a command's own process calls it.
+`build_for_cluster` gives it to a cluster's nodes. With the built-in "process" runtime it is built
+straight into their image store; Docker and CRI runtimes load it from a temporary archive.
+`build_for_user` keeps it among the user's own images, which belong to no cluster. `build_archive`
+writes it to a file.
+A build may move this process into new namespaces, so only a command's own process calls these.
 """
 
 import asyncio
@@ -74,7 +78,9 @@ class _Builder:
         return image_id
 
     def record_for_load(self, image: StoredImage) -> None:
-        """Let `load` find an image that was built for a cluster."""
+        """Record an image built for one cluster, so that `pybernetes load` can give it to
+        others.
+        """
         layers = self.store.layers
         built.add_for_cluster(layers, image, self.job.names, user_images=self.sources.user)
 
@@ -86,13 +92,14 @@ def build_for_user(job: BuildJob) -> str:
             "an image without a cluster needs the shared image store, which is turned off or"
             f" cannot be in your home; set {location.VARIABLE} to a directory on a local disk"
         )
-    with _prepare_builder(job, None) as builder:
+    with _prepare_builder(job, spec=None) as builder:
         return asyncio.run(_build_into_user_store(builder))
 
 
 def build_for_cluster(job: BuildJob, spec: ClusterSpec) -> str:
     """Build an image for a cluster's nodes; return its ID. Raises BuildError and ClusterError."""
-    if images.require_images(spec) == "process":
+    runtime = images.require_images(spec)
+    if runtime == "process":
         with _prepare_builder(job, spec) as builder:
             return asyncio.run(_build_into_cluster_store(builder))
     with temporary_build_directory() as directory:
@@ -169,13 +176,14 @@ async def _build_into_file_and_record(builder: _Builder, path: Path) -> str:
 def _prepare_builder(job: BuildJob, spec: ClusterSpec | None) -> Iterator[_Builder]:
     """Enter the build's namespaces and open its stores. Raises ClusterError."""
     if spec and spec.data_dir.stat().st_uid != os.geteuid():
-        if spec.privileged and os.geteuid() == 0:  # with root_squash, root's files are nobody's
+        # The cause may be NFS with root_squash, which gives root's files to `nobody`.
+        if spec.privileged and os.geteuid() == 0:
             _report_problems(file_systems.cluster_problems(spec), spec, job.report)
         raise ClusterError(f"{spec.data_dir} is another user's cluster; build as that user")
     # Directories are chosen first, while this process still has the user's own IDs.
     cache_directory = _lasting_cache_directory(spec)
     sources = open_image_sources(spec, always_pull=job.always_pull)
-    cluster = spec if sources.cluster else None
+    cluster = spec if sources.cluster else None  # only a cluster on the process runtime
     isolation = enter_isolation(cluster)
     with ExitStack() as cleanup:
         if sources.cluster:
@@ -198,7 +206,10 @@ def _prepare_builder(job: BuildJob, spec: ClusterSpec | None) -> Iterator[_Build
 
 
 def _lasting_cache_directory(spec: ClusterSpec | None) -> Path | None:
-    """Return the layer store of a build that is not for the process runtime, if it can have one."""
+    """Return a directory that keeps layers between builds; None if there is none.
+
+    A build for the process runtime uses the cluster's own layer store instead.
+    """
     if shared := location.for_builds():
         return shared
     if spec and not data_dirs.is_in_docker(spec.data_dir):

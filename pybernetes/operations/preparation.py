@@ -1,4 +1,7 @@
-"""Prepares the data directory and the host for the start of a supervisor."""
+"""Prepares the data directory and the host before `pybernetes up` starts the supervisor.
+
+The supervisor is the process that runs a cluster's services.
+"""
 
 import os
 import socket
@@ -44,6 +47,9 @@ def prepare(
 ) -> tuple[ClusterSpec, list[socket.socket]]:
     """Stop leftover services, choose addresses and ports, and save them in cluster.json.
 
+    `saved` is the spec from cluster.json, or None for a new cluster. `overrides` has the settings
+    that flags gave. The cluster stops when the process `owner` exits. `reserved` has the sockets of
+    a caller that has chosen the CIDRs and ports already.
     Returns the spec, and the sockets that reserve its CIDRs and ports. If the cluster was not
     stopped with `down`, its settings are restored to the environment. Raises ClusterError.
     """
@@ -72,10 +78,7 @@ def prepare(
     if STORE_METRICS_VARIABLE in os.environ:
         spec = replace(spec, ports=ports.without_store_metrics(spec.ports))
     preflight.check(spec, listening)
-    for name in launch.overridden(spec, os.environ):
-        print(f"Warning: {name} is ignored: `up` sets this flag", file=sys.stderr)
-    for conflict in overwritten_modules.find():
-        print(f"Warning: {conflict.cause}. Fix: {conflict.fix}", file=sys.stderr)
+    _print_warnings(spec)
     spec.data_dir.chmod(0o700)  # the user may have created the directory
     if spec != saved or not moves.is_recorded(spec.data_dir):
         save(spec)
@@ -89,6 +92,13 @@ def prepare(
     run_dir.remove_marker(spec.run / run_dir.DISCARD_PODS)
     launch.record(spec, owner)
     return spec, sockets
+
+
+def _print_warnings(spec: ClusterSpec) -> None:
+    for name in launch.overridden(spec, os.environ):
+        print(f"Warning: {name} is ignored: `up` sets this flag", file=sys.stderr)
+    for conflict in overwritten_modules.find():
+        print(f"Warning: {conflict.cause}. Fix: {conflict.fix}", file=sys.stderr)
 
 
 def _choose_networks(
@@ -121,7 +131,7 @@ def _restore_saved_variables(spec: ClusterSpec) -> ClusterSpec:
 
 
 def _with_transport(spec: ClusterSpec, overrides: Mapping[str, Any]) -> ClusterSpec:
-    """Choose the transport by flag, environment or cluster.json, in this order."""
+    """Choose the gRPC implementation by flag, environment or cluster.json, in this order."""
     try:
         requested = requested_pair()
     except ValueError as error:
@@ -138,7 +148,7 @@ def _stop_leftover_services(spec: ClusterSpec) -> list[str]:
     """
     running = run_dir.running_pids(spec.run)
     agents = [pid for name, pid in running.items() if name.startswith("node-")]
-    run_dir.end(agents, 0)  # on SIGTERM they may be configured to stop their pods
+    run_dir.end(agents, grace_s=0)  # on SIGTERM they may be configured to stop their pods
     survivors = (*old_proxy.NAMES, NETWORK)
     # In order: leaders release their Leases, requests finish, the store's leadership moves.
     any_name = ("",)

@@ -6,6 +6,9 @@ The order matters, because an operator needs its RBAC rules and CRDs to finalize
 2. Stop the operators, and delete their webhook configurations.
 3. Remove the finalizers that the operators have left.
 4. Delete the rest in reverse order of creation, and the namespace last.
+
+A "foreign" finalizer is one that no built-in controller removes, and an object that has one is
+"blocked". The test "owns" its namespace, and the objects that it has created elsewhere.
 """
 
 import asyncio
@@ -154,7 +157,8 @@ class _Teardown:
 
     async def _webhooks_of_this_test(self, started: StartedOperator) -> list[ObjectRef]:
         """Return the admission configurations for an operator that are newer than the namespace."""
-        # The proxy logs a claim for each such object that the operator writes itself.
+        # The operator's proxy to the API server logs a "claim" for each such object that the
+        # operator writes itself.
         refs = [
             ObjectRef(resource, claim.name)
             for claim in started.operator.proxy.log.claims.values()

@@ -1,9 +1,9 @@
 """Semantic equality: quantities compare by value, and an empty list equals a missing one.
 
-Two normalised trees may still differ where Kubernetes sees no difference: `1e9` equals `1G`. So
-that validation rules need no special comparison, an update first aligns the representation of both
-trees; after that, `==` matches Kubernetes' semantic equality.
-
+Two JSON objects may differ where Kubernetes sees no difference. So that validation rules need no
+special comparison, an update first "aligns" the old and the new object, after which `==` matches
+Kubernetes' semantic equality. For example, if the old object has `memory: 1e9` and the new one
+`memory: 1G`, the aligned old object has `1G` too.
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/api/equality/semantic.go.
 """
 
@@ -28,13 +28,14 @@ def aligned(type_: Type, old: Json, new: Json, *, is_status: bool = False) -> Js
     Either the status or the rest is aligned, since a write changes only one. Custom resources need
     no alignment.
     """
-    if type_.handling is not None:
+    if type_.handling is not None:  # a custom resource
         return old
     return _align_members(_written_fields(type_, is_status), old, new)
 
 
 @cache
 def _written_fields(type_: Type, is_status: bool) -> tuple[Field, ...]:
+    """Return the top-level fields to align: either `status`, or all the others."""
     return tuple(
         field for field in _ambiguous_fields(type_) if (field.json == "status") is is_status
     )
@@ -49,7 +50,8 @@ def _align_members(fields: tuple[Field, ...], old: Json, new: Json) -> Json:
         new_value = new.get(name)
         if old_value == new_value and (name in old) == (name in new):
             continue
-        if not field.single and not old_value and not new_value:
+        is_empty_collection = not field.single and not old_value and not new_value
+        if is_empty_collection:
             if name in old:
                 new[name] = old_value
             else:
@@ -65,6 +67,9 @@ def _align_members(fields: tuple[Field, ...], old: Json, new: Json) -> Json:
 
 
 def _align_field(field: Field, type_: Type, old_value: Any, new_value: Any) -> Any:
+    """Align a field's map, list or single value; return `old_value` itself if it needs no
+    change.
+    """
     if field.map:
         values = {
             key: _align_value(type_, value, new_value.get(key)) for key, value in old_value.items()
@@ -95,11 +100,12 @@ def _ambiguous_fields(type_: Type) -> tuple[Field, ...]:
 
 
 def _is_ambiguous(field: Field, ancestors: frozenset[Type]) -> bool:
-    if field.keep and not field.single:
+    """Return whether a field's value can have several forms. `ancestors` stops recursive types."""
+    if field.keep and not field.single:  # a list or map that is not dropped when it is empty
         return True
     type_ = field.type
     if type_ is None or type_ in ancestors:
         return False
-    if type_.json:
+    if type_.json:  # a type with its own JSON form, such as a time or a quantity
         return type_.json == _QUANTITY
     return any(_is_ambiguous(child, ancestors | {type_}) for child in type_.fields.values())

@@ -37,7 +37,11 @@ log = get_logger("app")
 
 
 class Lifecycle:
-    """Starts and stops the parts that have listening sockets."""
+    """Starts and stops the parts that have listening sockets.
+
+    `follower` watches Services and applies them to `listeners`. `routes` serves Ingresses and
+    Gateways. `proxy.writers` runs the tasks that a freeze must stop.
+    """
 
     def __init__(
         self,
@@ -101,7 +105,10 @@ class Lifecycle:
         log.info("synced", listeners=len(self._listeners.routes))
 
     async def _take_over(self, predecessor: handover.Predecessor) -> None:
-        """Delay accepting connections until the caches have synced, unless the predecessor dies."""
+        """Take over from the old proxy, which keeps serving until our caches have synced.
+
+        If it dies before that, serve the saved routing table at once.
+        """
         proxy = self._proxy
         if await predecessor.lasts_until(lambda: proxy.informers.wait_synced(None)):
             self._follow()

@@ -14,7 +14,10 @@ from .relay.listeners import Listeners
 
 BACKENDS_SHOWN_MAX = 100
 REVEALED = ("services", "endpointslices.discovery.k8s.io", "pods")
-"""The resources that this API exposes. Includes pods, because a host port's route names its pod."""
+"""The resources whose content this API reveals, so a caller must be allowed to list them.
+
+Pods are included because a host port's route names its pod.
+"""
 
 
 class RoutesServicer(pb_grpc.RoutesServicer):

@@ -1,5 +1,9 @@
 """The CEL list libraries: `self.ports.isSorted()`, `self.names.distinct()`.
 
+Kubernetes limits what an expression may cost. So besides its implementation, each `Overload` has a
+`cost`, which a call is charged when it runs, and an `estimate` of the worst case, which is computed
+at compile time from the sizes that the arguments can have.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library/lists.go, and cel-go,
 ext/lists.go, version 3.
 """
@@ -165,8 +169,9 @@ def _estimated_slice(items: Argument, start: Argument, end: Argument) -> Estimat
     return _list_estimate(1, _exact_size(length if length >= 0 else UNBOUNDED))
 
 
-def _estimated_flat(items: Argument, *depth: Argument) -> Estimate:
-    return _list_estimate(_literal(depth[0], UNBOUNDED) if depth else 1, items.size)
+def _estimated_flat(items: Argument, depth: Argument | None = None) -> Estimate:
+    levels = 1 if depth is None else _literal(depth, UNBOUNDED)
+    return _list_estimate(levels, items.size)
 
 
 def _flat_cost(_result: Any, items: list[Any], depth: int = 1) -> int:
@@ -223,7 +228,7 @@ def _ordering_overloads(type_: CelType) -> tuple[Overload, ...]:
             estimate=estimate,
         ),
         Overload(
-            "@sortByAssociatedKeys",
+            "@sortByAssociatedKeys",  # the macro `sortBy` expands to this
             (_ANY_LIST, items),
             _ANY_LIST,
             ordered,

@@ -80,6 +80,10 @@ def check(text: str) -> None:
 
 
 def _read(text: str, original: str, *, may_lack_scheme: bool) -> Url:
+    """Split a URL into its parts. Raises ValueError, whose message quotes `original`.
+
+    With `may_lack_scheme`, `//host/path` has a host; otherwise all of it is a path.
+    """
     if re.search(r"[\x00-\x1f\x7f]", text):
         raise _parse_error(original, "net/url: invalid control character in URL")
     if not text:

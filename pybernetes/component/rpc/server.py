@@ -1,9 +1,10 @@
 """The gRPC server of every service: health, reflection, identity and errors.
 
-There are two implementations, each called a `Pair`: h2, which is our own, and grpcio. A port that
-serves only gRPC uses the one that the process has selected. A port that also serves HTTP belongs to
-a front end (`transport/http/front.py`), which hands its gRPC calls to h2, since grpc.aio cannot
-share a connection with REST. See ADR 47.
+There are two gRPC implementations: h2, which is our own and needs the library ngh2, and grpcio. The
+enum `Pair` names them, since each is a pair of a server and a client channel.
+A port that serves only gRPC uses the one that the process has selected. A port that also serves
+HTTP belongs to a "front end" (`transport/http/front.py`), which hands its gRPC calls to h2, since
+grpc.aio cannot share a connection with REST. See ADR 47.
 """
 
 import socket
@@ -97,6 +98,8 @@ class RpcServer:
         self._send_max = send_max
         self._services: list[str] = []
         self._methods = Methods()
+        # Generated `add_..._to_server` functions take this method table for a grpc.aio server. Both
+        # implementations serve from it, and each is created only when it is first needed.
         self.server = cast("grpc.aio.Server", self._methods)
         self._servers_in_use: list[Server | GrpcioServer] = []
 

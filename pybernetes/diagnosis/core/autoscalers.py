@@ -75,6 +75,7 @@ def check(inquiry: Inquiry, hpa: HorizontalPodAutoscaler) -> Iterator[Cause]:
             report_after=report_after,
         )
     elif able is not None and able.status == "False":
+        # The target may have been created since the HPA controller failed to find it.
         is_outdated = workload is not None and able.message.endswith("not found")
         if not is_outdated:
             summary = f'HPA "{ref.name}" cannot scale its target.'

@@ -188,7 +188,9 @@ def _explain_missing_pods(inquiry: Inquiry, service: Service) -> Iterator[Cause]
 def _check_target_port(inquiry: Inquiry, service: Service, port: ServicePort) -> Cause | None:
     """Return the cause if the pods of a Service do not seem to listen on a port's targetPort.
 
-    The signs are that the pods do not declare it, and that the proxy cannot connect to them.
+    There are three cases, in this order. The targetPort is a name that no pod declares. Or it is a
+    number that no pod declares, while a declared port is unused (`is_suspect`). Or the proxy cannot
+    connect to any of the pods (`is_refused`).
     """
     if service.spec.cluster_ip == "None":  # clients connect to the pods themselves
         return None
@@ -273,7 +275,7 @@ def _sample_pods(inquiry: Inquiry, service: Service) -> Iterator[Pod]:
 
 
 def _leaves_port_unused(inquiry: Inquiry, pod: Pod, declared: list[ContainerPort]) -> bool:
-    """Return whether all containers declare ports, and no Service targets one of `declared`.
+    """Return whether all containers declare ports, and some port in `declared` has no Service.
 
     Declaring ports is optional, so an undeclared target port is suspect only in that case.
     """
@@ -292,7 +294,7 @@ def _containers_and_sidecars(pod: Pod) -> Iterator[Container]:
 
 
 def _declared_ports(pod: Pod) -> Iterator[ContainerPort]:
-    return (port for sidecar in _containers_and_sidecars(pod) for port in sidecar.ports)
+    return (port for container in _containers_and_sidecars(pod) for port in container.ports)
 
 
 def _serves_target_port(pod: Pod, port: ServicePort) -> bool:
@@ -305,8 +307,8 @@ def _serves_target_port(pod: Pod, port: ServicePort) -> bool:
         return True
     probes = (
         probe
-        for sidecar in _containers_and_sidecars(pod)
-        for probe in (sidecar.readiness_probe, sidecar.liveness_probe)
+        for container in _containers_and_sidecars(pod)
+        for probe in (container.readiness_probe, container.liveness_probe)
     )
     actions = (probe.http_get or probe.tcp_socket or probe.grpc for probe in probes if probe)
     return isinstance(target, int) and any(action and action.port == target for action in actions)

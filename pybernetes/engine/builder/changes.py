@@ -1,10 +1,9 @@
-"""Turns the files that a RUN's container has left into a layer.
+"""Turns the files that a Dockerfile's RUN step has left in its container into an image layer.
 
-The tracer emulates a container with ptrace where the host forbids namespaces.
-
-With namespaces they are the overlay's upper directory, which has only the changes. Under the tracer
-they are a full copy of the image, so they are compared with the image. In both, the engine has
-created mount points, which are no part of the step.
+If the container ran in namespaces, these files are the overlay's upper directory, which has only
+the changes. Where the host forbids namespaces, the "tracer" emulates a container with ptrace. Its
+files are a full copy of the image, so they are compared with the image.
+In both cases the engine has created mount points, which do not belong in the layer.
 """
 
 import filecmp
@@ -97,7 +96,10 @@ def _remove_unchanged(root: str, image: FileTree, directory: str) -> None:
 
 
 def _is_same_directory(copy: str, status: os.stat_result, original: str) -> bool:
-    """Compare owner and mode. The tracer's copy has no other xattrs, and is open to its owner."""
+    """Return whether a directory still has the owner and mode of the image's original.
+
+    The tracer's copy always adds the owner's rwx bits. Its only xattr is the ownership record.
+    """
     original_mode = os.lstat(original).st_mode
     record = ownership_records.read(copy, status.st_mode)
     original_record = ownership_records.read(original, original_mode)

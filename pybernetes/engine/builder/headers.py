@@ -22,7 +22,11 @@ from ..images.tar_format import PAX_XATTR
 
 
 def header_of_file(node: TreeNode, status: os.stat_result, owners: OwnerKeeping | None) -> TarInfo:
-    """Return the header of a file in a tree with these `owners`, given the file's lstat."""
+    """Return the header of a file, given its lstat.
+
+    `owners` says how the file's tree keeps owners: in records, or as real IDs. With None, the file
+    belongs to root.
+    """
     entry = tree_stream.FileHeader(
         depth=0,
         name=b"",

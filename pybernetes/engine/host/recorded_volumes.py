@@ -46,6 +46,7 @@ def adapt(volume: Path, owners: OwnerKeeping) -> None:
     if owners.are_recorded:
         _prepare_for_tracer(volume)
     elif marker(volume).exists():
+        # Run `realize` as root, with the highest IDs that this node can give to a file.
         highest_id = ID_MAX if privileges.is_root() else 0
         last_uid = user_namespace.nearest_uid(highest_id)
         last_gid = user_namespace.nearest_gid(highest_id)
@@ -64,9 +65,10 @@ def _prepare_for_tracer(volume: Path) -> None:
 
 
 def owners_mark(volume: Path) -> bytes:
-    """Return REAL_IDS if every file of a marked PV has its record, and otherwise ONE_OWNER.
+    """Return the value for the PV's attribute that says whether its files have their true owners.
 
-    Files that were written before records existed have none.
+    That is REAL_IDS if every file has a record, and otherwise ONE_OWNER. Files that were written
+    before records existed have none. This attribute is unrelated to the marker file.
     """
     for path, info in _walk_bottom_up(volume):
         if can_have_record(info.st_mode) and not ownership_records.read(path, info.st_mode):
@@ -75,14 +77,16 @@ def owners_mark(volume: Path) -> bytes:
 
 
 def realize(volume: Path, last: Ids) -> None:
-    """Apply and remove a PV's records, with IDs up to `last`, and then its mark. Raises OSError.
+    """Apply and remove a PV's records, and then remove its marker file. Raises OSError.
 
-    An interrupted conversion is repeated.
+    `last` has the highest usable UID and GID, which replace any higher ones. An interrupted
+    conversion leaves the marker, and so is repeated.
     """
     with directory_locks.locked(marker(volume).parent, directory_locks.EXCLUSIVE, wait=True):
         if not marker(volume).exists():  # another pod has converted it, and may be running
             return
-        if last.uid and volume_owners.ATTRIBUTE not in xattr_names(str(volume)):
+        has_several_users = last.uid != 0
+        if has_several_users and volume_owners.ATTRIBUTE not in xattr_names(str(volume)):
             with suppress(OSError):  # without attributes, it has no records either
                 os.setxattr(volume, volume_owners.ATTRIBUTE, owners_mark(volume))
         if os.geteuid() == 0:  # another user cannot apply the records, which lapse with the mark

@@ -1,7 +1,7 @@
 """Ends the processes that outlive a container's first one, where no PID namespace does that.
 
-A shim adopts its descendants that lose their parents, so it also finds those that have left their
-process group. gVisor lacks that adoption.
+This runs in the shim, the parent process of a container. It adopts its descendants that lose their
+parents, so it also finds those that have left their process group. gVisor lacks that adoption.
 """
 
 import os

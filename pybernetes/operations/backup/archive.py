@@ -160,7 +160,8 @@ def verify(file: IO[bytes], name: str) -> None:
 def read(file: IO[bytes], name: str) -> Backup:
     """Verify and load an archive. Raises ClusterError, prefixed with `name`."""
     file.seek(0)
-    if file.read(len(GZIP_MAGIC)) == GZIP_MAGIC:  # a small file could otherwise fill the memory
+    # A small gzip file could fill the memory, so check its size before keeping its keys.
+    if file.read(len(GZIP_MAGIC)) == GZIP_MAGIC:
         verify(file, name)
     return _read(file, name, keeps_keys=True)
 
@@ -258,6 +259,7 @@ def _parse(
     manifest = _parse_manifest(manifest_json)
     if manifest.format == FORMAT_WITH_PARTS and plain is None:
         raise _Invalid("the archive was compressed again; decompress it with gunzip")
+    # `files` ends at SHA256SUMS, so that is the name to report in place of a missing file.
     name, control_plane = next(files, (SUMS, b""))
     _expect(name, CONTROL_PLANE)
     keys: list[KeyValue] = []
@@ -275,9 +277,8 @@ def _parse(
         name, content = next(files, (SUMS, b""))
     _expect(name, LEASES if pages else _page_name(1))
     leases = _decode(name, content, dict[int, int])
-    if leases.keys() != used_leases or not all(
-        0 <= ttl_s <= TTL_MAX_S for ttl_s in leases.values()
-    ):
+    are_ttls_valid = all(0 <= ttl_s <= TTL_MAX_S for ttl_s in leases.values())
+    if leases.keys() != used_leases or not are_ttls_valid:
         raise _Invalid(f"the archive is damaged: {LEASES} does not match the keys")
     backup = Backup(manifest, control_plane, keys, leases)
     for name, content in files:

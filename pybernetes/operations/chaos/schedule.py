@@ -1,4 +1,4 @@
-"""Generates the fault schedule, as a pure function of the seed."""
+"""Plans when `pybernetes chaos` injects which fault, as a pure function of a random seed."""
 
 import random
 from collections.abc import Sequence

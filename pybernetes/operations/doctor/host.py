@@ -45,20 +45,17 @@ ONLY_LIMITS: Final = "this affects only resource limits, and pods run without th
 
 def checks(spec: ClusterSpec | None, *, is_up: bool) -> Iterator[Check]:
     """Yield the checks for a cluster of this user, or for a new one."""
-    namespaces = host_isolation.namespace_restriction()
-    is_traced = bool(namespaces) and host_isolation.is_traced()
-    yield _check_namespaces(namespaces, spec if is_up else None, is_traced=is_traced)
-    is_confined = namespaces in (UNPRIVILEGED_CONTAINER, SANDBOX)  # where sudo changes nothing
+    namespace_problem = host_isolation.namespace_restriction()
+    is_traced = bool(namespace_problem) and host_isolation.is_traced()
+    yield _check_namespaces(namespace_problem, spec if is_up else None, is_traced=is_traced)
+    is_confined = namespace_problem in (
+        UNPRIVILEGED_CONTAINER,
+        SANDBOX,
+    )  # where sudo changes nothing
     is_privileged = preflight.is_privileged()
     if not is_privileged and not is_confined:
-        ids = host_isolation.user_id_restriction(spec)
-        if ids and is_traced:
-            ids = ids._replace(cause=f"{ids.cause} once pods are isolated")
-        yield check("user-ids", ids, "images can switch users", WARNING)
-    if cgroups := host_isolation.cgroup_restriction():
-        cause, fix = namespaces if namespaces and is_confined else cgroups
-        cgroups = Restriction(f"{cause}; {ONLY_LIMITS}", fix)
-    yield check("cgroups", cgroups, "limits are enforced", WARNING)
+        yield _check_user_ids(spec, is_traced=is_traced)
+    yield _check_cgroups(confinement=namespace_problem if is_confined else None)
     yield check("logout", host_isolation.linger_restriction(), "clusters keep running", WARNING)
     is_bridged = spec.privileged if spec else is_privileged
     yield from _check_firewall(spec if is_up else None, is_bridged=is_bridged)
@@ -68,6 +65,22 @@ def checks(spec: ClusterSpec | None, *, is_up: bool) -> Iterator[Check]:
     yield from _check_file_systems(spec)
     yield file_limit()
     yield check("inotify", _inotify_restriction(), "instances and watches are free", WARNING)
+
+
+def _check_user_ids(spec: ClusterSpec | None, *, is_traced: bool) -> Check:
+    restriction = host_isolation.user_id_restriction(spec)
+    if restriction and is_traced:
+        restriction = restriction._replace(cause=f"{restriction.cause} once pods are isolated")
+    return check("user-ids", restriction, "images can switch users", WARNING)
+
+
+def _check_cgroups(confinement: Restriction | None) -> Check:
+    """Check that cgroups work. If not, blame the `confinement`: a container or sandbox, if any."""
+    restriction = host_isolation.cgroup_restriction()
+    if restriction:
+        cause, fix = confinement or restriction
+        restriction = Restriction(f"{cause}; {ONLY_LIMITS}", fix)
+    return check("cgroups", restriction, "limits are enforced", WARNING)
 
 
 def _check_namespaces(
@@ -100,6 +113,7 @@ def _check_firewall(running: ClusterSpec | None, *, is_bridged: bool) -> list[Ch
 
 
 def _check_network_policies(*, will_load: bool) -> Check:
+    """Check for the kernel module that NetworkPolicies need. With `will_load`, `up` may load it."""
     from pybernetes.services.proxy.firewall import host_firewall, pod_network
 
     if pod_network.is_bridge_filtered():

@@ -45,26 +45,34 @@ def ensure(base: str) -> str:
         raise ClusterError("the package is not installed; run `pip install -e .`") from None
     context = _context(package)
     wheel = _wheel(package)
-    digest = hashlib.sha256(base.encode())
-    for name, content in sorted({**context, **wheel}.items()):
-        digest.update(f"\0{name}\0{len(content)}\0".encode() + content)
-    image = f"{REPOSITORY}:{digest.hexdigest()[:TAG_LENGTH]}"
+    image = _image_name(base, {**context, **wheel})
     if engine.has("image", image):
         return image
     print(f"Building the image {image}. The first build may take minutes.", flush=True)
-    if trusted := ca_file():  # like a proxy, it is not part of the image's name
+    if trusted := ca_file():  # added after hashing, so it does not affect the image's name
         context["host-ca.pem"] = Path(trusted).read_bytes()
     wheel_name = f"pybernetes-{package.version}-py3-none-any.whl"
-    packed = io.BytesIO()
-    with zipfile.ZipFile(packed, "w") as archive:
-        for name, content in wheel.items():
-            archive.writestr(name, content)
     build_args = [f"PACKAGE=/src/{wheel_name}"]
     if base:
         build_args.append(f"BASE={base}")
     build_args += [name for name in PROXY_VARIABLES if name in os.environ]
-    build(image, context | {wheel_name: packed.getvalue()}, build_args)
+    build(image, context | {wheel_name: _zip(wheel)}, build_args)
     return image
+
+
+def _image_name(base: str, files: dict[str, bytes]) -> str:
+    digest = hashlib.sha256(base.encode())
+    for name, content in sorted(files.items()):
+        digest.update(f"\0{name}\0{len(content)}\0".encode() + content)
+    return f"{REPOSITORY}:{digest.hexdigest()[:TAG_LENGTH]}"
+
+
+def _zip(files: dict[str, bytes]) -> bytes:
+    packed = io.BytesIO()
+    with zipfile.ZipFile(packed, "w") as archive:
+        for name, content in files.items():
+            archive.writestr(name, content)
+    return packed.getvalue()
 
 
 def ca_file() -> str:
@@ -101,7 +109,10 @@ def _files(directory: Path) -> Iterator[Path]:
 
 
 def build(image: str, context: dict[str, bytes], build_args: list[str]) -> None:
-    """Pipe the context to `docker build`; Docker's snap cannot read /tmp. Raises ClusterError."""
+    """Run `docker build` on the files in `context`. Raises ClusterError.
+
+    They are piped as an archive, because Docker installed as a snap cannot read /tmp.
+    """
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w") as archive:
         for name, content in context.items():

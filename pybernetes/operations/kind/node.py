@@ -1,4 +1,8 @@
-"""The node agent of a kind cluster: the usual one, with mounts, port mappings and mirror pods."""
+"""The node agent of a cluster made by `pybernetes kind`, our stand-in for the tool kind.
+
+It is the usual agent, plus the mounts and port mappings of the kind config. It also shows our
+control plane processes as mirror pods, as kind's static pods would appear.
+"""
 
 import asyncio
 import socket
@@ -93,11 +97,12 @@ class KindNode:
         ]
         # a cluster of an earlier release lacks the namespace of an addon
         components = COMPONENTS + ADDONS if node.get("addons") else COMPONENTS
+        has_mirror_pods = node["mirrors"]
         self._pods = [
             (process.name, pod_of(component, process, node["name"]))
             for process in processes(spec)
             for component in components
-            if node["mirrors"] and component.process == process.name
+            if has_mirror_pods and component.process == process.name
         ]
         """The mirror pods, each with the name of its process."""
         self._processes: dict[str, Any] = {}

@@ -116,12 +116,16 @@ async def _sync(spec: ClusterSpec, client: calls.Client, polls: set[asyncio.Time
 
 
 def _follow_restore(spec: ClusterSpec, epoch: int) -> ClusterSpec:
-    """Restart a worker's services, not its pods: in an external etcd, revisions go backwards."""
+    """Restart the node agent and the proxy, but not the pods, and save the new epoch.
+
+    They must list again, because a restore into an external etcd makes revisions go backwards.
+    """
     log.info("the cluster was restored; restarting the node agent and the proxy", epoch=epoch)
     pids = run_dir.running_pids(spec.run)
     services = [pid for name, pid in pids.items() if name.startswith(("node-", "proxy"))]
     run_dir.end(services, grace_s=0)
-    (spec.pki / ROTATION).unlink(missing_ok=True)  # the backup may be from an earlier phase
+    # The backup may be from an earlier phase of a key rotation.
+    (spec.pki / ROTATION).unlink(missing_ok=True)
     spec = replace(load(spec.data_dir) or spec, epoch=epoch)
     save(spec)
     return spec

@@ -43,7 +43,7 @@ class Peers:
         return await asyncio.to_thread(keys.install, self._spec, state)
 
     async def behind(self, state: State) -> list[str]:
-        """Return the names of the machines that have not installed a phase."""
+        """Return the names of the machines that have not yet installed this phase."""
         return [
             machine.name
             for machine in await self._machines()
@@ -63,7 +63,10 @@ class Peers:
         return list(core.present(machines).values())
 
     async def _publish(self, state: State) -> State:
-        """Replace an older, missing or forged phase. Raises Conflict on a concurrent change."""
+        """Publish a phase, unless the Secret has a genuine one that is as new; return the winner.
+
+        Raises Conflict on a concurrent change.
+        """
         metadata = {"name": NAME, "namespace": NAMESPACE}
         try:
             secret = await self._client.get(Secret, NAME, NAMESPACE)

@@ -1,7 +1,9 @@
 """Computes the arguments, environment and files that the operator's container would get.
 
-With `--deploy`, the operator's pod does not run. The user's own command, such as `go run .`, runs
-on the host in its place, and gets these inputs from the container in the project's Deployment.
+The test bed runs a user's Kubernetes operator against a test cluster, through a "fault proxy" in
+front of the API server. With `--deploy`, the operator's pod does not run. The user's own command,
+such as `go run .`, runs on the host in its place, and gets these inputs from the container in the
+project's Deployment.
 """
 
 import base64
@@ -57,7 +59,10 @@ class Inputs:
 
 
 def _split_command(container: Container) -> tuple[list[str], list[str]]:
-    """Return the words that name the image's program, and its arguments."""
+    """Return the words that name the image's program, and its arguments.
+
+    For example, `kopf run main.py --verbose` is split into `kopf run main.py` and `--verbose`.
+    """
     words = [*container.command, *container.args]
     if words and LAUNCHER.fullmatch(posixpath.basename(words[0])):
         # The operator's own arguments begin at the first long option, or after a Python script.
@@ -75,7 +80,8 @@ def _split_command(container: Container) -> tuple[list[str], list[str]]:
 def command_with(command: Sequence[str], arguments: Sequence[str]) -> list[str]:
     """Insert a container's arguments between the user's program and the user's own flags.
 
-    The program can have several words, as in `python -m x`.
+    The program can have several words. For example, the command `go run . --debug` and the
+    arguments `serve --port=80` give `go run . serve --port=80 --debug`.
     """
     container_flags = set(map(_flag_name, arguments)) - {""}
     is_launcher = LAUNCHER.fullmatch(posixpath.basename(command[0]))
@@ -187,6 +193,17 @@ def resolve_inputs(
     )
     for name in _mounted_secrets(pod, container, FOR_TLS):
         references = _with_certificate(references, name, certificate, serving)
+    files = _mounted_files(pod, container, references, env)
+    _, raw_arguments = _split_command(container)
+    arguments = [environment.expand(word, env) for word in raw_arguments]
+    kept_env = {name: env[name] for name in env if name not in (*HOST_VARIABLES, *overrides)}
+    return Inputs(arguments, kept_env, files)
+
+
+def _mounted_files(
+    pod: Pod, container: Container, references: References, env: Mapping[str, str]
+) -> dict[str, bytes | None]:
+    """Return the files of the container's volumes, as in `Inputs.files`. Raises ConfigError."""
     files: dict[str, bytes | None] = {}
     for mount, volume in _mounts(pod, container):
         try:
@@ -207,10 +224,7 @@ def resolve_inputs(
             is_within_sub_path = relative_path.split("/")[0] != ".."
             if is_within_sub_path:
                 files[posixpath.normpath(f"{mount_path}/{relative_path}")] = file.content
-    _, raw_arguments = _split_command(container)
-    arguments = [environment.expand(word, env) for word in raw_arguments]
-    kept_env = {name: env[name] for name in env if name not in (*HOST_VARIABLES, *overrides)}
-    return Inputs(arguments, kept_env, files)
+    return files
 
 
 def outside_a_pod(original: Inputs, host_paths: Mapping[str, str]) -> Inputs:

@@ -9,7 +9,12 @@ Nobody states what an operator's right result is. The `Reference` learns it from
    object, from comparisons.
 4. Wherever else a run with a fault deviates, that is a `Difference`.
 
-A field's value is a sorted tuple of JSON texts; see `states`.
+For example, undisturbed runs create the pods `web-x7k2p` and `web-q9d4z`, each with another token
+in an annotation. Both are the group `web-*`, and the token is random. A run with a fault that ends
+with two such pods has an "extra" difference.
+
+A "view" is a run's groups after one step. Because they are pooled, a field's values are a sorted
+tuple of JSON texts; see `states`.
 """
 
 import re

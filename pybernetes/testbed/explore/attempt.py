@@ -1,7 +1,15 @@
 """Runs a scenario with one fault plan, and compares each step with the runs without faults.
 
-The `Baseline` has what was learned from those undisturbed runs. For each step, the driver:
+`pybernetes explore` tests an operator by repeating a "scenario", a series of steps such as creating
+and deleting a custom resource. A "plan" injects one fault, from its `first` step to its `last`.
+These faults need the driver's help:
 
+- downtime: the operator is killed, and started again later;
+- late watch: the events of one of its watches are held back;
+- stale view: it restarts, and its first list shows the objects as they were earlier;
+- conflict: one of its writes gets 409, and the object really changes.
+
+The `Baseline` has what was learned from the runs without faults. For each step, the driver:
 1. begins the fault, if this is the plan's first step;
 2. performs the step;
 3. ends the fault, if this is the plan's last step: it restarts an operator that was down, delivers
@@ -89,10 +97,12 @@ class _Driver:
         self._is_down = False
         self._went_as_planned = False
         """Whether a downtime or a control, which no proxy fault tracks, went as planned."""
-        # These are explained in `Attempt`.
         self._has_churned = False
+        """Whether the objects never came to rest while watch events were held back."""
         self._waited_s = 0.0
+        """How long the operator was given in vain to repair a difference."""
         self._blocked_s = 0.0
+        """The duration of the last step that had to wait for the operator to come back."""
         run.on_settle = self._on_settle
 
     @property
@@ -140,6 +150,7 @@ class _Driver:
             needs_operator = self._is_holding_watch or (
                 was_down and WEBHOOK_IS_DOWN.search(str(stuck))
             )
+            # A step that cannot be performed without the operator is no finding about the operator.
             if stuck.difference.type == "scenario" and needs_operator:
                 self._fault = None  # the plan does not apply
         return Attempt(
@@ -217,7 +228,8 @@ class _Driver:
         if not has_step:
             message = "the scenario ended earlier than in undisturbed runs"
             raise Stuck(Difference("scenario", message=message))
-        if run.restarts > restarts or was_held != (self._is_down or self._is_holding_watch):
+        is_held = self._is_down or self._is_holding_watch
+        if run.restarts > restarts or was_held != is_held:
             self._blocked_s = time.monotonic() - began
 
     async def _wait_until_blocked(self) -> None:
@@ -295,9 +307,8 @@ class _Driver:
         if plan.kind == "control":
             return await self._finish_control()
         if self._is_down:
-            await run.wait_until_idle(
-                MATCH_QUIET_S
-            )  # the garbage collector, too, acts during a downtime
+            # The garbage collector acts during a downtime too.
+            await run.wait_until_idle(MATCH_QUIET_S)
         await self._release_operator()
         if plan.kind == "stale-view" and plan.fault:
             if differences := await self._compare_step(MATCH_QUIET_S):

@@ -47,7 +47,10 @@ async def set_up(case: Case, then: Callable[[Target], Awaitable[None]], target: 
 
 
 async def steps(case: Case, target: Target) -> AsyncGenerator[Step, None]:
-    """Yield each step as soon as it is performed. Raises ExploreError."""
+    """Perform the case's steps, and yield each as soon as it is done. Raises ExploreError.
+
+    A yielded step carries equivalent Python code, which is printed to reproduce a finding.
+    """
     with temporary_directory(prefix="pybernetes-kuttl-") as directory:
         run = _Run(case, target, directory)
         for step, code in zip(case.steps, code_of(case), strict=True):
@@ -124,7 +127,10 @@ class _Run:
         return []
 
     async def _wait_patiently(self, timeout_s: float, wait: Callable[[], Awaitable[None]]) -> None:
-        """Raise TimeoutError only if the operator, which may be down or slow, has had its time."""
+        """Call `wait`; if it times out, end any fault and call it once more.
+
+        Raises TimeoutError.
+        """
         try:
             await _wait_with_timeout(timeout_s, wait)
         except TimeoutError:
@@ -132,22 +138,23 @@ class _Run:
             await _wait_with_timeout(timeout_s, wait)
 
     async def _delete(self, step: CaseStep, timeout_s: float) -> None:
+        """Delete the objects in a step's `delete` list, and wait until they are gone."""
         source = f"{step.step_path}: delete"
         target = self._target
-        doomed = []
+        to_delete = []
         for reference in step.step.delete:
             with attribute_errors_to(source, reference.kind, reference.api_version):
                 resource, namespace = await _locate(reference, target, target.namespace)
                 for obj in await self._find(reference):
-                    doomed.append((resource, namespace, obj["metadata"]))
-        for resource, namespace, metadata in doomed:
+                    to_delete.append((resource, namespace, obj["metadata"]))
+        for resource, namespace, metadata in to_delete:
             delete = partial(self._client.delete_raw, resource, metadata["name"], namespace)
             with (
                 attribute_errors_to(source, resource.kind, resource.api_version),
                 suppress(NotFound),
             ):
                 await write_with_retry(delete, target)
-        for resource, namespace, metadata in doomed:
+        for resource, namespace, metadata in to_delete:
             try:
                 await self._wait_patiently(
                     timeout_s, partial(self._wait_until_gone, resource, namespace, metadata)

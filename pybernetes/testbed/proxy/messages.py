@@ -1,7 +1,8 @@
 """Parses the little that the fault proxy must know from requests, responses and watch events.
 
-Bodies can be JSON, YAML or Kubernetes' protobuf. This module also builds the few watch events that
-the proxy makes up itself.
+The fault proxy sits between an operator under test and the API server, logs its requests, and
+injects faults. Bodies can be JSON, YAML or Kubernetes' protobuf. This module also builds the few
+watch events that the proxy makes up itself.
 """
 
 from contextlib import suppress
@@ -75,7 +76,10 @@ class Content:
 
 
 def describe(method: str, path: str, query: Query, body: bytes) -> Request:
-    """Return the log entry for an arriving request. A name yet to be generated is a pattern."""
+    """Return the log entry for an arriving request.
+
+    In a name that the API server has yet to generate, the placeholder RANDOM stands for the suffix.
+    """
     parsed = paths.parse(path)
     if parsed is None:
         return Request(method.lower(), name=path)

@@ -1,13 +1,16 @@
 """The robustness test's clients, which send random etcd requests and record the responses.
 
-Every value is written only once, so a value identifies its write. A client stays with one member as
-long as that member responds.
+Every value is written only once, so a value identifies its write. A client stays with one member of
+the store as long as that member responds.
+KEYS get all kinds of requests; the range from `key/` to `key0` covers them all. REGISTER_KEYS are
+only read, written and swapped one at a time, so that a search can check their linearizability.
 """
 
 import asyncio
 import random
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
+from operator import attrgetter
 from typing import Any
 
 import grpc
@@ -168,27 +171,29 @@ def _remember_reads(client: Client, call: Call) -> None:
 
 def _put(client: Client, load: Load) -> _PlannedCall:
     rng = client.rng
-    return lambda member: member.kv.Put, pb.PutRequest(
+    request = pb.PutRequest(
         key=rng.choice(KEYS),
         value=client.next_value(load.value_bytes),
         prev_kv=rng.random() < 0.3,
     )
+    return attrgetter("kv.Put"), request
 
 
 def _delete(client: Client, load: Load) -> _PlannedCall:
     rng = client.rng
     first, second = sorted(rng.sample(KEYS, 2))
-    return lambda member: member.kv.DeleteRange, pb.DeleteRangeRequest(
+    request = pb.DeleteRangeRequest(
         key=first,
         range_end=second if rng.random() < 0.3 else b"",
         prev_kv=rng.random() < 0.3,
     )
+    return attrgetter("kv.DeleteRange"), request
 
 
 def _compare_and_put(client: Client, load: Load) -> _PlannedCall:
     """Put a key if its mod revision is the last one read; otherwise read it."""
     key = client.rng.choice(KEYS)
-    return lambda member: member.kv.Txn, pb.TxnRequest(
+    request = pb.TxnRequest(
         compare=[
             pb.Compare(
                 target=pb.Compare.MOD, key=key, mod_revision=client.mod_revisions.get(key, 0)
@@ -197,13 +202,14 @@ def _compare_and_put(client: Client, load: Load) -> _PlannedCall:
         success=[pb.RequestOp(request_put=_put_request(client, load, key))],
         failure=[pb.RequestOp(request_range=pb.RangeRequest(key=key))],
     )
+    return attrgetter("kv.Txn"), request
 
 
 def _write_many(client: Client, load: Load) -> _PlannedCall:
     """Write several keys and read them back in one transaction."""
     first, second, third = client.rng.sample(KEYS, 3)
     everything = pb.RequestOp(request_range=pb.RangeRequest(key=b"key/", range_end=b"key0"))
-    return lambda member: member.kv.Txn, pb.TxnRequest(
+    request = pb.TxnRequest(
         compare=[
             pb.Compare(target=pb.Compare.VERSION, result=pb.Compare.GREATER, key=first, version=0),
             pb.Compare(target=pb.Compare.CREATE, result=pb.Compare.NOT_EQUAL, key=second),
@@ -219,6 +225,7 @@ def _write_many(client: Client, load: Load) -> _PlannedCall:
             pb.RequestOp(request_range=pb.RangeRequest(key=first)),
         ],
     )
+    return attrgetter("kv.Txn"), request
 
 
 def _put_request(client: Client, load: Load, key: bytes) -> pb.PutRequest:
@@ -227,7 +234,7 @@ def _put_request(client: Client, load: Load, key: bytes) -> pb.PutRequest:
 
 def _read_many(client: Client, load: Load) -> _PlannedCall:
     first, second = client.rng.sample(KEYS, 2)
-    return lambda member: member.kv.Txn, pb.TxnRequest(
+    request = pb.TxnRequest(
         compare=[pb.Compare(target=pb.Compare.VERSION, key=first, version=0)],
         success=[pb.RequestOp(request_range=pb.RangeRequest(key=second))],
         failure=[
@@ -235,6 +242,7 @@ def _read_many(client: Client, load: Load) -> _PlannedCall:
             pb.RequestOp(request_range=pb.RangeRequest(key=second)),
         ],
     )
+    return attrgetter("kv.Txn"), request
 
 
 def _range(client: Client, load: Load) -> _PlannedCall:
@@ -248,26 +256,25 @@ def _range(client: Client, load: Load) -> _PlannedCall:
         request.limit = rng.choice((0, 0, 2))
         request.keys_only = rng.random() < 0.2
         request.count_only = rng.random() < 0.1
-    return lambda member: member.kv.Range, request
+    return attrgetter("kv.Range"), request
 
 
 def _historical_range(client: Client, load: Load) -> _PlannedCall:
     latest = max(client.mod_revisions.values(), default=1)
     revision = max(1, latest - client.rng.randrange(40))
-    return lambda member: member.kv.Range, pb.RangeRequest(
-        key=b"key/", range_end=b"key0", revision=revision
-    )
+    request = pb.RangeRequest(key=b"key/", range_end=b"key0", revision=revision)
+    return attrgetter("kv.Range"), request
 
 
 def _register_read(client: Client, load: Load) -> _PlannedCall:
-    return lambda member: member.kv.Range, pb.RangeRequest(key=client.rng.choice(REGISTER_KEYS))
+    return attrgetter("kv.Range"), pb.RangeRequest(key=client.rng.choice(REGISTER_KEYS))
 
 
 def _register_write(client: Client, load: Load) -> _PlannedCall:
     key = client.rng.choice(REGISTER_KEYS)
     if client.rng.random() < 0.3:
-        return lambda member: member.kv.DeleteRange, pb.DeleteRangeRequest(key=key)
-    return lambda member: member.kv.Put, pb.PutRequest(key=key, value=client.next_value())
+        return attrgetter("kv.DeleteRange"), pb.DeleteRangeRequest(key=key)
+    return attrgetter("kv.Put"), pb.PutRequest(key=key, value=client.next_value())
 
 
 def _register_swap(client: Client, load: Load) -> _PlannedCall:
@@ -277,9 +284,8 @@ def _register_swap(client: Client, load: Load) -> _PlannedCall:
     if expected is not None:
         compare = pb.Compare(target=pb.Compare.VALUE, key=key, value=expected)
     write = pb.PutRequest(key=key, value=client.next_value())
-    return lambda member: member.kv.Txn, pb.TxnRequest(
-        compare=[compare], success=[pb.RequestOp(request_put=write)]
-    )
+    request = pb.TxnRequest(compare=[compare], success=[pb.RequestOp(request_put=write)])
+    return attrgetter("kv.Txn"), request
 
 
 async def lease(client: Client) -> None:

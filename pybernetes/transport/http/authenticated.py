@@ -40,7 +40,11 @@ def authenticated(
     check: Check,
     run: Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None] | None"],
 ) -> Accept:
-    """Wrap `grpc` so that it gets only streams with a client certificate or other credentials."""
+    """Wrap `grpc` so that it gets only streams with a client certificate or other credentials.
+
+    An `Accept` takes a new HTTP/2 stream and returns the handler of its events. `check` verifies
+    the credentials in the headers, in a task that `run` starts.
+    """
 
     async def decide(stream: ServerStream, buffer: _BufferedStream) -> None:
         try:

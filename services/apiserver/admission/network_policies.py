@@ -32,6 +32,7 @@ class NetworkPolicyEnforcement:
 
     async def validate(self, attributes: Attributes) -> None:
         """Warn once for each cause. Simulated nodes have no traffic, and do not count."""
+        # A node's state is ENFORCED, the reason why it does not enforce policies, or None.
         states = [
             trees.members(node.tree(), "metadata.annotations").get(policy_table.ANNOTATION)
             for segment in self._caches.of(NODES).segments("")

@@ -50,7 +50,7 @@ class WebhookMetrics:
         self._excluded[labels] += 1
 
     def keep_only(self, stage: str, names: Container[str]) -> None:
-        """Drop the series of a stage's other webhooks."""
+        """Drop the series of a stage's webhooks that are not among `names`."""
         counters = (self._requests, self._rejections, self._failed_open, self._excluded)
         for series in (self._seconds, *counters):
             for labels in list(series):

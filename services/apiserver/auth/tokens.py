@@ -60,7 +60,7 @@ class Objects:
         """Return an object. Raises NotFound."""
         resource_type = self._resources.find("", "v1", plural)
         namespace = namespace if resource_type.resource.namespaced else ""
-        try:
+        try:  # resourceVersion 0 reads from the cache, which may lack a new object
             return await self._reader.entry(resource_type, namespace, name, resource_version="0")
         except NotFound:
             return await self._reader.entry(resource_type, namespace, name)
@@ -140,7 +140,10 @@ class TokenRequests:
         }
 
     async def _bound_refs(self, request: Json, namespace: str, account: str) -> dict[str, Ref]:
-        """Return references to the bound object and, for a pod, to its node."""
+        """Return references to the bound object and, for a pod, to its node.
+
+        The keys are fields of `Claims`: "pod", "node" or "secret".
+        """
         reference = trees.at(request, "spec.boundObjectRef")
         if reference is None:
             return {}

@@ -59,14 +59,17 @@ class Repair:
         while True:
             with suppress(TimeoutError):
                 async with asyncio.timeout(PERIOD_S):
-                    while True:
-                        await changed.wait()
-                        if not self._shared <= self._caches.claims:
-                            break
-                        changed.clear()
+                    await self._wait_for_shared_port_release(changed)
             changed.clear()
             with suppress(Unavailable, Timeout):
                 await self.reconcile()
+
+    async def _wait_for_shared_port_release(self, services_changed: asyncio.Event) -> None:
+        while True:
+            await services_changed.wait()
+            if not self._shared <= self._caches.claims:
+                return
+            services_changed.clear()
 
     async def reconcile(self) -> None:
         """Repair once. Raises only if the store is unavailable. Kubernetes: `runOnce`."""
@@ -90,11 +93,8 @@ class Repair:
                 used.update(claims)
                 self._shared |= shared
                 for key in sorted(missing):
-                    claim = Transaction(
-                        guards={key: 0, entry.key: entry.revision}, puts={key: claims[key]()}
-                    )
-                    if isinstance(await self._etcd.commit(claim), Committed):
-                        log.warning("claimed", key=key, service=entry.key)
+                    build_value = claims[key]
+                    await self._create_claim(key, build_value(), entry)
                 for reason, message in self._faults({*claims}, shared):
                     await self._report(service, reason, message)
         with skip_on_error("unused claims"):
@@ -111,6 +111,12 @@ class Repair:
 
     def _entries(self, resource: Resource) -> list[Entry]:
         return list(self._caches.of(resource).select(paths.prefix(resource), Selection()))
+
+    async def _create_claim(self, key: str, value: bytes, service: Entry) -> None:
+        """Create a claim, unless it exists by now or its Service has changed."""
+        claim = Transaction(guards={key: 0, service.key: service.revision}, puts={key: value})
+        if isinstance(await self._etcd.commit(claim), Committed):
+            log.warning("claimed", key=key, service=service.key)
 
     async def _release(self, key: str, seen_revision: int) -> None:
         """Delete a claim, unless it was written after the revision at which it looked unused."""
@@ -149,4 +155,5 @@ class Repair:
 
 
 def _is_ours(address: Json) -> bool:
+    """Return whether the API server's allocator, and not a user, manages an IPAddress."""
     return trees.labels_of(address).get(well_known.IP_MANAGED_BY) == MANAGER

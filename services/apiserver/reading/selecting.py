@@ -54,7 +54,8 @@ def _to_stored_selector(parsed: FieldSelector, served: ResourceType) -> FieldSel
 
 def _unsupported_field_message(field: str, strategy: Strategy, resource: Resource) -> str:
     """Return a kind's error message for an unsupported field selector."""
-    if strategy.field_paths is Strategy.field_paths:
+    has_only_default_fields = strategy.field_paths is Strategy.field_paths
+    if has_only_default_fields:
         return f'"{field}" is not a known field selector: only "{_NAME}", "{_NAMESPACE}"'
     if resource.group == "batch":
         return f'field label "{field}" not supported for {resource.kind}'

@@ -1,4 +1,4 @@
-"""The stored objects that cannot be read.
+"""Tracks the stored objects that the API server cannot decrypt, decode or convert.
 
 A list that would contain one fails, as in Kubernetes: clients would treat an omitted object as
 deleted, and delete its dependents.

@@ -1,5 +1,7 @@
-"""The program of workers 2 to N, which the first worker starts (`pool.py`).
+"""The program of the API server's workers 2 to N, which the first worker starts (`pool.py`).
 
+With --workers, several processes serve the same addresses. This one gets its connections from the
+first worker, through one "inbox" socket per address, and coordinates with it over `control`.
 Its arguments are the worker's number and the first worker's code version. It reads its settings and
 the numbers of its inherited sockets from standard input.
 """
@@ -53,7 +55,8 @@ async def _start(
     resources: AsyncExitStack,
 ) -> Service:
     def join(caches: Caches) -> CoordinatedWorker:
-        # The first worker answers when the others have, or have timed out.
+        # The first worker answers once all the others have answered or timed out, so allow it twice
+        # their time.
         ask_all = partial(sockets.ask, control, timeout_s=2 * sockets.ANSWER_S)
         worker = CoordinatedWorker(caches, number, ask_all)
         tasks.create_task(_answer(control, worker), name="answers")

@@ -6,6 +6,10 @@ run in the client's API version; the result is stored in the resource's storage 
 
 A create passes through the steps in a straight line. The other writes depend on the stored object,
 so they give the transactor a `decide` function, which it calls again after each conflict.
+`run_decision` runs such synchronous code, and repeats it if it needs a conversion webhook first.
+
+`served` is the resource in the client's API version. A `charge` holds the ResourceQuota updates
+that are committed together with the object.
 """
 
 from collections.abc import Callable

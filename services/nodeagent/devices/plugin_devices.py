@@ -81,7 +81,10 @@ class PluginDevices:
     async def serve(
         self, directory: str, listener: socket.socket, first: socket.socket | None
     ) -> None:
-        """Accept plugins and watch their devices until cancelled."""
+        """Accept plugins and watch their devices until cancelled.
+
+        `first` is a connection that has already been accepted from `listener`.
+        """
         async with TaskGroup() as self._tasks:
             await Registration(directory, self._on_registered).serve(listener, first)
 
@@ -126,7 +129,10 @@ class PluginDevices:
         await self._save()
 
     async def add_edits(self, uid: str, container: str, edits: cdi.Edits) -> None:
-        """Prepare a container's devices for its start, and add them. Raises ConfigError."""
+        """Prepare a container's devices for its start. Raises ConfigError.
+
+        The device files, mounts and variables that their plugins ask for are added to `edits`.
+        """
         for assigned in self._pods.get(uid, ()):
             if assigned.container != container:
                 continue
@@ -159,7 +165,8 @@ class PluginDevices:
         """Choose devices for a pod's requests, and allocate them. Raises PluginError."""
         free = self._free_devices(needed, is_ignored=lambda _uid: False)
         if message := allocation.shortage(needed, free):
-            # The scheduler does not count a pod that was force-deleted, but it may still run.
+            # The scheduler does not count a pod that was force-deleted, but it may still run. If
+            # such pods will free enough devices, this pod waits instead of being rejected.
             free_soon = self._free_devices(needed, is_ignored=self._node.is_leaving)
             raise PluginError(message, is_temporary=not allocation.shortage(needed, free_soon))
         # The devices of init containers can be used again by the containers after them.
@@ -174,7 +181,7 @@ class PluginDevices:
                 preferred = await plugin.preferred(request.count, reusable, available)
             ids = allocation.choose(request.count, reusable, preferred, available)
             available.difference_update(ids)
-            if request.is_temporary:
+            if request.is_temporary:  # an init container's
                 reusable.update(ids)
             else:
                 reusable.difference_update(ids)

@@ -15,7 +15,11 @@ log = get_logger("size")
 
 
 async def enforce_size(groups: PodGroups, runtime: ContainerRuntime) -> dict[str, str | None]:
-    """Limit the cgroup of all pods; return the Node's annotation about what is not enforced."""
+    """Limit the cgroup that contains all pods.
+
+    Returns a patch for the Node's annotations: a text that says what cannot be enforced, or None to
+    remove that annotation.
+    """
     # Cgroup v1 rejects a container's CPU quota if it exceeds that of all pods. Only the process
     # runtime can omit such a quota, so with other runtimes the node gets none.
     is_process = runtime.name == "process"
@@ -25,16 +29,16 @@ async def enforce_size(groups: PodGroups, runtime: ContainerRuntime) -> dict[str
         for uid in await runtime.pods():
             for run in (await runtime.inspect(uid)).running():
                 await in_thread(groups.fit_quota, run)
-    sized = resources_of(groups.size)
-    ignored, reason = groups.unenforced(sized)
+    limited_resources = resources_of(groups.size)
+    unenforced, reason = groups.unenforced(limited_resources)
     if not runtime.uses_pod_cgroups:
-        ignored = sized
+        unenforced = limited_resources
         reason = SYSTEMD_DRIVER
-    elif "cpu" in sized and not has_quota and not ignored:
-        ignored = ["cpu"]
+    elif "cpu" in limited_resources and not has_quota and not unenforced:
+        unenforced = ["cpu"]
         reason = ENGINE_ON_V1
-    if not ignored or runtime.name == "fake":
+    if not unenforced or runtime.name == "fake":
         return {SIZE_NOT_ENFORCED: None}
-    text = f"the node's {' and '.join(ignored)} capacity is not enforced by cgroups: {reason}"
+    text = f"the node's {' and '.join(unenforced)} capacity is not enforced by cgroups: {reason}"
     log.warning("the node's size is not enforced", why=text)
     return {SIZE_NOT_ENFORCED: text}

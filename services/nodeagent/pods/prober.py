@@ -71,8 +71,8 @@ class Prober:
                 if probe.tcp_socket is not None:
                     return await self._probe_tcp(container, probe.tcp_socket, ip)
                 if probe.grpc is not None:
-                    output = await grpc_probe.check(self.socket_for, probe.grpc, ip)
-                    return not output, output
+                    error_text = await grpc_probe.check(self.socket_for, probe.grpc, ip)
+                    return not error_text, error_text
         except ConfigError as error:
             return False, str(error)
         except TimeoutError:

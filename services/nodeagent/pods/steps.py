@@ -1,7 +1,9 @@
 """Performs the steps of one pod's plans, and remembers how they went.
 
+A plan is the list of steps, such as "create the sandbox" or "start this container", that
+`core/pods/decide.py` derives from the pod's spec and the runtime's observed state.
 Each pod worker has a `StepRunner`. A failed start or resize does not stop the other steps. It is
-recorded with a time to retry, which `core/pods/decide.py` takes into account in the next plan.
+recorded with a time to retry, which the next plan takes into account.
 """
 
 from collections.abc import Callable
@@ -104,7 +106,8 @@ class StepRunner:
                 await self._start_container(step, observed)
 
     async def _create_sandbox(self, step: CreateSandbox, observed: Observed) -> None:
-        if observed.runs or was_true(self._pod, "PodReadyToStartContainers"):
+        had_sandbox = observed.runs or was_true(self._pod, "PodReadyToStartContainers")
+        if had_sandbox:
             text = "Pod sandbox changed, it will be killed and re-created."
             self._actions.event(self._pod, "", "Normal", "SandboxChanged", text)
         try:
@@ -165,7 +168,10 @@ class StepRunner:
         containers = all_containers(self._pod)
         image = next((container.image for container in containers if container.name == name), "")
         self.failures[name] = next_failure(before, error.reason, str(error), now, image)
+        self._emit_failure_event(name, error)
 
+    def _emit_failure_event(self, name: str, error: StartError) -> None:
+        """Emit the Warning for a failed container or `SANDBOX`, in the kubelet's wording."""
         detail = error.reason if error.reason == PULL_FAILED else str(error)
         if name == SANDBOX:
             reason = error.reason

@@ -1,7 +1,7 @@
 """Mounts an image volume, as a read-only overlay of the image's layers.
 
-A node that runs containers under the system call tracer (`owners.are_recorded`) cannot mount. There
-the layers are assembled into one tree of links.
+A node whose host forbids namespaces emulates containers with ptrace, and cannot mount. There
+`owners.are_recorded` is true, and the layers are assembled into a tree of links at `target/root`.
 """
 
 import os
@@ -18,7 +18,9 @@ from . import sub_paths
 
 def is_mounted(target: Path, owners: OwnerKeeping) -> bool:
     """Return whether `mount` has completed."""
-    return (target / "shared").exists() if owners.are_recorded else bool(mounting.below(target))
+    if owners.are_recorded:
+        return (target / "shared").exists()  # `assemble` writes this file last
+    return bool(mounting.below(target))
 
 
 def mount(layers: Sequence[Path], target: Path, owners: OwnerKeeping) -> Path:
@@ -38,6 +40,7 @@ def mount(layers: Sequence[Path], target: Path, owners: OwnerKeeping) -> Path:
         options = ["userxattr"] if user_namespace.is_inside() else []
         mounting.mount_overlay(layers, target, mounting.MS.RDONLY, *options)
         return target
+    # A read-only overlay needs two layers, so a single one is bind-mounted.
     descriptor = os.open(layers[0], O_PATH | os.O_CLOEXEC)
     try:
         sub_paths.bind_descriptor(descriptor, target)

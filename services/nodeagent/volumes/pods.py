@@ -5,6 +5,9 @@ Before each start of a container, `set_up` makes all volumes of its pod availabl
 
 A *content* describes one volume (`core/volumes/kinds.py`). A `Written` volume is one whose files
 the agent writes, such as a ConfigMap's.
+
+Several nodes can share one host. So a path that a volume names on the *node* may be elsewhere on
+the *host*; `NodePaths` translates it.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -86,7 +89,7 @@ class PodVolumes:
         self._written: dict[str, list[Written]] = {}
         """The files last written, by pod UID."""
         self._pinned: dict[str, set[str]] = {}
-        """The image volumes that the runtime has pinned, by pod UID."""
+        """The image volumes whose layers the runtime keeps from being removed, by pod UID."""
         self._fs_group_applied: set[str] = set()
         """Pods whose `fsGroup` has been applied once; later syncs use OnRootMismatch."""
         self._mounted_pods: set[str] = set()
@@ -215,7 +218,10 @@ class PodVolumes:
     def _resolve_contents(
         self, pod: Pod, references: References, ip: str, *, is_mounted: bool
     ) -> list[Content]:
-        """Resolve each volume of a pod. Raises NotMounted."""
+        """Describe each volume of a pod, using the objects that it references.
+
+        Raises NotMounted.
+        """
         resolved: list[Content] = []
         try:
             for content in contents(

@@ -33,7 +33,11 @@ class Nodes:
     def __init__(
         self, by_name: Mapping[str, NodeInfo], machine: Collection[str], services: IPv4Network
     ) -> None:
-        """Index the nodes. `machine` are this machine's IPs, on which node ports listen too."""
+        """Index the nodes.
+
+        `machine` has this machine's IPs, on which node ports listen too. `services` is the Service
+        CIDR. A client with an address from either is located on HOST.
+        """
         self.by_name = by_name
         self.machine = machine
         self.local_names = [
@@ -48,7 +52,7 @@ class Nodes:
             for address in (node.address, node.external_ip)
         }
         self._owners: dict[int, dict[int, str]] = {}
-        """Node names by pod CIDR, keyed by the number of host bits, then by network prefix."""
+        """The node name or HOST of each network: `_owners[host_bits][address >> host_bits]`."""
         for name in self.local_names:
             with suppress(ValueError):  # no pod CIDR, or an IPv6 one
                 self._add(IPv4Network(by_name[name].pod_cidr, strict=False), name)

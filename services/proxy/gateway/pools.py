@@ -138,6 +138,7 @@ class Http2Pool:
 
     def connect(self, exchange: ResponseSink, timeout_s: float) -> None:
         """Wait for a new connection, and report the result to the exchange."""
+        # Up to STREAMS_MAX exchanges wait for one connection. Its task shares their list.
         if not self._waiting or len(self._waiting) >= STREAMS_MAX:
             self._waiting = []
             self._dialer.spawn(self._connect, self._waiting, timeout_s)

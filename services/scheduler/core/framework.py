@@ -1,8 +1,8 @@
 """The scheduling framework: PodInfo, NodeInfo and the plugin interfaces.
 
-A plugin is one file. It filters nodes, scores them, or both. It also declares which cluster events
-can change its result (queueing hints), so that the queue retries nothing in vain. Source:
-kube-scheduler framework/interface.go.
+A plugin is one file. It filters nodes, scores them, or both. In `wakes_on` it declares which
+cluster events can change its result (queueing hints), so that the queue retries nothing in vain.
+Source: kube-scheduler framework/interface.go.
 """
 
 from collections import Counter
@@ -179,7 +179,11 @@ class NodeInfo:
                     del self.ports[port]
 
     def has_room(self, requests: Iterable[tuple[str, int]]) -> bool:
-        """Whether a pod's requests fit; extended resources may be provided elsewhere."""
+        """Whether a pod with these requests fits.
+
+        Extended resources, whose names have a slash, are not checked: they may be provided
+        elsewhere.
+        """
         return len(self.pods) < self.allocatable.get(PODS, 0) and all(
             amount <= self.allocatable.get(name, 0) - self.requested.get(name, 0)
             for name, amount in requests
@@ -265,6 +269,7 @@ class Profile:
 
     filters: tuple[Filter, ...]
     scores: tuple[tuple[Score, int], ...]
+    """Each score plugin with its weight."""
     prefilters: tuple[PreFilter, ...] = ()
     prescores: tuple[PreScore, ...] = ()
     preenqueues: tuple[PreEnqueue, ...] = ()

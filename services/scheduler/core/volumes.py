@@ -136,14 +136,14 @@ class Volumes:
         provisions = []
         for pvc in sorted(self._unbound_claims(pod), key=volumes.requested):
             prebound = self._prebound_volume(pvc)
-            selected = self._node_of(pvc)
+            selected_node = self._node_of(pvc)
             if prebound is not None and not matches_node_affinity(prebound, node):
                 return NO_MATCH
-            if prebound is None and selected not in ("", node.name):
+            if prebound is None and selected_node not in ("", node.name):
                 return NO_MATCH
             pv = prebound
-            if pv is None and not selected:
-                pv = self._match(pvc, node, bindings)
+            if pv is None and not selected_node:
+                pv = self._best_free_volume(pvc, node, bindings)
             if pv is not None:
                 bindings[pv.metadata.name] = pv, pvc
             elif error := self._provisioning_error(pvc, node):
@@ -153,9 +153,10 @@ class Volumes:
         return Plan(node.name, tuple(bindings.values()), tuple(provisions))
 
     def usage(self, plan: Plan, node: NodeInfo) -> Iterable[tuple[Decimal, Decimal]]:
-        """Return a plan's requested and available bytes for each StorageClass.
+        """Return a plan's requested and available bytes for each StorageClass, for scoring.
 
-        Those of existing PVs count if it binds any, and otherwise the reported capacities.
+        If the plan binds existing PVs, only those count, and their sizes are what is available.
+        Otherwise it is the free capacity that the CSI drivers report.
         """
         by_class: dict[str, tuple[Decimal, Decimal]] = {}
         for volume, pvc in plan.bindings:
@@ -310,7 +311,7 @@ class Volumes:
             return assumed
         return volumes.best_match(pvc, self._reserved.get(key, {}).values(), only_reserved=True)
 
-    def _match(
+    def _best_free_volume(
         self, pvc: PersistentVolumeClaim, node: NodeInfo, reserved: Mapping[str, object]
     ) -> PersistentVolume | None:
         """Return the best available PV; `reserved` are taken by the pod's other PVCs."""

@@ -1,13 +1,14 @@
-"""The replicated state: the effect of each command on the key space and the leases. Pure.
+"""The replicated state of the store (our etcd): what each command does to keys and leases.
 
+No I/O.
 `apply` never raises for a bad request: the error is returned as the result, the same on every
-member. All checks run before the first write.
-
+member. All checks run before the first write. `mvcc.begin` starts the next revision, so a command
+calls it once, and only if it writes.
 Each type of command has a handler in `_HANDLERS`. While an alarm is active or authentication is
 enabled, the handlers are wrapped in checks; otherwise those cost nothing.
-
-A transaction's *path* says for it, and then for each nested transaction that runs, whether its
-comparisons hold. The path is decided before any of its operations.
+A transaction's *path* lists whether its comparisons hold, followed by the same for each nested
+transaction that runs. `[True, False]` takes the success branch, and the failure branch of the one
+transaction in there. The path is decided before any operation runs.
 """
 
 from collections.abc import Callable, Iterator

@@ -1,4 +1,4 @@
-"""Connections between the members: one for each pair, opened by the one whose ID sorts last.
+"""The connections between the store's Raft members: one per pair, dialed by the higher ID.
 
 Both ends first send a Hello with their cluster and ID, and then exchange Raft messages. With TLS, a
 peer is authenticated by its certificate. A removed member is notified and disconnected. A
@@ -313,6 +313,8 @@ class Peers:
                 for response in received:
                     if isinstance(response, MembersResponse):
                         self._merge_members(response)
+                        # End this connection. The peer dials again, and is then known if it is a
+                        # member.
                         raise _NotAMember("it has told us who belongs to us")
 
     def _merge_members(self, response: MembersResponse) -> bool:
@@ -389,9 +391,10 @@ class Peers:
         else:
             is_current_connection = self._writers.get(peer) is writer
             # A replaced connection still delivers proposals and refusals. Raft resends the rest.
-            if not is_current_connection and not (
+            is_deliverable = is_current_connection or (
                 isinstance(message, Propose | Refused) and peer in self._writers
-            ):
+            )
+            if not is_deliverable:
                 return
             is_successful_ack = isinstance(message, Ack) and message.is_success
             if is_successful_ack or isinstance(message, Append | HeartbeatAck):

@@ -1,8 +1,8 @@
-"""Disk space: a reserve file that lets a member keep serving reads when its disk is full.
+"""A reserve file that lets a store member keep serving reads when its disk is full.
 
-When a write to the log fails with ENOSPC, the reserve is shrunk until the write succeeds. From
-then on writes that add data are refused. Deletions and compactions may use half of the reserve;
-the other half is for elections. The reserve is refilled as soon as the disk has room.
+When a write to the Raft log fails with ENOSPC, the reserve is shrunk until the write succeeds. From
+then on writes that add data are refused. Deletions and compactions may use half of the reserve; the
+other half is for elections. The reserve is refilled as soon as the disk has room.
 """
 
 import asyncio

@@ -1,4 +1,7 @@
-"""Mounts a container's /proc, /sys and /sys/fs/cgroup, after pivot_root."""
+"""Mounts a container's /proc, /sys and /sys/fs/cgroup, after pivot_root.
+
+`MS` has the flags of mount(2); `MS.INERT` combines nosuid, nodev and noexec.
+"""
 
 import os
 from collections.abc import Sequence
@@ -23,7 +26,9 @@ def mount_sys(spec: Spec, *, host_sys: str) -> None:
     mount_points.create_for_kernel("/sys")
     try:
         mount("sysfs", "/sys", "sysfs", _sys_flags(spec))
-    except OSError:  # rootless: in the host's network, or if parts of the host's /sys are masked
+    except OSError:
+        # Without real root, the kernel refuses a new sysfs in the host's network namespace, or if
+        # parts of the host's /sys are masked.
         if spec.mode.is_host_root:
             raise
         _copy_sys(host_sys, _sys_flags(spec))

@@ -6,6 +6,9 @@ root of a user namespace, whose other IDs are the user's subordinate IDs.
 Usually the process just takes those IDs. In two cases it ends in a *nested* user namespace, one
 below the shim's: if the spec names one, and if a rootless container cannot have its IDs for real.
 The nested namespace then only renames the IDs that the process has.
+
+For example, a rootless container *wants* UID 70000, but the shim's namespace ends at 65536. The
+process takes that *nearest* UID, and then enters a nested namespace in which it is called 70000.
 """
 
 import os
@@ -41,7 +44,7 @@ def switch(spec: Spec, user_namespace: int | None) -> None:
 
 def _switch_as_root(spec: Spec, user_namespace: int | None) -> None:
     wanted = _wanted_ids(spec)
-    _give_streams_to(spec.first_user + wanted.uid)
+    _give_streams_to(spec.first_user + wanted.uid)  # the user's UID on the host
     if user_namespace is None:
         _set_ids(spec.uid, spec.gid, spec.groups)
     else:
@@ -77,7 +80,8 @@ def _wanted_ids(spec: Spec) -> Ids:
 def _has_real_ids(spec: Spec) -> bool:
     """Return whether a rootless container's users are subordinate IDs.
 
-    A spec lacks `real_ids` to keep its user's access to a volume. Root has that access anyway.
+    Without `spec.real_ids`, the user is the namespace's root under another name, so that it keeps
+    its access to a volume. A container that runs as root has that access anyway.
     """
     return spec.real_ids or (spec.inside_userns and not spec.uid)
 

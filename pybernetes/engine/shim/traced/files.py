@@ -1,10 +1,10 @@
-"""A file that a call names: whose it is for the container, and who may use it.
+"""Emulates the owner and the permission checks of a file that a traced system call names.
 
-The tracer emulates a container with ptrace where the host forbids namespaces. All processes are
-really the node's user, so it keeps each file's owner in a "record", an extended attribute.
-
-The owner and mode come from the file's record (`pybernetes.linux.ownership_records`). A file of the
-node's user that has no record, such as one of a `hostPath`, belongs to whoever looks at it.
+The tracer emulates a container with ptrace where the host forbids namespaces. All processes really
+run as the "node's user", the one who runs the node. So the owner and mode that the container sees
+are kept in a "record", an extended attribute (`pybernetes.linux.ownership_records`).
+A file of the node's user that has no record, such as one in a `hostPath`, appears to belong to
+whoever looks at it.
 """
 
 import errno
@@ -57,7 +57,7 @@ class ResolvedFile(NamedTuple):
 
     def is_foreign(self) -> bool:
         """Return whether the file is another real user's, for which the tracer emulates nothing."""
-        return NODE_UID not in (0, self.status.st_uid)
+        return NODE_UID not in (0, self.status.st_uid)  # to root, no file is foreign
 
     def read_record(self) -> Ownership | None:
         """Return the recorded owner and mode, if the file has a record."""

@@ -3,6 +3,11 @@
 The tracer emulates a container with ptrace where the host forbids namespaces. Nothing is really
 mounted, so it translates each path in a system call with `Root`.
 
+For example, with the mounts {"": "/scratch/root", "/data": "/srv/volume"}, the container's
+`/data/a` is `/srv/volume/a` on the host, and its `/bin/sh` is `/scratch/root/bin/sh`. The way back
+is ambiguous if two mounts show the same file, so `thread.paths.opened_through` remembers the mount
+through which a descriptor was opened.
+
 A *resolved* path is absolute and has no `..`, no symlink among its directories and no trailing
 slash. So the root directory is the empty string.
 
@@ -55,7 +60,7 @@ MAGIC_LINK = re.compile(rb"/proc/\w+(?:/task/\d+)?/(?:cwd|exe|root|(?P<descripto
 
 
 class Root:
-    """The root directory and the mounts, and what else all handlers know about the container."""
+    """A container's root directory and mounts, and other state that all call handlers share."""
 
     def __init__(self, *, scratch: str, has_image: bool, hostname: str, container_pid: int) -> None:
         self.scratch = os.fsencode(os.path.realpath(scratch))
@@ -72,6 +77,9 @@ class Root:
         self.overlapping_mounts: set[bytes] = set()
         """The mount points with files that another mount shows too."""
         self._targets_by_source = {b"": b""}
+        """The reverse of `mounts`, for a file of which it is unknown through which mount it was
+        opened.
+        """
         self._read_only_by_path: dict[bytes, bool] = {}
         self.add_mount(b"", self.scratch + b"/root" if has_image else b"")
 
@@ -83,7 +91,7 @@ class Root:
                 self.overlapping_mounts |= {other_target, target}
         self.mounts[target] = source
         self.set_read_only(target, read_only=read_only)
-        # If it is unknown through which mount a file was opened, the file should be writable.
+        # If two mounts show the same files, a read-only one must not win the reverse lookup.
         is_mounted_already = _longest_prefix(self._targets_by_source, source) != b""
         if not (read_only and is_mounted_already):
             self._targets_by_source[source] = target

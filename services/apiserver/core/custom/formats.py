@@ -24,17 +24,25 @@ _HOSTNAME: Final = (
     r"|([a-zA-Z0-9\p{S}\p{L}](([a-zA-Z0-9-\p{S}\p{L}]{0,61}[a-zA-Z0-9\p{S}\p{L}])?)(\.)){1,}"
     r"([a-zA-Z\p{L}]){2,63})$"
 )
+"""Matches one label, or dotted labels that end in an alphabetic top-level domain.
+
+It has Go's syntax, with the Unicode classes S (symbols) and L (letters).
+"""
 _TIME: Final = (
     r"(?P<hour>[0-9]{2}):(?P<minute>[0-9]{2}):(?P<second>[0-9]{2})"
     r"(.[0-9]+)?(z|([+-][0-9]{2}:[0-9]{2}))"
 )
+"""Matches the time of an RFC 3339 timestamp in lower case, such as `12:30:00.5z`."""
 _LABEL: Final = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 _CARD: Final = (
     r"(?:4[0-9]{12}(?:[0-9]{3})?|5[1-5][0-9]{14}|6(?:011|5[0-9][0-9])[0-9]{12}|3[47][0-9]{13}"
     r"|3(?:0[0-5]|[68][0-9])[0-9]{11}|(?:2131|1800|35[0-9]{3})[0-9]{11})"
 )
+"""Matches the numbers of Visa, Mastercard, Discover, American Express, Diners Club and JCB."""
 _BYTE: Final = r"(0|[1-9][0-9]?|1[0-9][0-9]?|2[0-4][0-9]|25[0-5])"
+"""Matches 0 to 255."""
 _SCALA_DURATION: Final = re.compile(r"[0-9]+\s*([A-Za-zµ]+)")
+"""Matches a number with a unit, such as `3 days`, and captures the unit."""
 _UNITS: Final = frozenset({"ns", "us", "µs", "ms", "s", "m", "h", "hr", "d", "w", "wk"})
 _LONG_UNITS: Final = ("nano", "micro", "milli", "sec", "min", "hour", "day", "week")
 _MAC: Final = (
@@ -42,6 +50,7 @@ _MAC: Final = (
     r"(?:(?:\1[0-9a-fA-F]{2}){2}|(?:\1[0-9a-fA-F]{2}){14})?)"
     r"|[0-9a-fA-F]{4}(?:\.[0-9a-fA-F]{4}){2}(?:\.[0-9a-fA-F]{4}|(?:\.[0-9a-fA-F]{4}){7})?"
 )
+"""Matches 6, 8 or 20 bytes, in the form `01:23:...`, `01-23-...` or `0123.4567...`."""
 
 
 def of(schema: Json) -> str:
@@ -79,7 +88,7 @@ def _uuid_check(version: str = "[0-9a-f]", variant: str = "[0-9a-f]") -> Callabl
 def _is_ipv4(text: str) -> bool:
     """Return whether a string is a dotted IPv4 address; leading zeros are allowed."""
     parts = text.split(".")
-    if ":" in text:
+    if ":" in text:  # an IPv6 address with a dotted end, such as ::ffff:1.2.3.4, counts too
         return len(parts) == 4 and _is_ipv6(text)
     return len(parts) == 4 and all(
         part.isascii() and part.isdigit() and int(part) <= 255 for part in parts

@@ -147,12 +147,12 @@ def _check_fields(
 ) -> _Faults:
     properties = schema.get("properties") or {}
     additional = schema.get("additionalProperties")
-    has_identity = is_root or schema.get(EMBEDDED)
+    is_api_object = is_root or schema.get(EMBEDDED)
     for name, part in value.items():
         child_path = f"{path}.{name}"
-        if has_identity and name in ("apiVersion", "kind"):
+        if is_api_object and name in ("apiVersion", "kind"):
             continue
-        if has_identity and name == "metadata":
+        if is_api_object and name == "metadata":
             for fault in typed.faults(metadata_type(), part):
                 if fault[0] in ".[":  # it starts with a path within the metadata
                     subpath, _, message = fault.partition(": ")
@@ -174,20 +174,20 @@ def _check_fields(
 
 def _check_items(schema: Json, value: list[Any], path: str, *, preserves_unknown: bool) -> _Faults:
     items = schema.get("items") or {}
-    to_step = shape(schema, is_root=False).step  # identifies an item; None in an atomic list
+    key_of_item = shape(schema, is_root=False).step  # identifies an item; None in an atomic list
     seen: set[str] = set()
     for index, item in enumerate(value):
         child_path = f"{path}[{index}]"
-        if to_step is not None:
+        if key_of_item is not None:
             try:
-                step = to_step(item)
+                item_key = key_of_item(item)
             except ValueError as error:
                 yield path, f"element {index}: {error}"
                 return
-            child_path = path + path_text((step,))
-            if step in seen:
-                yield path, f"duplicate entries for key {path_text((step,))}"
-            seen.add(step)
+            child_path = path + path_text((item_key,))
+            if item_key in seen:
+                yield path, f"duplicate entries for key {path_text((item_key,))}"
+            seen.add(item_key)
         yield from _check_value(items, item, child_path, preserves_unknown=preserves_unknown)
 
 

@@ -134,6 +134,7 @@ def _is_unsupported(tree: Json) -> bool:
 
 
 def _check_node(field: str, tree: Json, context: _SchemaContext) -> Causes:
+    """Validate one node of a schema, and all nodes below it."""
     yield from _validate_keywords(field, tree, context)
     if tree.get("uniqueItems"):
         detail = "uniqueItems cannot be set to true since the runtime complexity becomes quadratic"
@@ -223,6 +224,7 @@ def _validate_list_type(field: str, tree: Json) -> Causes:
         if items.get("type") == "array" and items.get(_LIST_TYPE, "atomic") != "atomic":
             yield checks.invalid(f"{field}.items.{_LIST_TYPE}", items[_LIST_TYPE], detail)
         if items.get("type") == "object" and items.get(_MAP_TYPE) != "atomic":
+            # Kubernetes, too, reports the list type as the invalid value here.
             yield checks.invalid(f"{field}.items.{_MAP_TYPE}", items.get(_LIST_TYPE), detail)
     if kind is not None:
         yield from checks.unset_or_one_of(f"{field}.{_LIST_TYPE}", kind, ("atomic", "set", "map"))

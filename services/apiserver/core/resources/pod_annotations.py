@@ -53,6 +53,11 @@ def validate_annotations(annotations: Mapping[str, str], spec: Json, field: str)
         yield checks.invalid(
             f"{field}[{well_known.DELETION_COST}]", cost, "must be a 32bit integer"
         )
+    yield from _validate_profile_names(annotations, spec, field)
+
+
+def _validate_profile_names(annotations: Mapping[str, str], spec: Json, field: str) -> Causes:
+    """Validate the annotations that name a seccomp or AppArmor profile."""
     for key, value in annotations.items():
         if key == well_known.POD_SECCOMP or key.startswith(SECCOMP):
             if value.startswith(_LOCALHOST):

@@ -169,7 +169,9 @@ def _is_starting(pod: Pod, sample: Sample, delays: ReadinessDelays, now: datetim
     is_unready = ready.status == "False"
     since = ready.last_transition_time or started
     if started + timedelta(seconds=delays.cpu_initialization_s) > now:
-        return is_unready or sample.at < since + timedelta(seconds=sample.window_s)
+        sample_began_before_ready = sample.at < since + timedelta(seconds=sample.window_s)
+        return is_unready or sample_began_before_ready
+    # An older pod is still starting only if it has never been ready.
     return is_unready and started + timedelta(seconds=delays.initial_readiness_delay_s) > since
 
 
@@ -183,6 +185,8 @@ def for_pods(current: int, groups: PodGroups, target: UsageTarget, tolerance: To
     waits_for_unready = bool(groups.unready) and ratio > 1.0
     if not waits_for_unready and not groups.missing:
         return current if tolerance.contains(ratio) else _ceil(ratio * groups.ready)
+    # Compute the ratio again, assuming for the pods without a usable sample a usage that works
+    # against the change: a high one on scale-down, and none on scale-up.
     if ratio < 1.0:
         milli |= {pod: target.fallback_usage(pod) for pod in groups.missing}
     elif ratio > 1.0:

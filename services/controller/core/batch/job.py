@@ -79,15 +79,17 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     owned = yield from claim(job, job.spec.selector, observed.pods, TRACKING)
     if any(controller_of(pod.metadata) is None for pod in owned):
         return  # adopted pods are counted once the cache shows their ownerReference
+    # A pod is "tracked" while it has the finalizer that keeps it until the status has counted it.
+    # Its `Step` is what that bookkeeping does next; RELEASE removes the finalizer.
     counts = tracking.count(job, owned)
     interim = job_conditions.interim_condition(job)
     new_interim = None if interim else job_conditions.decide(job, owned, counts, observed.now)
     if job_conditions.is_failure(new_interim):
-        target = "FailureTarget"
+        interim_type = "FailureTarget"
     else:
-        target = interim.type if interim else ""
+        interim_type = interim.type if interim else ""
     steps = {
-        pod.metadata.uid: tracking.next_step(job, pod, counts, target=target)
+        pod.metadata.uid: tracking.next_step(job, pod, counts, target=interim_type)
         for pod in owned
         if is_tracked(pod)
     }
@@ -186,11 +188,9 @@ def _index_backoff_until(replaced: Pod | None) -> datetime | None:
 
     Kubernetes: `getRemainingTimePerIndex`.
     """
-    return (
-        None
-        if replaced is None
-        else finish_time(replaced) + delay(all_failures_before(replaced) + 1)
-    )
+    if replaced is None:
+        return None
+    return finish_time(replaced) + delay(all_failures_before(replaced) + 1)
 
 
 def _remove_finalizers(job_pods: Iterable[Pod]) -> Iterator[Action]:

@@ -67,14 +67,22 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         return
     if not membership.has_managed_endpoints(service):
         return
-    subsets, is_truncated = _truncate(_group_into_subsets(_backends(service, observed.pods)))
+    yield from _write_endpoints(service, existing, observed.pods)
+
+
+def _write_endpoints(
+    service: Service, existing: Endpoints | None, candidates: tuple[Pod, ...]
+) -> Iterator[Action]:
+    """Create a Service's Endpoints, or patch the subsets, labels and annotations that differ."""
+    subsets, is_truncated = _truncate(_group_into_subsets(_backends(service, candidates)))
     old = existing or Endpoints()
     patch: Json = {}
     annotations: Json = {}
+    # The stored subsets may have the same content in another order or grouping.
     is_same = subsets == old.subsets or subsets == _group_into_subsets(_backends_in(old.subsets))
     if existing is None or not is_same:
         patch["subsets"] = [tree_of(subset) for subset in subsets]
-        transitions = membership.transition_times(service, observed.pods)
+        transitions = membership.transition_times(service, candidates)
         since = membership.trigger_time(_readiness(old.subsets), _readiness(subsets), transitions)
         if existing is None and (created := service.metadata.creation_timestamp):
             since = timestamps.format(created)
@@ -126,14 +134,14 @@ def _group_into_subsets(backends: Iterable[Backend]) -> tuple[EndpointSubset, ..
 
     Kubernetes: `RepackSubsets`.
     """
-    by_port: dict[Ports, list[tuple[EndpointAddress, bool]]] = {}
+    addresses_by_port: dict[Ports, list[tuple[EndpointAddress, bool]]] = {}
     for address, is_ready, ports in sorted(backends, key=_by_ip_and_uid):
         keys: list[Ports] = [(port,) for port in ports]
         for key in keys or [()]:  # a headless Service may have no ports
-            by_port.setdefault(key, []).append((address, is_ready))
-    groups: dict[tuple[tuple[EndpointAddress, bool], ...], list[Port]] = {}
-    for key, addresses in sorted(by_port.items()):
-        groups.setdefault(tuple(addresses), []).extend(key)
+            addresses_by_port.setdefault(key, []).append((address, is_ready))
+    ports_by_addresses: dict[tuple[tuple[EndpointAddress, bool], ...], list[Port]] = {}
+    for key, addresses in sorted(addresses_by_port.items()):
+        ports_by_addresses.setdefault(tuple(addresses), []).extend(key)
     return tuple(
         EndpointSubset(
             addresses=tuple(address for address, is_ready in addresses if is_ready),
@@ -148,7 +156,7 @@ def _group_into_subsets(backends: Iterable[Backend]) -> tuple[EndpointSubset, ..
                 for port in ports
             ),
         )
-        for addresses, ports in groups.items()
+        for addresses, ports in ports_by_addresses.items()
     )
 
 

@@ -1,8 +1,11 @@
 """Turns a step of the automatic rollback state machine (see `rollback.py`) into actions.
 
-It wraps the reconciler of a Deployment, StatefulSet or DaemonSet. The state is written first, so a
-revision is recorded as good (fit to roll back to) before the status reports it as complete, and
-before the next rollout touches its pods.
+It wraps the reconciler of the "owner": a Deployment, StatefulSet or DaemonSet. The state is kept in
+an annotation of the owner. `state.good` names the revision that is fit to roll back to, and
+`state.last` describes the last rollback. To "rewrite" is to store another revision's pod template
+in the owner's spec.
+The state is written first, so a revision is recorded as good before the status reports it as
+complete, and before the next rollout touches its pods.
 """
 
 from collections.abc import Callable, Iterator
@@ -49,7 +52,8 @@ def reconcile(
     is_rewriting = rollback.is_rewriting(observed, state)
     if revision != observed.current:
         owner = _with_revision(owner, observed.revisions[revision])
-    if not is_rewriting or observed.is_refused:  # a refused rewrite must not block the pods
+    # If the API server refuses the rewrite, the pods must still get the desired revision.
+    if not is_rewriting or observed.is_refused:
         needed_revisions = {state.good, state.last.revision if state.last else ""}
         yield from _protect_revisions(needed_revisions, reconcile_workload(owner))
     if is_rewriting:
@@ -77,7 +81,8 @@ def _conditions(observed: Observed, state: State) -> list[Json]:
     last = state.last
     now = observed.now
     is_reapplied = observed.current != state.good
-    # A rollback is reported until a client writes the workload, unless it writes the same release.
+    # A client's next write to the workload acknowledges the rollback and ends its report, unless
+    # that write reapplies the rejected template.
     is_reportable = last is not None and (is_reapplied or not last.acknowledged)
     if last and rollback.is_rolled_back(observed, state) and is_reportable:
         stored = _stored_conditions(owner)
@@ -121,7 +126,10 @@ def _state_patch(
 
 
 def _with_revision(owner: Any, revision: Revision) -> Any:
-    """Return the owner with a revision's template, and without annotations about its own one."""
+    """Return a copy of the owner with a revision's template.
+
+    The copy lacks the annotations that describe the replaced template.
+    """
     stored = owner.metadata.annotations
     annotations = {
         key: value

@@ -93,7 +93,7 @@ def next_steps(replicas: Replicas, rollback: State) -> Iterator[Action]:
 
 
 def _release_claims(replicas: Replicas) -> Iterator[Action]:
-    """Apply a change to `whenDeleted: Retain`.
+    """Remove the set's ownership of its PVCs after `whenDeleted` has changed to Retain.
 
     Differs: Kubernetes waits for the pods to be ready, so deleting the set can still delete PVCs.
     """
@@ -106,6 +106,8 @@ def _broken_ordinals(replicas: Replicas, state: State) -> Iterator[int]:
     """Yield the unready pods to replace after an automatic rollback, or after its undoing.
 
     An update normally waits for a pod to become ready, which one of a failed revision may never do.
+    Automatic rollback is an extension of Pybernetes: `state.good` is the revision to roll back to,
+    and `state.last` describes the last rollback.
     """
     if (last := state.last) is None:
         return
@@ -113,8 +115,10 @@ def _broken_ordinals(replicas: Replicas, state: State) -> Iterator[int]:
     for ordinal, pod in replicas.pods.items():
         created = pod.metadata.creation_timestamp
         version = version_of(pod)
-        is_recent = created and last.since and created >= last.since
         is_of_failed_release = state.good and version == last.revision
+        # Since the first failed release began, other failed releases may have left pods behind.
+        # So may the rollback itself, if it was undone.
+        is_recent = created and last.since and created >= last.since
         is_left_over = is_recent and (is_rolled_back or version == last.restored)
         if not (is_of_failed_release or is_left_over):
             continue
@@ -220,12 +224,14 @@ def ordinals_to_update(replicas: Replicas) -> Iterator[int]:
     ]
     rolling = owner.spec.update_strategy.rolling_update
     if rolling is None or rolling.max_unavailable is None:
-        waiting = {*stale, *(set(ordinals) - available)}
-        if stale and stale[-1] == max(waiting) >= lowest_updatable:
-            yield stale[-1]
+        unfinished = {*stale, *(set(ordinals) - available)}
+        highest = max(unfinished, default=-1)
+        if highest in stale and highest >= lowest_updatable:
+            yield highest
         return
     limit = max(1, intstr.scaled(rolling.max_unavailable, len(ordinals), round_up=False))
     unavailable = len(ordinals) - len(available)
+    # A replacement is in progress at each unavailable ordinal that no longer has a stale pod.
     in_progress = unavailable - len(set(stale) - available)
     for ordinal in reversed(stale):
         if in_progress >= limit or ordinal < lowest_updatable:

@@ -119,6 +119,7 @@ def _matching_pdbs(
 ) -> Iterator[PodDisruptionBudget]:
     """Yield the PDBs that select these labels. Kubernetes: `getPdbForPod`."""
     pod_labels = pod_or_template.metadata.labels
+    # A PDB is indexed under one of its matchLabels, or under its namespace if it has none.
     keys = {
         key_for(namespace, {}),
         *(key_for(namespace, {key: pod_labels[key]}) for key in pod_labels),

@@ -155,7 +155,10 @@ def status(
     release: Release = DEFAULT,
     streams: bool = True,
 ) -> Json:
-    """Return the Node's status without conditions, images and runtime features."""
+    """Return the Node's status without conditions, images and runtime features.
+
+    `streams` says whether the node serves exec, attach and port-forward.
+    """
     optional: Json = {"swap": {"capacity": machine.swap_kib << 10}} if machine.swap_kib else {}
     if not release.disables("KubeletInUserNamespace"):
         optional["runningInUserNamespace"] = machine.is_in_user_namespace

@@ -1,8 +1,8 @@
-"""Computes the pod conditions that the node agent owns, for `status.py`. Pure.
+"""Computes the pod conditions that the node agent (our kubelet) owns, for `status.py`. No I/O.
 
 `inits` are the statuses of a pod's init containers and sidecars, and `mains` are those of its
-regular containers.
-
+regular containers. A "run" is one start of a container. An "ending" is the agent's own reason to
+fail a pod, such as an eviction.
 Source: kubelet, pkg/kubelet/status/generate.go.
 """
 
@@ -55,9 +55,10 @@ def conditions(
     """Return the conditions that the agent owns, followed by the pod's other conditions."""
     pod = report.inputs.pod
     now = report.inputs.now
-    # A kubelet keeps the reasons of a pod that is deleted before all its containers have started.
-    has_ended = is_terminal(pod) or all(status.container_id for status in mains)
-    is_aborted = pod.metadata.deletion_timestamp is not None and not has_ended
+    # For a pod that is deleted before all its containers have started, a kubelet keeps reporting
+    # ContainersNotReady instead of PodFailed. So such a pod is treated as Pending here.
+    has_started_or_ended = is_terminal(pod) or all(status.container_id for status in mains)
+    is_aborted = pod.metadata.deletion_timestamp is not None and not has_started_or_ended
     containers_ready = _containers_ready(pod, "Pending" if is_aborted else phase, inits, mains)
     states = {
         "PodReadyToStartContainers": _sandbox_ready(report.inputs, phase),
@@ -172,7 +173,8 @@ def _initialization(
     if is_stopping and was_true(pod, "Initialized"):
         return _TRUE
     missing = " ".join(status.name for status in inits if not is_initialised(pod, status))
-    if not missing or any(status.container_id and not status.state.waiting for status in mains):
+    has_main_started = any(status.container_id and not status.state.waiting for status in mains)
+    if not missing or has_main_started:
         return _TRUE
     message = f"containers with incomplete status: [{missing}]"
     return _State(is_true=False, reason="ContainersNotInitialized", message=message)
@@ -185,6 +187,7 @@ def _all_containers_restarting(inputs: Inputs, phase: str) -> _State:
     """
     if phase in ("Succeeded", "Failed"):
         return _terminal_state(phase)
+    # The reset is the latest restart of all containers. Runs from before it are yet to be replaced.
     reset = reset_of(inputs.pod, inputs.observed)
     newest = [inputs.observed.newest(container.name) for container in inputs.pod.spec.containers]
     is_restarting = reset is not None and any(run and reset.is_earlier(run) for run in newest)

@@ -52,9 +52,9 @@ def lost_runs(pod: Pod, observed: Observed) -> Iterator[ContainerRun]:
         )
         attempts_newest_first = range(container.restart_count, -1, -1)
         for attempt, state in zip(attempts_newest_first, states, strict=False):
-            if attempt not in observed_attempts and (
-                run := _rebuild_run(container, state, attempt)
-            ):
+            if attempt in observed_attempts:
+                continue
+            if run := _rebuild_run(container, state, attempt):
                 yield run
 
 

@@ -48,6 +48,5 @@ def _pod_level_share(pod: Pod) -> int:
     if pod.spec.resources is None or MEMORY not in pod.spec.resources.requests:
         return 0
     containers = [*pod.spec.containers, *filter(is_sidecar, pod.spec.init_containers)]
-    return max(0, requested(pod.spec)[MEMORY] - sum(map(_memory_request, containers))) // len(
-        containers
-    )
+    surplus = requested(pod.spec)[MEMORY] - sum(map(_memory_request, containers))
+    return max(0, surplus) // len(containers)

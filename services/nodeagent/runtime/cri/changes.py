@@ -18,6 +18,9 @@ POLL_INTERVAL_S = 0.5
 
 log = get_logger("cri-runtime")
 
+_Snapshot = set[tuple[str, str, int]]
+"""The (ID, pod UID, CRI state) of every sandbox and container."""
+
 
 class Changes:
     """Reports changes to the pods of one node."""
@@ -32,7 +35,11 @@ class Changes:
         self._set_fault = fault
 
     async def follow(self) -> None:
-        """Report changes until cancelled, surviving runtime restarts."""
+        """Report changes until cancelled, surviving runtime restarts.
+
+        Whenever the event stream ends, a poll finds what was missed. A runtime without events
+        refuses the stream at once, so this loop then only polls.
+        """
         before = await self._poll(set())
         logged_cause = None
         while True:
@@ -40,7 +47,8 @@ class Changes:
                 async for event in self._client.stub.GetContainerEvents(pb.GetEventsRequest()):
                     logged_cause = None
                     labels = dict(event.pod_sandbox_status.labels)
-                    if self._labels.items() <= labels.items():
+                    is_on_this_node = self._labels.items() <= labels.items()
+                    if is_on_this_node:
                         self._on_change(labels[POD])
             except RpcError as error:
                 is_supported = error.code() is not grpc.StatusCode.UNIMPLEMENTED
@@ -50,8 +58,8 @@ class Changes:
             await asyncio.sleep(POLL_INTERVAL_S)
             before = await self._poll(before)
 
-    async def _poll(self, before: set[tuple[str, str, int]]) -> set[tuple[str, str, int]]:
-        """List (ID, pod UID, state) of all sandboxes and containers, and report differences."""
+    async def _poll(self, before: _Snapshot) -> _Snapshot:
+        """Report the pods that differ from `before`; return the new snapshot, empty on failure."""
         try:
             sandboxes = await self._client.sandboxes()
             containers = await self._client.containers()

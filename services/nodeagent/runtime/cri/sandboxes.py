@@ -54,7 +54,7 @@ class CriSandboxes:
             await in_thread(network.install, dirs)
             await self._wait_for_network()
         self.uses_bridge = await in_thread(network.is_active, dirs)
-        if self.uses_bridge:
+        if self.uses_bridge:  # also refresh a plugin that an earlier start has installed
             await in_thread(network.install, dirs)
         # Also needed with another CNI plugin, such as Podman's: the agent listens on the node's IP.
         if self.uses_bridge or not await in_thread(_is_local, self._config.node_ip):

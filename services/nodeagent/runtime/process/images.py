@@ -1,4 +1,4 @@
-"""The images of the process runtime: finds, pulls, locks and removes them.
+"""The images of the built-in "process" runtime: finds, pulls, locks and removes them.
 
 They are unpacked in `pybernetes.engine`'s image store, which other nodes and commands use at the
 same time. So a container's layers are *locked* against removal, and *checked* for damaged files. A
@@ -114,7 +114,10 @@ class LocalImages:
             self._run_in_background(self._settle)
 
     def is_needed(self, config: ContainerConfig, *, has_program: bool = False) -> bool:
-        """Return whether a container runs on its image, not the host's files. Raises StartError."""
+        """Return whether a container runs on its image, not the host's files. Raises StartError.
+
+        `has_program` assumes that its command exists without the image, instead of looking for it.
+        """
         if self._mode == NEVER:
             return False
         is_present = self.find_usable(config) is not None
@@ -172,8 +175,8 @@ class LocalImages:
             await in_thread(self.store.tag, image, [str(name)])
         if self.store.owners.are_recorded or not is_recorded(self.store.layer(image.layers[0])):
             return image
-        # The image was unpacked for the system call tracer, with its owners only in records. This
-        # node no longer uses the tracer, so it needs a copy with real owners.
+        # The image was unpacked for containers emulated with ptrace, which keep the files' owners
+        # only in extended attributes. This node runs real containers, so it needs real owners.
         from pybernetes.engine.images.layers import ensure_real
 
         try:
@@ -188,25 +191,29 @@ class LocalImages:
         Raises DamagedImage.
         """
         entry_counts = [self.store.layers.entries(layer) for layer in image.layers]
-        should_check_now = (
-            None in entry_counts or sum(filter(None, entry_counts)) <= QUICK_ENTRIES_MAX
-        )
+        is_size_unknown = None in entry_counts
+        should_check_now = is_size_unknown or sum(filter(None, entry_counts)) <= QUICK_ENTRIES_MAX
+        if not should_check_now:
+            self._schedule_check(image)
+        return self.store.lock_layers(image, locks, check=should_check_now)
+
+    def _schedule_check(self, image: StoredImage) -> None:
+        """Check a large image for damage soon, unless that was requested recently."""
         now_s = time.monotonic()
         recent = {
             id: requested_s
             for id, requested_s in [*self._checked_s.items()]
             if now_s - requested_s < CHECK_INTERVAL_S
         }
-        if not should_check_now and image.id not in recent:
+        if image.id not in recent:
             self._checked_s = {**recent, image.id: now_s}
             timer = Timer(CHECK_DELAY_S, self._run_in_background, [partial(self._check, image)])
             timer.daemon = True
             timer.start()
-        return self.store.lock_layers(image, locks, check=should_check_now)
 
     def _check(self, image: StoredImage) -> None:
         with ExitStack() as locks:
-            self.store.lock_layers(image, locks)
+            self.store.lock_layers(image, locks, check=True)
 
     def find_usable(self, config: ContainerConfig) -> StoredImage | None:
         """Return a container's image if it is present and the pod's credentials allow its use."""

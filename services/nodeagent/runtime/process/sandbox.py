@@ -73,6 +73,8 @@ def set_sysctls(files: PodFiles, sysctls: Mapping[str, str]) -> None:
 
     def write() -> None:
         for name, value in sysctls.items():
+            # Dots separate the parts of a sysctl's name, and a slash stands for a dot within a
+            # part.
             path = Path("/proc/sys", normalize(name).translate({ord("."): "/", ord("/"): "."}))
             try:
                 path.write_text(value)

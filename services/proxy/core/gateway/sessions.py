@@ -17,6 +17,7 @@ from .paths import PATH_BYTES_MAX
 TOKEN_BYTES: Final = 16
 
 _CHOICES: Final = {b"always": True, b"never": False}
+"""The values of the canary header or cookie that decide whether a request goes to the canary."""
 
 
 def cookie(request: Request, name: str) -> bytes | None:
@@ -62,7 +63,8 @@ def set_cookie(
     parts = [f"{affinity.name}={_token(affinity.salt, backend).decode()}", *affinity.attributes]
     if affinity.expires_s:
         parts.append(f"Expires={formatdate(now_s + affinity.expires_s, usegmt=True)}")
-    if affinity.is_secure or origin.server_name is not None:
+    is_tls = origin.server_name is not None
+    if affinity.is_secure or is_tls:
         parts.append("Secure")
     return b"Set-Cookie", "; ".join([*parts, "HttpOnly"]).encode()
 

@@ -2,6 +2,9 @@
 
 A namespace's name and labels are treated as further labels of its pods. Every combination of
 `podSelector` and `namespaceSelector` is then a single label selector.
+`compiler.py` turns these policies into sets for the kernel's firewall. For those, a range of
+addresses or ports is split into bit prefixes: the ports 80 to 96 are 80/12 (that is, 80 to 95) and
+96/16.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -48,6 +51,7 @@ Key = tuple[str, str]
 PortName = tuple[str, str]
 """Name and protocol."""
 UNNAMED: Final[PortName] = ("", "")
+"""Stands for all the ports that a rule does not give by name."""
 
 
 class Prefix(NamedTuple):
@@ -219,7 +223,10 @@ def parse(key: Key, spec: NetworkPolicySpec, error: str = "") -> Policy:
 
 
 def port_names(policy: Policy, direction: str) -> set[PortName]:
-    """Return the named ports that the selected pods resolve, and UNNAMED if there are rules."""
+    """Return the port names that the policy's own pods must resolve to numbers, and UNNAMED.
+
+    The result is empty if the policy has no rules in this direction.
+    """
     rules = policy.rules[direction]
     if not rules:
         return set()

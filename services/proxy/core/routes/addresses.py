@@ -27,7 +27,7 @@ _SUFFIX: Final = "-pybernetes"
 _WELL_KNOWN_PORTS: Final = {"http": 80, "https": 443}
 _NAME_PREFIX_MAX: Final = 40
 LOCALHOST_HOSTS_MAX: Final = 500
-"""This many names of any length take half of the 256 KiB that annotations may have."""
+"""The most host names that a Service's annotation lists. They fit in half of its 256 KiB."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -82,7 +82,11 @@ def gateway_metadata(gateway: Object, api_version: str, infrastructure: Infrastr
 def service_for(
     metadata: Json, numbers: Iterable[int], on_host: Mapping[int, int] | None, hosts: Sequence[str]
 ) -> Json:
-    """Return the Service that provides an address. The gateway serves it, not the L4 proxy."""
+    """Return the LoadBalancer Service that provides an address for the listener ports `numbers`.
+
+    `on_host` and the `.localhost` names in `hosts` are recorded in annotations. The label keeps the
+    L4 proxy away, because the HTTP gateway listens at the address itself.
+    """
     annotations = dict(metadata.get("annotations", {}))
     if on_host is not None:
         pairs = (f"{number}={port}" for number, port in sorted(on_host.items()))
@@ -224,7 +228,12 @@ def with_addresses(
 def _remap_host(
     host: VirtualHost, number: int, moved: Mapping[int, int], aliases: Mapping[int, int]
 ) -> VirtualHost:
-    """Return a host of the port `number` whose redirects name the port that the client can use."""
+    """Return a copy of a virtual host whose redirects name a port that the client can reach.
+
+    `number` is the port of its listener. For example, with `moved={443: 8443}`, a redirect to
+    https://app.localhost leads to port 8443. A rule that `aliases` affects gets a second version,
+    in front of it, for the clients that came through the alias.
+    """
 
     def remap(rules: Iterable[Rule]) -> Iterator[Rule]:
         for rule in rules:

@@ -14,7 +14,7 @@ from ..gateway.model import Match, PathChange
 from .annotations import Settings
 
 _STEM: Final = re.compile(r"(?:[^\\.^$*+?()\[{|](?![*?{])){0,200}")
-"""The literal text that all matches of a regular expression without alternatives start with."""
+"""Matches the literal start of a regex: ordinary characters that no `*`, `?` or `{` follows."""
 
 is_plain: Final = re.compile(r"[\w/.~%-]{0,256}", re.ASCII).fullmatch
 """Matches paths that are certainly valid and cheap as regular expressions."""
@@ -55,7 +55,11 @@ def is_regex(path: HTTPIngressPath, settings: Settings) -> bool:
 
 
 def _literal_match(path: HTTPIngressPath) -> Match:
-    """Return the match for a path that is not a regular expression."""
+    """Return the match for a path that is not a regular expression.
+
+    The type "string" is a plain prefix, so `/foo` matches `/foobar`. The default type matches only
+    whole segments.
+    """
     if path.path_type == "Exact":
         return Match(path=path.path or "/", path_type="exact")
     if path.path_type != "Prefix" and path.path and not path.path.endswith("/"):
@@ -64,9 +68,9 @@ def _literal_match(path: HTTPIngressPath) -> Match:
 
 
 def stem(regex: str) -> Match:
-    """Return a match for the literal start of a regex, which covers all that the regex may mean.
+    """Return a match for the literal start of a regex, such as `/api/v` for `/api/v[0-9]+`.
 
-    The regex may be invalid.
+    It covers every path that the regex could match, and exists even if the regex is invalid.
     """
     stem_match = _STEM.match(regex)
     literal_start = stem_match[0] if stem_match else ""
@@ -97,4 +101,5 @@ def match_and_rewrite(path: HTTPIngressPath, settings: Settings) -> tuple[Match,
         return match, None
     if match.path_type == "regex":
         return match, PathChange(kind="template", value=target)
+    # A literal path has no capture groups, so $1 to $9 are empty.
     return match, PathChange(kind="full", value=re.sub(r"\$[1-9]", "", target) or "/")

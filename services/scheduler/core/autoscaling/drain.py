@@ -60,17 +60,18 @@ def predict(simulation: Simulation, node: NodeInfo, targets: Sequence[str]) -> D
     pod_groups = group_by_kind(map(_without_node, drain.last))
     # Each group of the last pods must fit even if all the others get to a node first.
     for similar_pods in pod_groups:
-        mark = simulation.mark()
-        names = list(targets)
+        checkpoint = simulation.mark()
+        candidate_nodes = list(targets)
         rivals = [pod for other in pod_groups if other is not similar_pods for pod in other]
         for pod in similar_pods:
             # With pod affinity, the room depends on where the scheduler puts the first of them.
-            if pod.terms.affinity or not simulation.place(pod, names, beside=rivals):
+            if pod.terms.affinity or not simulation.place(pod, candidate_nodes, beside=rivals):
                 return pod
-        simulation.undo(mark)
+        simulation.undo(checkpoint)
+    # They all fit. Place them for good, to learn which nodes receive them.
     for similar_pods in pod_groups:
-        names = list(targets)
-        drain.receivers.update(simulation.place(pod, names) for pod in similar_pods)
+        candidate_nodes = list(targets)
+        drain.receivers.update(simulation.place(pod, candidate_nodes) for pod in similar_pods)
     return drain
 
 
@@ -80,15 +81,15 @@ def _move_fitting_pods(simulation: Simulation, drain: Drain, targets: Sequence[s
     count = len(drain.last)
     drain.last = []
     for similar_pods in pod_groups:
-        names = list(targets)
+        candidate_nodes = list(targets)
         for pod in similar_pods:
-            mark = simulation.mark()
+            checkpoint = simulation.mark()
             simulation.remove_pod(pod)
-            if name := simulation.place(_without_node(pod), names):
+            if name := simulation.place(_without_node(pod), candidate_nodes):
                 drain.moving.append(pod)
                 drain.receivers.add(name)
             else:
-                simulation.undo(mark)
+                simulation.undo(checkpoint)
                 drain.last.append(pod)
     return len(drain.last) < count
 

@@ -8,6 +8,9 @@ Most plugins have a "form": a version that handles all rows at once. The steps a
 
 Apart from the sampling in step 2, the result equals that of `schedule`, which works node by node.
 
+`FilterResults` holds a "code" for each row: 0 while the node is feasible, otherwise the index of
+its rejection in the list `reasons`. That list only grows, so a later filter has higher codes.
+
 Source: kube-scheduler schedule_one.go.
 """
 
@@ -51,7 +54,7 @@ class Columns:
     def __init__(self, cluster: Cluster) -> None:
         self.table = cluster.view(Table)
         self._cache = UnschedulableCache(cluster)
-        # by id; holding the plugin keeps its id valid
+        # Each plugin with its form, by the plugin's `id`. Holding the plugin keeps that id valid.
         self._forms: dict[int, tuple[object, Any]] = {}
 
     def decide(
@@ -78,9 +81,10 @@ class Columns:
         self._filter_nominated(pod, profile, nominations, filtered)
         rows = filtered.feasible
         nominated_row = table.row(nominated_node)
-        if nominated_row in rows and not _first_rejection(
+        fits_nominated_node = nominated_row in rows and not _first_rejection(
             pod, table.nodes[nominated_row], per_node
-        ):
+        )
+        if fits_nominated_node:
             rows = np.array([nominated_row])
         elif per_node or any(self._form(plugin) is None for plugin, _ in profile.scores):
             rows = self._candidate_order(pod, profile, rows, rng)
@@ -124,12 +128,13 @@ class Columns:
         per_node = []
         for plugin in filters:
             form = self._form(plugin)
-            before = len(filtered.reasons)
+            last_code_before = len(filtered.reasons) - 1
             is_done = form is not None and form.reject(pod, self.table, filtered)
             if not is_done and concerns(plugin, pod):
-                repeats_checks = getattr(form, "is_rechecked_per_node", False)
-                after = before if repeats_checks else len(filtered.reasons)
-                per_node.append(_PerNodeFilter(plugin, after - 1))
+                # Such a plugin may add reasons for the nodes that its own form has rejected.
+                is_rechecked = getattr(form, "is_rechecked_per_node", False)
+                last_code = last_code_before if is_rechecked else len(filtered.reasons) - 1
+                per_node.append(_PerNodeFilter(plugin, after=last_code))
         return per_node
 
     def _filter_nominated(
@@ -202,8 +207,8 @@ class Columns:
     ) -> None:
         """Give each rejected node the reason of the first filter in the profile that rejects it.
 
-        The per-node filters ran last, so they are run here on the nodes that later filters
-        rejected.
+        The per-node filters ran last, so each is run here on the nodes that a vectorised filter
+        after it has rejected. The codes below `vectorised_count` are those of vectorised filters.
         """
         for entry in per_node:
             later = (filtered.codes > entry.after) & (filtered.codes < vectorised_count)
@@ -223,10 +228,12 @@ class Columns:
 
     def _scores(self, pod: PodInfo, profile: Profile, rows: Ints) -> Iterator[Scores]:
         """Yield the scores of each plugin."""
-        slow = [plugin for plugin in profile.prescores if self._form(plugin) is None]
-        is_slow = slow or any(self._form(plugin) is None for plugin, _ in profile.scores)
-        nodes = [self.table.nodes[row] for row in rows.tolist()] if is_slow else []
-        for prescore in slow:
+        per_node_prescores = [plugin for plugin in profile.prescores if self._form(plugin) is None]
+        needs_nodes = per_node_prescores or any(
+            self._form(plugin) is None for plugin, _ in profile.scores
+        )
+        nodes = [self.table.nodes[row] for row in rows.tolist()] if needs_nodes else []
+        for prescore in per_node_prescores:
             prescore.prescore(pod, nodes)
         for plugin, _ in profile.scores:
             if (form := self._form(plugin)) is not None:

@@ -36,8 +36,8 @@ def potential_nodes(
 ) -> Iterator[tuple[NodeInfo, int]]:
     """Yield (node, count) preemption candidates, the best first and ties in random order.
 
-    Nodes that lack resources even without any lower-priority pod come last, one per group, with the
-    group's size as the count. For all other nodes the count is 1.
+    The count is 1 for a node on which evictions would free enough. The hopeless nodes come last. Of
+    those that fail for the same reason only one is yielded, with their number as the count.
     """
     table = cluster.view(Table)
     table.refresh()
@@ -61,13 +61,14 @@ def potential_nodes(
         order = np.argsort(_estimate_victims(shortfall, freed, requested)[indexes], kind="stable")
         for index in indexes[order].tolist():
             yield table.nodes[rows[index]], 1
-    # Group the rest by a bit mask: whether a node has victims, and which resources stay short.
+    hopeless_rows = rows[remaining]
+    # Group these by a bit mask: whether a node has victims, and which resources stay short.
     groups = (freed[PODS] > 0).astype(np.int64)
     for name, amounts in shortfall.items():
         groups = 2 * groups + (amounts > freed[name])
     _, first, counts = np.unique(groups[remaining], return_index=True, return_counts=True)
     for index, count in zip(first.tolist(), counts.tolist(), strict=True):
-        yield table.nodes[rows[remaining][index]], count
+        yield table.nodes[hopeless_rows[index]], count
 
 
 def _resolvable_rows(unschedulable: Unschedulable, table: Table) -> Ints:
@@ -115,10 +116,14 @@ def _requested_on(priority: int, resource: str, node: NodeInfo) -> int:
 
 
 def _estimate_victims(shortfall: Amounts, freed: Amounts, requested: Amounts) -> Ints:
-    """Estimate how many pods of the priority in `requested` must go, if they are equally large."""
+    """Estimate how many pods of one priority each node must evict, if they are equally large.
+
+    `requested` is what the pods of that priority request. `freed` is the same for that priority and
+    all lower ones together.
+    """
     estimate = np.zeros(len(freed[PODS]), np.int64)
     for name, amounts in shortfall.items():
-        short = np.maximum(amounts - freed[name] + requested[name], 0)
-        needed = -(-short * requested[PODS] // np.maximum(requested[name], 1))  # rounds up
+        still_short = np.maximum(amounts - freed[name] + requested[name], 0)
+        needed = -(-still_short * requested[PODS] // np.maximum(requested[name], 1))  # rounds up
         estimate = np.maximum(estimate, needed)
     return estimate

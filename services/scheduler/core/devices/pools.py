@@ -1,5 +1,7 @@
-"""Device pools, which DRA drivers publish as ResourceSlices, one generation at a time.
+"""Device pools, which Dynamic Resource Allocation (DRA) drivers publish as ResourceSlices.
 
+Only the slices of a pool's newest generation count. A pool may have shared counters, such as the
+memory of a GPU, of which each allocated device (a partition of that GPU) consumes an amount.
 Source: structured/internal/incubating/pools_incubating.go. Differs: a pool is validated as a whole,
 not only the part that one node can access.
 """
@@ -89,8 +91,9 @@ class Pools:
 
     def __init__(self) -> None:
         self._pools: dict[PoolId, Pool] = {}
-        self._slices: dict[str, Pool] = {}
-        self._by_node: dict[str, Counter[PoolId]] = {}  # by node name; "" for multi-node slices
+        self._pool_by_slice_name: dict[str, Pool] = {}
+        self._by_node: dict[str, Counter[PoolId]] = {}
+        """How many slices each pool has on a node, by node name; "" for multi-node slices."""
 
     def set(self, resource_slice: ResourceSlice) -> None:
         """Add or update a ResourceSlice."""
@@ -100,12 +103,12 @@ class Pools:
         pool = self._pools.setdefault(pool_id, Pool(pool_id))
         pool.slices[parsed.name] = parsed
         pool.invalidate_content()
-        self._slices[parsed.name] = pool
+        self._pool_by_slice_name[parsed.name] = pool
         self._by_node.setdefault(parsed.spec.node_name or "", Counter())[pool_id] += 1
 
     def remove(self, name: str) -> None:
         """Remove a ResourceSlice."""
-        pool = self._slices.pop(name, None)
+        pool = self._pool_by_slice_name.pop(name, None)
         if pool is None:
             return
         node_name = pool.slices.pop(name).spec.node_name or ""
@@ -127,7 +130,7 @@ class Pools:
         return self._pools.get(pool)
 
     def at(self, node: NodeInfo) -> list[tuple[Pool, Sequence[SliceGroup]]]:
-        """Return the pools that a node can access, in allocation order.
+        """Return each pool with the slices of it that a node can access, in allocation order.
 
         Kubernetes: `GatherPools`.
         """
@@ -156,6 +159,9 @@ def consumed_counters(device: Device) -> Counters:
 
 
 def _content(slices: Sequence[Slice]) -> PoolContent:
+    """Combine the slices of one generation of a pool, and check that they are complete and
+    valid.
+    """
     with_devices = (slice_ for slice_ in slices if not slice_.spec.shared_counters)
     groups = groupby(with_devices, lambda slice_: slice_.node_selection)
     parts = tuple(SliceGroup(node_selection, [*group]) for node_selection, group in groups)
@@ -163,11 +169,13 @@ def _content(slices: Sequence[Slice]) -> PoolContent:
         return PoolContent(parts, is_incomplete=True)
     all_devices = [device for slice_ in slices for device in slice_.spec.devices]
     devices = {device.name: device for device in all_devices}
-    sets = [counter_set.name for slice_ in slices for counter_set in slice_.spec.shared_counters]
+    counter_set_names = [
+        counter_set.name for slice_ in slices for counter_set in slice_.spec.shared_counters
+    ]
     counters = dict(_counters(slices))
     is_invalid = (
         len(devices) < len(all_devices)
-        or len({*sets}) < len(sets)
+        or len({*counter_set_names}) < len(counter_set_names)
         or any(not consumed_counters(device).keys() <= counters.keys() for device in all_devices)
     )
     is_last = any(device.binding_conditions for device in all_devices)

@@ -37,9 +37,10 @@ class NodeVolumeLimits:
         if not pod.claims:
             return None
         limits = self._attachments.limits_of(node.name)
-        requested = (
-            self._volumes.drivers_of(pod.pod) if limits or self._attachments.required else {}
-        )
+        if not limits and not self._attachments.required:
+            return None  # the node has no limits, and no driver must be installed on it
+        # `requested`, `attached` and `additional` map each volume to its driver.
+        requested = self._volumes.drivers_of(pod.pod)
         for driver in requested.values():
             if self._attachments.lacks(node.name, driver):
                 return Rejection(self.name, (f"{driver} CSI driver is not installed on the node",))

@@ -1,10 +1,11 @@
-"""Handles the calls about extended attributes.
+"""Emulates the system calls for extended attributes: getxattr, setxattr and their relatives.
 
-The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
-call's result, a `Rewrite` of the call, or None to let it run.
-
-Only real root can set a `security.` attribute, so the host stores such an attribute under the
-prefix of the ownership records. The container never sees a name with that prefix.
+The tracer emulates a container with ptrace where the host forbids namespaces. Each handler here
+performs the call itself, and returns its result. `where` says which arguments name the file. Before
+a change, `copy_up` copies a file that is shared with an image layer.
+The tracer has attributes of its own, whose names start with PREFIX and which the container never
+sees. STAT, the "record", holds a file's emulated owner and mode. A `security.` attribute is also
+stored under PREFIX, because only real root could set it.
 Source: xattr(7).
 """
 
@@ -107,6 +108,7 @@ def _require_changeable(root: Root, thread: Thread, file: ResolvedFile, stored_n
 
 
 def _reply(thread: Thread, value: bytes, *, buffer: int, buffer_size: int) -> int:
+    """Copy a value into the program's buffer, and return the call's result."""
     if buffer_size == 0:  # the program asks how much room it needs
         return len(value)
     if len(value) > buffer_size:

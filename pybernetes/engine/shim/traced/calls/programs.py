@@ -1,4 +1,4 @@
-"""Handles execve, during which the kernel itself would open an interpreter of the host.
+"""Emulates execve, so that a program gets the container's interpreter and not the host's.
 
 The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
 call's result, a `Rewrite` of the call, or None to let it run.
@@ -43,6 +43,10 @@ class _Binary(NamedTuple):
 
 
 def _execve(where: FileArgument, root: Root, thread: Thread) -> Action:
+    """Check a program as the kernel would, and rewrite the call to run its file on the host.
+
+    `where` says which of the call's arguments name the program.
+    """
     path_address, argv_address, environment_address, *_ = thread.arguments[where.path_index :]
     given_path = thread.read_string(path_address)
     if given_path == b"/proc/self/exe":  # this file needs no changes, and may have been deleted
@@ -60,7 +64,9 @@ def _execve(where: FileArgument, root: Root, thread: Thread) -> Action:
     privileges = ProgramPrivileges.of_file(ownership, file.read_attribute(RECORDED_CAPABILITY))
     _prepare_credentials(thread, privileges)
 
-    if file.is_descriptor and file.status.st_nlink:  # the program may look for its files beside it
+    # A program that was named by a descriptor (fexecve) runs by its path, if it still has one,
+    # because it may look for other files beside itself.
+    if file.is_descriptor and file.status.st_nlink:
         file = root.resolve(root.read_link(file.path, thread), thread)
     host_path = _make_loadable(root, thread, file, binary.head)
     process_name = os.path.basename(given_path or file.path)
@@ -129,7 +135,8 @@ def _make_loadable(root: Root, thread: Thread, program: ResolvedFile, head: byte
         _require_executable(thread, interpreter_file)
         if interpreter_file.host_path == interpreter_file.path and not thread.paths.chroot:
             return program.host_path
-        # A layer's file never changes, but its ctime does whenever a container starts.
+        # The version tells whether an earlier copy is still valid. A file that is shared with an
+        # image layer never changes, but its ctime does whenever a container starts.
         version = status.st_ino if root.shared_files.is_shared(program) else status.st_ctime_ns
         return root.program_copies.ensure_copy(
             content.fileno(),

@@ -68,7 +68,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         yield from _mark_not_ready(observed, f'PV "{content.spec.source.volume_handle}" {reason}')
     else:
         assert source is not None
-        yield Create(PersistentVolume, _volume(content, source))
+        yield Create(PersistentVolume, _snapshot_volume(content, source))
 
 
 def reconcile_volume(observed: ObservedVolume) -> Iterator[Action]:
@@ -90,8 +90,11 @@ def stores_snapshot(volume: PersistentVolume) -> bool:
     return local_volumes.SNAPSHOTS in volume.metadata.annotations
 
 
-def _volume(content: VolumeSnapshotContent, source: PersistentVolume) -> Json:
-    """Return a copy of `source`. Its claimRef has no namespace, so no PVC can bind it."""
+def _snapshot_volume(content: VolumeSnapshotContent, source: PersistentVolume) -> Json:
+    """Return the PV into which the node will copy `source`.
+
+    Its claimRef has no namespace, so no PVC can bind it.
+    """
     spec = source.spec
     resource = content.resource
     assert spec.local is not None
