@@ -1,7 +1,7 @@
-"""DRA device selectors: `device.attributes['example.com'].model == 'a'`.
+"""Compiles and evaluates DRA device selectors: `device.attributes['example.com'].model == 'a'`.
 
-Devices are the typed views of `pybernetes.api`, which is a higher layer than this one.
-
+A device is a `pybernetes.api.resource_v1.Device`. It is annotated as `Any`, because this lower
+layer must not import that package.
 Source: Kubernetes staging/src/k8s.io/dynamic-resource-allocation/cel/compile.go.
 """
 
@@ -29,12 +29,13 @@ _PROGRAM_BYTES_PER_CHAR: Final = 300
 
 
 def _by_domain(value: CelType) -> CelType:
+    """Return the type of a map from domain to name to `value`, with sizes for the cost estimate."""
     inner = map_of(STRING.sized(ID_LENGTH_MAX), value, ATTRIBUTES_MAX)
     return map_of(STRING.sized(DOMAIN_LENGTH_MAX), inner, ATTRIBUTES_MAX)
 
 
 @cache
-def _device() -> CelType:
+def _device_type() -> CelType:
     fields = {
         "driver": STRING.sized(DOMAIN_LENGTH_MAX),
         "allowMultipleAllocations": BOOL.sized(1),
@@ -54,11 +55,11 @@ def fault(expression: str) -> str:
         program = compiled(expression)
     except CompileError as error:
         return str(error)
-    return TOO_EXPENSIVE if program.estimate(_device()) > COST_MAX else ""
+    return TOO_EXPENSIVE if program.estimate(_device_type()) > COST_MAX else ""
 
 
 def _compile(expression: str) -> Program:
-    environment = Environment({"device": _device()}, (*KUBERNETES, BINDINGS))
+    environment = Environment({"device": _device_type()}, (*KUBERNETES, BINDINGS))
     try:
         program = environment.compile(expression)
     except CompileError as error:
@@ -90,7 +91,7 @@ def device_variable(driver: str, device: Any) -> dict[str, Any]:
     for name, attribute in device.attributes.items():
         domain, _, identifier = name.rpartition("/")
         try:
-            value = _value(attribute)
+            value = _attribute_value(attribute)
         except EvaluationError as error:
             raise EvaluationError(f"attribute {name}: {error}") from None
         attributes.setdefault(domain or driver, {})[identifier] = value
@@ -112,7 +113,7 @@ class _Domains(dict[str, dict[str, Any]]):
         return {}
 
 
-def _value(attribute: Any) -> Any:
+def _attribute_value(attribute: Any) -> Any:
     for value in (attribute.int_, attribute.bool_, attribute.string):
         if value is not None:
             return value

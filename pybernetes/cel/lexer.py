@@ -12,9 +12,10 @@ _STRING: Final = rf'''
     |"""(?:{_ESCAPE}|[^\\])*?"""|\'\'\'(?:{_ESCAPE}|[^\\])*?\'\'\'
     |"(?:{_ESCAPE}|[^\\"\n\r])*"|'(?:{_ESCAPE}|[^\\'\n\r])*'
 '''
-"""A string literal: raw, in triple quotes, or in single quotes; one kind on each line."""
+"""A string literal. The three lines match raw, triple-quoted and plainly quoted strings."""
+_SPACE_AND_COMMENTS: Final = r"(?>[\t \r\n\f]+|//[^\n]*)*+"
 _TOKEN: Final = re.compile(
-    rf"""(?>[\t \r\n\f]+|//[^\n]*)*+(?:
+    rf"""{_SPACE_AND_COMMENTS}(?:
     (?P<BYTES>[bB](?:{_STRING}))
     |(?P<STRING>{_STRING})
     |(?P<NUM_FLOAT>(?:[0-9]+\.[0-9]+|\.[0-9]+)(?:[eE][+-]?[0-9]+)?|[0-9]+[eE][+-]?[0-9]+)
@@ -26,21 +27,29 @@ _TOKEN: Final = re.compile(
     |(?P<end>\Z))""",
     re.VERBOSE,
 )
-"""Whitespace and comments, then one token. The groups have the grammar's names."""
+"""Whitespace and comments, then one token. The upper-case groups have the grammar's names."""
+_UNCLOSED_STRING: Final = rf"""(?:"(?:{_ESCAPE}|[^\\"\n\r])*|'(?:{_ESCAPE}|[^\\'\n\r])*)"""
+_INCOMPLETE_ESCAPE: Final = (
+    r"(?:\\(?:[xX][0-9a-fA-F]?|u[0-9a-fA-F]{0,3}|U[0-9a-fA-F]{0,7}|[0-3][0-7]?)?)"
+)
+_ANY_CHARACTER: Final = r"(?s:.)"
 _INVALID_TOKEN: Final = re.compile(
-    rf"""(?>[\t \r\n\f]+|//[^\n]*)*+((?:"(?:{_ESCAPE}|[^\\"\n\r])*|'(?:{_ESCAPE}|[^\\'\n\r])*)
-    (?:\\(?:[xX][0-9a-fA-F]?|u[0-9a-fA-F]{{0,3}}|U[0-9a-fA-F]{{0,7}}|[0-3][0-7]?)?)?(?s:.)?
-    |[=&|](?s:.)?|(?s:.))""",
+    rf"""{_SPACE_AND_COMMENTS}(
+    {_UNCLOSED_STRING}{_INCOMPLETE_ESCAPE}?{_ANY_CHARACTER}?
+    |[=&|]{_ANY_CHARACTER}?  # half of an operator
+    |{_ANY_CHARACTER})""",
     re.VERBOSE,
 )
 """The text that cel-go skips after a lexer error, up to the first unmatched character."""
 
 _KEYWORDS: Final = frozenset(("true", "false", "null", "in"))
-_SIMPLE: Final = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
+_CONTROL_CHARACTERS: Final = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
 _ESCAPED: Final = re.compile(
     r"\\(?:([0-3][0-7]{2})|[xX]([0-9a-fA-F]{2})|(u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8})|(.))"
 )
+"""An escape in a string. The groups: octal digits, hex digits, a code point, one character."""
 _BYTE_ESCAPED: Final = re.compile(rb"\\(?:([0-3][0-7]{2})|[xX]([0-9a-fA-F]{2})|([^uU]))")
+"""An escape in bytes. The groups: octal digits, hex digits, one character."""
 
 
 class Token(NamedTuple):
@@ -85,13 +94,13 @@ def _body(literal: str) -> tuple[str, bool]:
 def string(literal: str) -> str:
     """Decode a string literal. Raises ValueError with cel-go's wording."""
     body, raw = _body(literal)
-    return body if raw or "\\" not in body else _ESCAPED.sub(_character, body)
+    return body if raw or "\\" not in body else _ESCAPED.sub(_unescape_character, body)
 
 
-def _character(escape: re.Match[str]) -> str:
+def _unescape_character(escape: re.Match[str]) -> str:
     octal, hex_digits, code_point, simple = escape.groups()
     if simple:
-        return _SIMPLE.get(simple, simple)
+        return _CONTROL_CHARACTERS.get(simple, simple)
     number = int(octal, 8) if octal else int(hex_digits or code_point[1:], 16)
     is_surrogate = 0xD800 <= number < 0xE000
     if number > 0x10FFFF or is_surrogate:
@@ -108,11 +117,13 @@ def bytes_of(literal: str) -> bytes:
     # A Unicode escape is not allowed in bytes, unless its backslash is itself escaped.
     if re.search(rb"(?<!\\)(?:\\\\)*\\[uU]", encoded):
         raise ValueError("unable to unescape string")
-    return _BYTE_ESCAPED.sub(_byte, encoded)
+    return _BYTE_ESCAPED.sub(_unescape_byte, encoded)
 
 
-def _byte(escape: re.Match[bytes]) -> bytes:
+def _unescape_byte(escape: re.Match[bytes]) -> bytes:
     octal, hex_digits, simple = escape.groups()
     if simple:
-        return _SIMPLE.get(simple.decode("latin1"), simple.decode("latin1")).encode("latin1")
+        return _CONTROL_CHARACTERS.get(simple.decode("latin1"), simple.decode("latin1")).encode(
+            "latin1"
+        )
     return bytes((int(octal, 8) if octal else int(hex_digits, 16),))

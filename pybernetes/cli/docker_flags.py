@@ -1,4 +1,7 @@
-"""The flags of `docker build` that cannot change an image, so that Makefiles can call `build`."""
+"""Makes `pybernetes build` accept those flags of `docker build` that cannot change an image.
+
+So an existing Makefile can call it in place of Docker.
+"""
 
 import argparse
 from collections.abc import Iterator, Sequence
@@ -25,7 +28,10 @@ SWITCHES: Final = ("--compress", "--force-rm", "--load", "--no-cache", "--pull",
 
 
 def translate(words: Sequence[str]) -> list[str]:
-    """Return a command line without the spellings of Docker that argparse cannot express."""
+    """Rewrite the spellings of Docker that argparse cannot express.
+
+    `buildx build` becomes `build`, `--pull=true` becomes `--pull`, and `--pull=false` removes it.
+    """
     if list(words[:2]) == ["buildx", "build"]:
         words = words[1:]
     translated: list[str] = []

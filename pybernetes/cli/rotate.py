@@ -1,4 +1,4 @@
-"""The commands `pybernetes rotate start` and `pybernetes rotate finish`."""
+"""`pybernetes rotate start` and `finish`, which replace a cluster's CAs and its token key."""
 
 import argparse
 from collections.abc import Awaitable, Callable
@@ -32,9 +32,13 @@ def add_command(commands: Commands) -> None:
     )
     help = "Stop trusting the old keys, unless something is known to depend on them."
     finish = steps.add_for_cluster("finish", _finish, help, is_nested=True)
-    mode = finish.add_mutually_exclusive_group().add_argument
-    mode("--dry-run", action="store_true", help="only list what depends on the old keys")
-    mode("--force", action="store_true", help="finish even if pods, nodes or Secrets do")
+    mode = finish.add_mutually_exclusive_group()
+    mode.add_argument(
+        "--dry-run", action="store_true", help="only list what depends on the old keys"
+    )
+    mode.add_argument(
+        "--force", action="store_true", help="finish even if pods, nodes or Secrets do"
+    )
     for parser in (start, finish):
         parser.add_argument(
             "--timeout",

@@ -23,6 +23,7 @@ class View:
 
     run: Callable[[Cluster, Any], AsyncGenerator[Json, None]]
     params: type[params.Nothing]
+    """The type of its parameters; `Nothing` is the base class of all such types."""
     is_incremental: bool = False
     """Whether each value appends to the earlier ones, so duplicates must still be sent."""
 

@@ -66,10 +66,7 @@ class Reader(Informer[Any]):
         return [obj for objects in self._indexes["namespace"].values() for obj in objects.values()]
 
     async def _list_or_watch(self) -> bool:
-        """Make the informer's next request.
-
-        After a refusal, wait for `recheck` and not a backoff.
-        """
+        """Make the informer's next request; after a refusal, wait for `recheck`, not a backoff."""
         is_list = isinstance(self._reflector.next_request(), List)
         try:
             if is_list:
@@ -81,16 +78,29 @@ class Reader(Informer[Any]):
                 raise
             self._reflector.failed(error)
         if is_list:
-            # The objects are removed before the refusal is announced, because that starts the
-            # readers of single namespaces, which add some of them again.
-            self._set_access(is_readable=False, is_refused=self.is_refused)
-            await self._apply_in_steps(Listed([], ""))
-            self._set_access(is_readable=False, is_refused=True)
-        # Users with list but not watch permission fall back to relisting at each recheck.
-        if is_list or self._is_watch_refused:
-            await self._until_recheck(asyncio.Event().wait())
-        self._is_watch_refused = not is_list
+            await self._handle_refused_list()
+        else:
+            await self._handle_refused_watch()
         return True
+
+    async def _handle_refused_list(self) -> None:
+        """Drop all objects, and wait for `recheck`."""
+        # The objects are removed before the refusal is announced, because that starts the
+        # readers of single namespaces, which add some of them again.
+        self._set_access(is_readable=False, is_refused=self.is_refused)
+        await self._apply_in_steps(Listed([], ""))
+        self._set_access(is_readable=False, is_refused=True)
+        await self._until_recheck(asyncio.Event().wait())
+        self._is_watch_refused = False
+
+    async def _handle_refused_watch(self) -> None:
+        """Let the next list start at once after a first refusal, and at `recheck` after others.
+
+        So a user who may list but not watch gets a new list at each recheck.
+        """
+        if self._is_watch_refused:
+            await self._until_recheck(asyncio.Event().wait())
+        self._is_watch_refused = True
 
     async def _until_recheck(self, work: Awaitable[bool]) -> bool:
         """Return the result of `work`, or abandon it and return True when `recheck` is called."""

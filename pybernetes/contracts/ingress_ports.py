@@ -25,9 +25,9 @@ LOCALHOST_HOSTS: Final = "pybernetes.io/localhost-hosts"
 
 
 def localhost_ports(annotations: Mapping[str, str]) -> dict[int, int]:
-    """Return the ports on 127.0.0.1 that a Service's annotations name."""
+    """Return the port on 127.0.0.1 for each port of a Service, from its annotations."""
     pairs = re.findall(r"\b([0-9]{1,5})=([0-9]{1,5})\b", annotations.get(LOCALHOST_PORTS, ""))
-    return {int(number): int(port) for number, port in pairs}
+    return {int(service_port): int(localhost_port) for service_port, localhost_port in pairs}
 
 
 def parse(text: str) -> dict[int, int]:

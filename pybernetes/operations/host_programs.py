@@ -1,4 +1,7 @@
-"""Warns about pods that ran the host's programs when a cluster changes to `--images always`."""
+"""Warns about pods that cannot start after a cluster changes to `--images always`.
+
+Without images, a container's command runs a program of the host. From then on it needs its image.
+"""
 
 import asyncio
 import sys
@@ -16,7 +19,7 @@ NAMED_MAX = 10
 
 
 def warn_about_missing_images(spec: ClusterSpec, images_before: str) -> None:
-    """Print the pods whose images the running cluster lacks to standard error."""
+    """Warn on stderr about pods whose images are missing. `images_before` is the old `--images`."""
     try:
         pods = asyncio.run(_pods_of_process_runtime(spec))
     except (ApiError, KubeconfigError) as error:

@@ -84,7 +84,7 @@ def identifier(text: str, *, is_upper: bool) -> str:
 
 
 def names(group: str, version: str = "") -> tuple[str, str]:
-    """Return a group version's part of operation IDs, and its tag."""
+    """Return a group version's part of operation IDs, and its tag: ("AppsV1", "apps_v1")."""
     short = (group or "core").removesuffix(".k8s.io")
     tag = identifier(short, is_upper=False)
     if version:
@@ -97,12 +97,16 @@ def paths(scheme: Scheme, group: str, version: str) -> list[Path]:
     all_paths: list[Path] = []
     for resource_type in scheme.resources():
         if (resource_type.resource.group, resource_type.resource.version) == (group, version):
-            all_paths += _Resource(scheme, resource_type).paths()
+            all_paths += _PathBuilder(scheme, resource_type).paths()
     return sorted((path for path in all_paths if path.operations), key=lambda path: path.path)
 
 
-class _Resource:
-    """Builds the paths of one resource."""
+class _PathBuilder:
+    """Builds the paths of one resource.
+
+    An operation's ID joins its verb, group, scope, kind and suffix, as in
+    `readAppsV1NamespacedDeploymentScale`. `common` parameters apply to all operations of a path.
+    """
 
     def __init__(self, scheme: Scheme, resource_type: ResourceType) -> None:
         resource = resource_type.resource
@@ -139,18 +143,22 @@ class _Resource:
         if "watch" in verbs:
             yield from self._watches(plural)
         for name, sub in self._served.subresources.items():
-            yield from self._subresource(name, sub)
+            yield from self._subresource_paths(name, sub)
 
     def _watches(self, plural: str) -> Iterator[Path]:
         """Yield the deprecated paths under `watch/`."""
         subject = f"{self._scope}{self._kind}"
-        yield self._watch(self._collection, f"{subject}List", "watchlist", self._scope_parameters)
+        yield self._watch_path(
+            self._collection, f"{subject}List", "watchlist", self._scope_parameters
+        )
         if self._scope:
-            yield self._watch(plural, f"{self._kind}ListForAllNamespaces", "watchlist", ())
+            yield self._watch_path(plural, f"{self._kind}ListForAllNamespaces", "watchlist", ())
         with_name = (parameters.NAME, *self._scope_parameters)
-        yield self._watch(self._collection + "/{name}", subject, "watch", with_name)
+        yield self._watch_path(self._collection + "/{name}", subject, "watch", with_name)
 
-    def _watch(self, path: str, id_suffix: str, action: str, common: tuple[Parameter, ...]) -> Path:
+    def _watch_path(
+        self, path: str, id_suffix: str, action: str, common: tuple[Parameter, ...]
+    ) -> Path:
         watch_path = self._path("watch/" + path, *common, *parameters.LISTING)
         operation = Operation(
             method="get",
@@ -166,7 +174,7 @@ class _Resource:
         watch_path.operations.append(operation)
         return watch_path
 
-    def _subresource(self, name: str, sub: Subresource) -> Iterator[Path]:
+    def _subresource_paths(self, name: str, sub: Subresource) -> Iterator[Path]:
         path = f"{self._collection}/{{name}}/{name}"
         suffix = name[:1].upper() + name[1:]
         common = (parameters.NAME, *self._scope_parameters)
@@ -175,23 +183,25 @@ class _Resource:
         if name in STREAMS:
             options = tuple(parameters.of_options(type_)) if type_ is not None else ()
             methods = _PROXY_METHODS if name == "proxy" else _STREAM_METHODS
-            yield self._connect(
+            yield self._connect_path(
                 path, methods, name, suffix=suffix, kind=kind, common=(*common, *options)
             )
             if name == "proxy":
                 with_path = (*common, parameters.PATH, *options)
                 path += "/{path}"
-                yield self._connect(
+                yield self._connect_path(
                     path, methods, name, suffix=suffix + "WithPath", kind=kind, common=with_path
                 )
             return
         subresource_path = self._path(path, *common)
         for verb in sub.verbs:
             operation = self._operation(verb, self._scope, suffix, type_, kind)
-            subresource_path.operations.append(self._log(operation) if name == "log" else operation)
+            subresource_path.operations.append(
+                self._log_operation(operation) if name == "log" else operation
+            )
         yield subresource_path
 
-    def _log(self, operation: Operation) -> Operation:
+    def _log_operation(self, operation: Operation) -> Operation:
         options = self._scheme.types["core.v1.PodLogOptions"]
         return Operation(
             method="get",
@@ -205,7 +215,7 @@ class _Resource:
             ),
         )
 
-    def _connect(
+    def _connect_path(
         self,
         path: str,
         methods: Sequence[str],
@@ -214,6 +224,7 @@ class _Resource:
         kind: tuple[str, str, str],
         common: tuple[Parameter, ...],
     ) -> Path:
+        """Return the path of a streaming subresource, with one operation for each HTTP method."""
         operations = [
             Operation(
                 method=method,
@@ -235,7 +246,7 @@ class _Resource:
         type_: Type | None = None,
         kind: tuple[str, str, str] | None = None,
     ) -> Operation:
-        """Return the operation of a verb; on a subresource if there is a suffix."""
+        """Return the operation of a verb. `type_` and `kind` are those of a subresource."""
         rule = _VERBS[verb]
         body = type_ or self._served.type
         is_subresource = suffix and suffix != "ForAllNamespaces"

@@ -29,10 +29,11 @@ class ResourceType:
 
 
 class Scheme:
-    """Every kind and every resource of the protos."""
+    """An index of the kinds and resources that the API's protobuf definitions declare."""
 
     def __init__(self, types: Types) -> None:
         self.types = types
+        # The keys are (group, version, kind), except in `_by_plural`: (group, version, plural).
         self._kinds: dict[tuple[str, str, str], Type] = {}
         self._by_plural: dict[tuple[str, str, str], ResourceType] = {}
         self._by_kind: dict[tuple[str, str, str], ResourceType] = {}
@@ -47,10 +48,10 @@ class Scheme:
 
     def type_of(self, served: ResourceType, subresource: str) -> Type:
         """The type of the objects of a resource, or of one of its subresources."""
-        part = served.subresources.get(subresource)
-        if part is None or not part.version or part.kind == served.resource.kind:
+        definition = served.subresources.get(subresource)
+        if definition is None or not definition.version or definition.kind == served.resource.kind:
             return served.type
-        return self._kinds[part.group, part.version, part.kind]
+        return self._kinds[definition.group, definition.version, definition.kind]
 
     def resources(self) -> Sequence[ResourceType]:
         """Every resource, group by group."""

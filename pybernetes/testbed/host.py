@@ -62,7 +62,7 @@ class Running:
         return self.rewinder is not None and is_on_time and not self.life.done()
 
     async def rewind(self) -> bool:
-        """Return whether the cluster is back in the state that `prepare` saw."""
+        """Undo all changes since `prepare`, and return whether that succeeded."""
         return self.rewinder is not None and self.may_rewind and await self.rewinder.rewind()
 
     async def stop(self) -> None:

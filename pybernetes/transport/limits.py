@@ -47,8 +47,9 @@ class Limits:
     keepalive_timeout_s: float = 5.0
     """Timeout for the ping's acknowledgement."""
     suspect_s: float | None = None
-    """Time without that acknowledgement before a client probes other servers; precedes the
-    timeout.
+    """How long a client waits for that acknowledgement before it probes other servers.
+
+    It is shorter than `keepalive_timeout_s`.
     """
     unacknowledged_s: float | None = None
     """How long data may stay unacknowledged, or unsent because the peer does not read.

@@ -15,10 +15,10 @@ class Revocations:
         self._bundle = bundle
         self._key_pair = key_pair
         self._on_removal = on_removal
-        self._removals = bundle.removals()
-        self._verifier: ClientCertVerifier | None = None
-        self._trusted = b""
-        self._unfollow = bundle.follow(self._check)
+        self._removal_count = bundle.removals()
+        self._verifier: ClientCertVerifier | None = None  # None until the first removal
+        self._trusted = b""  # the CAs from which the verifier was made
+        self._unfollow = bundle.follow(self._check_for_removal)
         self.has_removals = False
         """Whether a CA has been removed. Until then, each handshake's verification holds."""
 
@@ -35,11 +35,11 @@ class Revocations:
         """Stop checking."""
         self._unfollow()
 
-    def _check(self) -> None:
-        if (removals := self._bundle.removals()) != self._removals:
+    def _check_for_removal(self) -> None:
+        if (removals := self._bundle.removals()) != self._removal_count:
             ca = self._bundle.newest()
             self._verifier = ClientCertVerifier(ca, self._key_pair)
             self._trusted = ca
             self.has_removals = True
-            self._removals = removals
+            self._removal_count = removals
             self._on_removal()

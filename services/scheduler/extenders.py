@@ -91,10 +91,9 @@ class Extenders:
     async def evaluate(
         self, pod: Pod, nodes: Sequence[NodeInfo], totals: Mapping[str, int]
     ) -> ExtenderResult:
-        """Filter the feasible nodes through the extenders, and add their scores.
+        """Filter the feasible nodes through the extenders, and add their scores to `totals`.
 
-        Raises ExtenderError.
-
+        `totals` has the plugins' score of each node, and is not modified. Raises ExtenderError.
         Kubernetes: `findNodesThatPassExtenders`.
         """
         rejected: dict[str, Rejection] = {}

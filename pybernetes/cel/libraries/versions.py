@@ -130,11 +130,14 @@ def _normalize(text: str) -> str:
     return ".".join(parts + ["0"] * (3 - len(parts)))
 
 
-def _member(name: str, result: CelType, function: Callable[..., Any], *more: CelType) -> Overload:
+def _method(name: str, result: CelType, function: Callable[..., Any], *more: CelType) -> Overload:
     return Overload(name, (SEMVER, *more), result, function, member=True)
 
 
-def _reader(name: str, result: CelType, function: Callable[..., Any]) -> tuple[Overload, ...]:
+def _parsing_overloads(
+    name: str, result: CelType, function: Callable[..., Any]
+) -> tuple[Overload, ...]:
+    """Return the overloads of a function that parses a string, without and with `normalize`."""
     return tuple(
         Overload(name, signature, result, function, cost=read_cost, estimate=read_estimate)
         for signature in ((STRING,), (STRING, BOOL))
@@ -143,14 +146,14 @@ def _reader(name: str, result: CelType, function: Callable[..., Any]) -> tuple[O
 
 VERSIONS: Final = Library(
     (
-        *_reader("semver", SEMVER, parse),
-        *_reader("isSemver", BOOL, is_semver),
-        _member("isGreaterThan", BOOL, lambda left, right: compare(left, right) > 0, SEMVER),
-        _member("isLessThan", BOOL, lambda left, right: compare(left, right) < 0, SEMVER),
-        _member("compareTo", INT, compare, SEMVER),
-        _member("major", INT, lambda version: version.precedence.major),
-        _member("minor", INT, lambda version: version.precedence.minor),
-        _member("patch", INT, lambda version: version.precedence.patch),
+        *_parsing_overloads("semver", SEMVER, parse),
+        *_parsing_overloads("isSemver", BOOL, is_semver),
+        _method("isGreaterThan", BOOL, lambda left, right: compare(left, right) > 0, SEMVER),
+        _method("isLessThan", BOOL, lambda left, right: compare(left, right) < 0, SEMVER),
+        _method("compareTo", INT, compare, SEMVER),
+        _method("major", INT, lambda version: version.precedence.major),
+        _method("minor", INT, lambda version: version.precedence.minor),
+        _method("patch", INT, lambda version: version.precedence.patch),
     ),
     types=(SEMVER,),
 )

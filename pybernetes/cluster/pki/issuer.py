@@ -132,10 +132,11 @@ def issue(
     """Issue a certificate for `name` (CN) of `organizations` (O), for servers and clients alike.
 
     `sans` are host names and IP addresses. An existing certificate for the same hosts is kept until
-    it is due for renewal. With `keep_key` only the certificate is replaced, in one rename, so that
-    the two files match at every moment; but a new CA never certifies a key of the old one's, which
-    may have leaked. With `is_rsa` the key is RSA in PKCS#1, as kubeadm writes it: the only form
-    that every version of Java's fabric8 client reads.
+    it is due for renewal.
+    With `keep_key` only the certificate is replaced, in one rename, so that the two files match at
+    every moment. If the CA has changed, the key is replaced anyway, because it may have leaked.
+    With `is_rsa` the key is RSA in PKCS#1, as kubeadm writes it: the only form that every version
+    of Java's fabric8 client reads.
     """
     now = (clock or SystemClock()).now()
     stem = file_name or name.replace(":", "-")
@@ -173,9 +174,10 @@ def reissue(
     pem: bytes,
     lifetime: timedelta,
 ) -> bytes | None:
-    """Return a certificate for the key of a certificate or a public key. Raises ValueError.
+    """Certify the public key in `pem`, which is a bare key or an old certificate.
 
-    None means that `pem` is such a certificate already, and is not due for renewal.
+    Return None if `pem` already is the wanted certificate, and is not due for renewal. Raises
+    ValueError.
     """
     now = SystemClock().now()
     subject = subject_of(name, organizations)

@@ -111,22 +111,22 @@ class StatusServer:
 
     async def _check(self, request: Request) -> None:
         """Authorize the caller, except for health checks, and check the method. Raises ApiError."""
-        first = request.path.strip("/").partition("/")[0]
-        if first not in self._checks and self._admit is not None:
+        endpoint = request.path.strip("/").partition("/")[0]
+        if endpoint not in self._checks and self._admit is not None:
             await self._admit(request)
         if request.method not in ("GET", "HEAD"):
             raise MethodNotAllowed("Method Not Allowed")
 
     def _build_response(self, request: Request) -> tuple[int, str, bytes]:
         """Return the status, content type and body. Raises ApiError."""
-        first, *rest = request.path.strip("/").split("/")
-        checks = self._checks.get(first)
+        endpoint, *rest = request.path.strip("/").split("/")
+        checks = self._checks.get(endpoint)
         if checks is not None:
-            result = checks.respond(first, rest, Query(request.query))
+            result = checks.respond(endpoint, rest, Query(request.query))
             if result is not None:
                 status, text = result
                 return status, TEXT_TYPE, text.encode()
-        match first, *rest:
+        match endpoint, *rest:
             case ["metrics"]:
                 return 200, CONTENT_TYPE, self._metrics.text()
             case ["metrics", "slis"]:

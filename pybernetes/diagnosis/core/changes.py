@@ -2,6 +2,9 @@
 
 `kubectl edit` alone changes the pods of only some workloads: pods and Jobs are immutable, and
 several controllers keep the pods that they have.
+
+Each piece of advice is a `Step`. Its `harm` tells the user what the command destroys or disturbs,
+and its `target` and `field` name what the command changes.
 """
 
 import json
@@ -78,7 +81,7 @@ def recreate(obj: Any, advice: str) -> Steps:
         spec_patch = "ephemeralContainers: null" if obj.spec.ephemeral_containers else ""
         if any(volume.empty_dir or volume.ephemeral for volume in obj.spec.volumes):
             harm += " or has in ephemeral volumes"
-    elif not obj.spec.manual_selector:
+    elif not obj.spec.manual_selector:  # a Job
         spec_patch = _DROP_JOB_SELECTOR
     if spec_patch:
         print_object = (

@@ -118,7 +118,7 @@ def _is_given_node_ip(pod: Pod) -> bool:
 
 
 def _ports_held_at(pod: Pod, end: ContainerStateTerminated) -> set[Port]:
-    """Return the ports of a pod's containers that have been running since another's end."""
+    """Return the ports of a pod's running containers that had started by the time of `end`."""
     running = {
         status.name
         for status in pod.status.container_statuses

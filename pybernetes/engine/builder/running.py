@@ -84,9 +84,10 @@ async def run_step(
     directory: Path,
     bind_copies: Mapping[RunMount, Path],
 ) -> Path:
-    """Return the directory with a command's changes. Raises ValueError, OSError and StartError.
+    """Run a RUN instruction on the image's `layers`, and return the directory with its changes.
 
-    `directory` takes all files of the step. `bind_copies` has those that its bind mounts show.
+    All files of the step are created in `directory`. `bind_copies` has the source directory of each
+    `--mount=type=bind`. Raises ValueError, OSError and StartError.
     """
     mode = workspace.mode
     image = image_tree(layers, workspace.store.owners)
@@ -98,7 +99,7 @@ async def run_step(
         sources = MountSources(workspace, directory, cleanup)
         mounts = await sources.create(step, bind_copies)
         mount_points = new_mount_points([mount.target for mount in mounts], image)
-        description = spec.Spec(
+        container_spec = spec.Spec(
             mode,
             argv=step.argv,
             env=_environment(step, workspace.request),
@@ -113,7 +114,7 @@ async def run_step(
             inside_userns=mode.is_rootless,
             capabilities=DOCKER_CAPABILITIES,
         )
-        container = await finish(workspace.engine.create(directory / "container", description))
+        container = await finish(workspace.engine.create(directory / "container", container_spec))
         try:
             await finish(workspace.engine.start(container))
             await _show_output_until_exit(container, workspace.progress)

@@ -7,8 +7,8 @@ What this process may do:
 
 Who owns a container's files:
 
-- `owner_keeping`: whether owners are real, or recorded for the tracer
-- `volume_owners` and `recorded_volumes`: which owners a PV has, and their conversion
+- `owner_keeping`: whether owners are real, or only recorded for containers emulated with ptrace
+- `volume_owners` and `recorded_volumes`: which of the two a PV has, and conversion between them
 
 Work on directories:
 

@@ -59,7 +59,7 @@ class Puller:
         """
         self._store = store
         self._mirrors = mirrors
-        self._machine = machine
+        self._architecture = machine
         self._insecure = {without_login(host) for host in insecure}
         self._docker_login = None if docker_login is None else DockerLogin(docker_login)
         self._rate_limits: dict[_Account, _RateLimit] = {}
@@ -175,18 +175,19 @@ class Puller:
     async def _follow_indexes(self, registry: Registry, document: object) -> Manifest:
         """Follow indexes, which may list other indexes, to the manifest for this machine."""
         for _ in range(INDEX_DEPTH_MAX + 1):
-            platform_manifest = manifests.choose(document, self._machine)
+            platform_manifest = manifests.choose(document, self._architecture)
             if platform_manifest is None:
                 return manifests.parse(document)
             document, _digest = await registry.manifest(platform_manifest.digest)
         raise ImageError(f"its indexes are nested more than {INDEX_DEPTH_MAX} deep")
 
     async def _reuse_if_current(
-        self, image: Reference, registry: Registry, key: str
+        self, image: Reference, registry: Registry, login_key: str
     ) -> StoredImage | None:
         """Tag and return the stored image that has a reference's current digest, if there is one.
 
-        The HEAD request for the digest does not count against pull quotas.
+        `login_key` is recorded with the image, as a login that has access to it. The HEAD request
+        for the digest does not count against pull quotas.
         """
         if self._store.find(str(image)) is None:
             return None
@@ -197,5 +198,5 @@ class Puller:
         stored = await in_thread(self._store.find_intact, f"{image.name}@{digest}")
         if stored is None or self._store.is_outdated(stored.layers[0]):
             return None
-        await in_thread(self._store.tag, replace(stored, keys=(key,)), [str(image)])
+        await in_thread(self._store.tag, replace(stored, keys=(login_key,)), [str(image)])
         return stored

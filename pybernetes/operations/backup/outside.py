@@ -30,13 +30,14 @@ SOURCES: Final = {
 
 
 def volumes(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[str]:
-    """Describe the volumes whose data an archive lacks: each PV, and each other source."""
+    """Describe the volumes whose data an archive lacks: PVs, pods' own volumes and node mounts."""
     lines = []
     for _, volume in objects(keys, VOLUMES):
         name = volume["metadata"]["name"]
         path = volume["spec"].get("local", {}).get("path", "")
         is_provisioned = local_volumes.NODE in volume["metadata"].get("labels", {})
-        if not (is_provisioned and path.endswith(f"/local-volumes/{name}")):
+        is_in_data_directory = is_provisioned and path.endswith(f"/local-volumes/{name}")
+        if not is_in_data_directory:
             lines.append(f"{_describe_source(volume['spec']) or 'an external volume'} (PV {name})")
     # The pods and nodes that use each source. The inner dictionary is an ordered set.
     users: defaultdict[str, dict[str, None]] = defaultdict(dict)

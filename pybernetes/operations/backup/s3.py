@@ -72,19 +72,20 @@ class Bucket:
             yield file
 
     def head(self, name: str, size_bytes: int) -> bytes | None:
+        """Return an object's first bytes: b"" if it is missing or empty, None if it is
+        unreadable.
+        """
         key = self._prefix + name
         byte_range = f"bytes=0-{size_bytes - 1}"
         with self._convert_errors(name):
             try:
-                body = self._client.get_object(Bucket=self._bucket, Key=key, Range=byte_range)[
-                    "Body"
-                ]
+                response = self._client.get_object(Bucket=self._bucket, Key=key, Range=byte_range)
             except exceptions.ClientError as error:
                 code = error.response["Error"].get("Code")
                 if code not in (*EMPTY, *UNREADABLE):
                     raise
                 return b"" if code in EMPTY else None
-            with closing(body):
+            with closing(response["Body"]) as body:
                 return bytes(body.read(size_bytes))
 
     def names(self, prefix: str) -> list[str]:

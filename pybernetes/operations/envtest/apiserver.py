@@ -78,7 +78,7 @@ def _gates(minor: int, entries: Sequence[str], warnings: list[str]) -> Iterator[
 
 
 def _api_warnings(release: releases.Release, entries: Sequence[str]) -> Iterator[str]:
-    """Name the entries of --runtime-config that ask for other APIs than those that are served."""
+    """Yield a warning for each entry of --runtime-config that would change the served APIs."""
     if not entries:
         return
     from pybernetes.schema import scheme
@@ -97,7 +97,7 @@ def _api_warnings(release: releases.Release, entries: Sequence[str]) -> Iterator
 
 
 def _drop_fixed_flags(options: flags.Flags) -> Iterator[str]:
-    """Remove the flags of which we support one value, and name those that have another."""
+    """Remove the flags of which we support only one value; yield a warning for any other value."""
     if flags.take(options, "allow-privileged", "true") != "true":
         yield "--allow-privileged=false is ignored: privileged containers are always allowed"
     signing_key = options.get("service-account-signing-key-file", [""])[-1]

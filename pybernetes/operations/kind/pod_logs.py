@@ -8,6 +8,7 @@ import aiohttp
 from pybernetes.cluster.plan import grpc_access
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.tls import TlsFiles, client_ssl_context
+from pybernetes.machinery.resource import Json
 
 READ_TIMEOUT_S = 30.0
 
@@ -33,23 +34,28 @@ async def _export(spec: ClusterSpec, directory: Path) -> list[str]:
         async with session.get("/api/v1/pods") as response:
             pods = (await response.json())["items"]
         for pod in pods:
-            meta = pod["metadata"]
-            status = pod["status"]
-            name = "{namespace}_{name}_{uid}".format_map(meta)
-            init_containers = status.get("initContainerStatuses", [])
-            for container in init_containers + status.get("containerStatuses", []):
-                if not container.get("containerID"):  # it has not started
-                    continue
-                url = "/api/v1/namespaces/{namespace}/pods/{name}/log".format_map(meta)
-                log_dir = directory / pod["spec"]["nodeName"] / "pods" / name / container["name"]
-                file = log_dir / f"{container.get('restartCount', 0)}.log"
-                try:
-                    async with session.get(
-                        url, params={"container": container["name"]}
-                    ) as response:
-                        await asyncio.to_thread(_write, file, await response.read())
-                except aiohttp.ClientError as error:
-                    problems.append(f"{name}: {error}")
+            problems += await _export_pod(session, pod, directory)
+    return problems
+
+
+async def _export_pod(session: aiohttp.ClientSession, pod: Json, directory: Path) -> list[str]:
+    """Save the logs of a pod's containers, and return the errors."""
+    problems = []
+    meta = pod["metadata"]
+    status = pod["status"]
+    name = "{namespace}_{name}_{uid}".format_map(meta)
+    url = "/api/v1/namespaces/{namespace}/pods/{name}/log".format_map(meta)
+    init_containers = status.get("initContainerStatuses", [])
+    for container in init_containers + status.get("containerStatuses", []):
+        if not container.get("containerID"):  # it has not started
+            continue
+        log_dir = directory / pod["spec"]["nodeName"] / "pods" / name / container["name"]
+        file = log_dir / f"{container.get('restartCount', 0)}.log"
+        try:
+            async with session.get(url, params={"container": container["name"]}) as response:
+                await asyncio.to_thread(_write, file, await response.read())
+        except aiohttp.ClientError as error:
+            problems.append(f"{name}: {error}")
     return problems
 
 

@@ -76,7 +76,7 @@ async def connect(target: str, tls: TlsFiles | Path) -> AsyncIterator[Client]:
 
 
 def all_servers(spec: ClusterSpec) -> str:
-    """Return the target of all control-plane machines that a machine knows."""
+    """Return the gRPC target for all control-plane machines: a file that lists their addresses."""
     return f"file:{local.servers_file(spec)}"
 
 
@@ -97,7 +97,7 @@ def report(spec: ClusterSpec) -> pb.Report:
 
 
 def certificates(spec: ClusterSpec) -> dict[str, bytes]:
-    """Return the files in pki/ that a worker gets from the control plane. Raises OSError."""
+    """Return the files of pki/ that a worker sends in Sync, by name. Raises OSError."""
     if not spec.worker:
         return {}
     files = {CA: (spec.pki / CA).read_bytes()}
@@ -123,7 +123,7 @@ def _ensure_next_key(certificate: Path) -> bytes:
 
 
 def save(spec: ClusterSpec, request: pb.SyncRequest, reply: pb.SyncReply) -> None:
-    """Write a reply's files: the CA, the certificates, and the rotation phase last.
+    """Write a reply's files: the CA, the certificates, and last the phase of a CA rotation.
 
     Raises OSError.
     """
@@ -132,16 +132,17 @@ def save(spec: ClusterSpec, request: pb.SyncRequest, reply: pb.SyncReply) -> Non
         path = spec.pki / name
         content = reply.certificates[name]
         if name == plan.ROTATION:
-            sync_directory(spec.pki)
+            sync_directory(spec.pki)  # the certificates must be durable before the phase is
         if not content and name == plan.ROTATION:
             path.unlink(missing_ok=True)
         elif not content:
             _ensure_next_key(path)
         else:
-            if _next_key_file(path).exists() and request.certificates[name] == _ensure_next_key(
-                path
-            ):
-                _next_key_file(path).rename(path.with_suffix(".key"))
+            next_key = _next_key_file(path)
+            sent = request.certificates[name]
+            certifies_next_key = next_key.exists() and sent == _ensure_next_key(path)
+            if certifies_next_key:
+                next_key.rename(path.with_suffix(".key"))
             replace_file(path, content, 0o644)
     save_servers(spec, reply.servers)
 

@@ -73,28 +73,7 @@ def deploy_of(manifests: Sequence[Json], choice: str, namespace: str) -> Deploy:
     container = _choose_container(pod, deployment["metadata"]["name"], container_name)
     deployment["spec"]["replicas"] = 0
     operator_ports = dict(_ports_of_operator(trees, pod, container, namespace))
-    objects = []
-    webhooks = []
-    for tree in trees:
-        if not any(client_configs(tree)):
-            objects.append(tree)
-            continue
-        foreign = [
-            config for config in client_configs(tree) if service_port(config) not in operator_ports
-        ]
-        notes += [
-            f"{_title(tree)}: the webhooks of Service {config['service']['name']} are left out,"
-            " because it does not lead to the operator."
-            for config in foreign
-        ]
-        if tree["kind"] == CRD:
-            spec = {key: value for key, value in tree["spec"].items() if key != "conversion"}
-            objects.append(tree | {"spec": spec})
-            has_one_version = len(spec.get("versions") or ()) == 1
-            if not foreign and not has_one_version:
-                webhooks.append(tree)
-        elif kept := [hook for hook in tree["webhooks"] if hook.get("clientConfig") not in foreign]:
-            webhooks.append(tree | {"webhooks": kept})
+    objects, webhooks = _set_webhooks_aside(trees, operator_ports, notes)
     if webhooks and _may_inject_a_ca(trees):
         webhooks = [variant for tree in webhooks for variant in _with_a_copy(tree)]
         notes.append(
@@ -120,6 +99,39 @@ def deploy_of(manifests: Sequence[Json], choice: str, namespace: str) -> Deploy:
         ports=ports,
         notes=tuple(dict.fromkeys(notes)),
     )
+
+
+def _set_webhooks_aside(
+    trees: Sequence[Json], operator_ports: Mapping[ServicePort, int], notes: list[str]
+) -> tuple[list[Json], list[Json]]:
+    """Return the objects to install at once, and those that call the operator.
+
+    A CRD can be in both lists: it is first installed without its conversion webhook. Webhooks of
+    other Services are dropped, each with an entry in `notes`.
+    """
+    objects = []
+    webhooks = []
+    for tree in trees:
+        if not any(client_configs(tree)):
+            objects.append(tree)
+            continue
+        foreign = [
+            config for config in client_configs(tree) if service_port(config) not in operator_ports
+        ]
+        notes.extend(
+            f"{_title(tree)}: the webhooks of Service {config['service']['name']} are left out,"
+            " because it does not lead to the operator."
+            for config in foreign
+        )
+        if tree["kind"] == CRD:
+            spec = {key: value for key, value in tree["spec"].items() if key != "conversion"}
+            objects.append(tree | {"spec": spec})
+            has_one_version = len(spec.get("versions") or ()) == 1
+            if not foreign and not has_one_version:
+                webhooks.append(tree)
+        elif kept := [hook for hook in tree["webhooks"] if hook.get("clientConfig") not in foreign]:
+            webhooks.append(tree | {"webhooks": kept})
+    return objects, webhooks
 
 
 def _may_inject_a_ca(trees: Sequence[Json]) -> bool:

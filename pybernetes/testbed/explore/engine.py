@@ -7,9 +7,10 @@ result that differs:
    snapshot.
 2. The undisturbed runs (`references.py`) yield the baseline: the expected objects, the operator's
    pauses, and the requests from which the plans are derived.
-3. The plans run concurrently (`attempt.py`). One that differs is a suspect, and is repeated with
-   more patience. Meanwhile a control waits as long without any fault, and the baseline learns from
-   it: what differs in a control too is no bug.
+3. The plans run concurrently (`attempt.py`). A fault *fires* when the run reaches the point where
+   it is injected. A run whose objects differ from the baseline is a *suspect*, and is repeated
+   *patiently*: the operator gets more time to recover. Meanwhile a *control* run waits as long
+   without any fault, and the baseline learns from it: what differs in a control too is no bug.
 
 This module decides what to run next; `core/ledger.py` decides what the runs mean. Neither a failure
 of the test bed (`failures.py`) nor the time limit affects the results of other plans.
@@ -59,7 +60,7 @@ async def explore(
     running, also after a cancellation.
     """
     began = time.monotonic()
-    stage = Stage()
+    stage = Stage()  # tells error messages how far a run has come
     exploration = None
     on_progress(Progress(done=0, total=0, findings=0))
     async with ClusterPool() as pool:
@@ -96,7 +97,7 @@ class _Exploration:
         self._plans, self._untried = baseline.plans()
         self._ledger = Ledger(self._plans, baseline.judge)
         self._slots = Slots(shared.options.jobs, self._report_progress)
-        self._titles: tuple[str, ...] = ()
+        self._titles: tuple[str, ...] = ()  # of the findings so far
         self._suspect_locks: list[tuple[Attempt, asyncio.Lock]] = []
         """Suspects with the same cause share a lock: one repetition may confirm them all."""
         self._controls: dict[tuple[int, bool], asyncio.Task[Exception | None]] = {}
@@ -106,7 +107,8 @@ class _Exploration:
         self._report_progress()
         async with task_group() as self._tasks:
             for plan in self._plans:
-                await self._slots.live.acquire()
+                # `live` limits the runs that exist, and `hold` those that work at a time.
+                await self._slots.live.acquire()  # `_explore_plan` releases it
                 async with self._slots.hold():  # queue behind the repetitions
                     self._tasks.create_task(self._explore_plan(plan))
                 await asyncio.sleep(0)  # lets the new task queue for a slot before the next plan
@@ -132,12 +134,13 @@ class _Exploration:
             await self._confirm(plan)
             suspect = self._ledger.suspect(plan)
             if suspect and self._baseline.excuses(suspect):
-                await self._run_until_fired(plan)  # it ended early, so its later steps are untested
+                # The difference does not count after all, but it ended the run early.
+                await self._run_until_fired(plan)
                 await self._confirm(plan)
             self._ledger.finish(plan)
         except FAILURES as error:
             self._ledger.finish(plan, str(error))
-        confirmed = (group[0] for group in self._ledger.groups())
+        confirmed = (group[0] for group in self._ledger.groups())  # one run for each finding
         self._titles = tuple(
             findings.title(first.plan, first.differences[0]) for first in confirmed
         )

@@ -87,6 +87,7 @@ class Exchange:
 
 @contextmanager
 def _parsing() -> Iterator[None]:
+    """Turn a parser's HttpError into Unavailable."""
     try:
         yield
     except HttpError as error:

@@ -25,6 +25,7 @@ class DefaultIngressClass:
     name = "DefaultIngressClass"
 
     def __init__(self, objects: Objects) -> None:
+        # A Summary is a value that is computed from all IngressClasses, again after each change.
         self._default = Summary(objects, CLASSES, default_class)
         self._controllers = Summary(objects, CLASSES, _controllers)
 
@@ -43,6 +44,10 @@ class DefaultIngressClass:
         )
         if attributes.verb == "create" and not has_class and (default_class := self._default.get()):
             spec["ingressClassName"] = default_class
+        self._warn_about_unsupported(spec, annotations)
+
+    def _warn_about_unsupported(self, spec: Json, annotations: Json) -> None:
+        """Warn of annotations that the built-in controller cannot follow, or of no nginx class."""
         name = (
             spec.get("ingressClassName")
             or annotations.get(well_known.INGRESS_CLASS)
@@ -59,7 +64,7 @@ class DefaultIngressClass:
             request_notes.warn(ingress_annotations.class_advice(name))
 
     def cache_key(self, attributes: Attributes) -> int:
-        """Return the IngressClass change counter."""
+        """Return a value that changes whenever an IngressClass does, and with it the result."""
         return self._default.changes
 
 

@@ -1,5 +1,8 @@
 """Evaluates the bound ValidatingAdmissionPolicies on requests.
 
+A `Case` is one evaluation to make: a policy (`case.hook`) with one of its bindings and parameters.
+A *fault* is an error of the policy or binding itself, which `failurePolicy: Ignore` skips.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/validating.
 """
 
@@ -20,7 +23,7 @@ from .policy_authorizer import AuthorizerChecks
 from .policy_matching import Case, Cases, misconfiguration_message, refusal
 
 _CODES: Final = {"Forbidden": 403, "Unauthorized": 401, "RequestEntityTooLarge": 413}
-_FAILURE: Final = "validation.policy.admission.k8s.io/validation_failure"
+_FAILURE_ANNOTATION: Final = "validation.policy.admission.k8s.io/validation_failure"
 AUDITED_FAILURES_MAX: Final = 50
 
 
@@ -55,9 +58,11 @@ class PolicyEvaluator(Cases[ValidatingPolicy]):
         for key, texts in annotations.items():
             request_notes.annotate(key, ", ".join(texts))
         if audited:
-            request_notes.annotate(_FAILURE, orjson.dumps(audited[:AUDITED_FAILURES_MAX]).decode())
+            request_notes.annotate(
+                _FAILURE_ANNOTATION, orjson.dumps(audited[:AUDITED_FAILURES_MAX]).decode()
+            )
         if denied:
-            raise _denial(attributes, *denied[0])
+            raise _denial_error(attributes, *denied[0])
 
     def _apply_actions(
         self, case: Case[ValidatingPolicy], denial: Denial, audited: list[Json]
@@ -85,7 +90,7 @@ class PolicyEvaluator(Cases[ValidatingPolicy]):
                 audited.append(failure)
 
 
-def _denial(attributes: Attributes, case: Case[Any], denial: Denial) -> Quoted:
+def _denial_error(attributes: Attributes, case: Case[Any], denial: Denial) -> Quoted:
     """Return the error for a request that a policy denies."""
     binding_text = "" if case.binding is None else f" with binding '{case.binding.name}'"
     name = case.hook.name

@@ -30,3 +30,4 @@ class WebhookSettings:
     """Receives the outcome of each call, for the Events about failing webhooks."""
     metrics: WebhookMetrics = field(default_factory=WebhookMetrics)
     manifests: Manifests = field(default_factory=Manifests)
+    """The webhooks and policies that come from files, and not from API objects."""

@@ -15,6 +15,7 @@ from .bootstrap import Bootstrap
 PAUSE_S: Final = 1.0
 """The shortest interval between two writes of an event."""
 _EVENTS: Final = ("", "v1", "events", NAMESPACE)
+"""The group, version, plural and namespace of the Events, as `Bootstrap`'s methods take them."""
 
 
 class WebhookEvents:
@@ -52,6 +53,10 @@ class WebhookEvents:
             }
 
     async def _write(self, outcome: Outcome) -> None:
+        """Write the Event of a failure, or else delete it.
+
+        The Event is about the webhook's configuration, which for a conversion webhook is a CRD.
+        """
         group = "admissionregistration.k8s.io" if outcome.webhook else "apiextensions.k8s.io"
         configuration = self._bootstrap.find(group, "v1", outcome.plural, "", outcome.name)
         if outcome.error and configuration:

@@ -124,8 +124,8 @@ class Documents:
                 return await self.health.respond(request.path, request)
             case ["statusz" | "flagz" as page]:
                 return self._zpage(page, request.header("accept"))
-            case ["api" | "apis" as top]:
-                return self._discover(top, request)
+            case ["api" | "apis" as root]:
+                return self._discovery_root_response(root, request)
             case ["api", version]:
                 return self._resource_list_response("", version, request)
             case ["apis", group]:
@@ -152,22 +152,22 @@ class Documents:
             accept, self._version, self._started, self._clock.now(), self._paths()
         )
 
-    def _discover(self, top: str, request: Request) -> Response:
+    def _discovery_root_response(self, root: str, request: Request) -> Response:
         """Return `/api` or `/apis`: aggregated discovery if the client accepts it."""
         negotiated = form(request.header("accept"), AGGREGATED)
         if negotiated.convert:
             version = negotiated.version
             build = (
-                self._discovery.aggregated_legacy if top == "api" else self._discovery.aggregated
+                self._discovery.aggregated_legacy if root == "api" else self._discovery.aggregated
             )
             content_type = (
                 f"{negotiated.media_type};g=apidiscovery.k8s.io;v={version};as={AGGREGATED}"
             )
             document = self._cache.get(
-                f"{top} {content_type}", lambda: _encode(build(version), negotiated), content_type
+                f"{root} {content_type}", lambda: _encode(build(version), negotiated), content_type
             )
             return document.respond(request, Vary="Accept", Cache_Control="public")
-        if top == "api":
+        if root == "api":
             return self._legacy_response(
                 "/api", lambda: self._discovery.legacy_versions(self._server_address), request
             )

@@ -74,7 +74,8 @@ class Streams:
                 target, partial(_connect_options, request.query, request.path)
             )
             return await self._proxy(target, request)
-        # A sealed log travels encrypted in the request itself, so its pod need not exist any more.
+        # An automatic rollback keeps the log of the pod that it deletes, encrypted ("sealed"). A
+        # client passes that text here to have it decrypted, so the pod need not exist any more.
         is_log = target.subresource == "log" and request.method == "GET"
         if is_log and (sealed := request.query.text("sealed")):
             log = self._operations.sealed_logs.open(target.namespace, target.name, sealed)

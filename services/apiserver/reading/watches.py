@@ -58,9 +58,9 @@ class Watches:
             continue_=options.continue_,
             send_initial_events=options.send_initial_events,
         )
-        after, wants_state = await self._start_point(options)
+        start_revision, sends_initial_events = await self._start_point(options)
         self._caches.check_watchable()
-        if wants_state:
+        if sends_initial_events:
             stored = versions.stored_as(served)
             self._caches.unreadable.check(stored, selection.namespace, selection.name)
         length_s = options.timeout_s or WATCH_MIN_S * (1 + self._rng.random())
@@ -74,8 +74,8 @@ class Watches:
             served,
             selection,
             options,
-            after,
-            wants_state=wants_state,
+            start_revision,
+            wants_state=sends_initial_events,
             length_s=length_s,
             tally=self._counters.setdefault(served.resource, EventCounter()),
         )

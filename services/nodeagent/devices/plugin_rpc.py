@@ -106,14 +106,14 @@ class Registration(pb_grpc.RegistrationServicer):
     """Connects to each plugin that registers."""
 
     def __init__(self, directory: str, on_plugin: Callable[[Plugin], Awaitable[None]]) -> None:
-        self._folder = directory
+        self._directory = directory
         self._on_plugin = on_plugin
 
     async def Register(self, request: pb.RegisterRequest, context: Context) -> pb.Empty:
         """Accept a plugin whose socket responds."""
         if message := registration_error(request.version, request.resource_name, request.endpoint):
             raise BadRequest(message)
-        plugin = Plugin(request.resource_name, f"{self._folder}/{request.endpoint}")
+        plugin = Plugin(request.resource_name, f"{self._directory}/{request.endpoint}")
         is_registered = False
         try:
             await plugin.connect()
@@ -132,7 +132,7 @@ class Registration(pb_grpc.RegistrationServicer):
 
         An RpcServer binds a socket of its own, to which connections are relayed.
         """
-        path = f"{self._folder}/{INNER_SOCKET}"
+        path = f"{self._directory}/{INNER_SOCKET}"
         server = RpcServer(f"unix:{path}", None)
         pb_grpc.add_RegistrationServicer_to_server(self, server.server)
         await server.start()

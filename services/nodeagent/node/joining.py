@@ -48,9 +48,11 @@ log = get_logger("joining")
 async def bootstrap_credentials(
     config: Config, clock: Clock, kubeconfig_path: Path
 ) -> tuple[str, TlsFiles, TlsFiles, Path]:
-    """Return the API server, the client and serving files, and their directory; join if necessary.
+    """Join the cluster unless the node has a valid certificate, and return its credentials.
 
-    `kubeconfig_path` is the node's generated kubeconfig. Raises ConfigError on failure.
+    The result is the API server's address, the client's TLS files, the serving TLS files, and their
+    directory. Until the cluster issues a serving certificate, a *provisional* one is self-signed.
+    `kubeconfig_path` is the node's generated kubeconfig. Raises ConfigError.
     """
     directory = kubeconfig_path.parent / "pki"
     directory.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -99,10 +101,9 @@ async def renew(
     clock: Clock,
 ) -> None:
     """Rotate both certificates until cancelled, and count failed attempts in `errors`."""
-    # servers reload the certificate themselves
     reloaders = {
         CLIENT: lambda: rpc_channel.renew(channel),
-        SERVING: lambda: None,
+        SERVING: lambda: None,  # servers reload the certificate themselves
     }
     async with TaskGroup() as tasks:
         for purpose, on_rotated in reloaders.items():

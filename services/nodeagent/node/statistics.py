@@ -48,10 +48,10 @@ class Statistics:
     ) -> None:
         self._config = config
         self._runtime = runtime
-        self._groups = groups
+        self._cgroups = groups
         self.meter = Meter(runtime, clock, groups, cached)
         self._pods = pods
-        self._cached = cached
+        self._last_observed = cached
         self._clock = clock
 
     @property
@@ -65,22 +65,28 @@ class Statistics:
 
     async def node(self) -> NodeStats:
         """Return the node's statistics; cheap enough to poll."""
-        # If the pods have no common cgroup, their total is summed here, but only where it matters.
-        used = None
-        # Without reserved memory, the machine runs out of memory before the pods reach their limit.
-        has_reserve = self._groups.memory_bytes < self._groups.capacity_bytes
-        if self._groups.size.memory_bytes and await in_thread(self.meter.cgroup_usage) is None:
-            measurement = await self.meter.measure({pod.metadata.uid for pod in self._pods()})
-            used = total(measurement.usage.values())
-        elif has_reserve and not self._runtime.uses_pod_cgroups:
-            observed = filter(None, (self._cached(pod.metadata.uid) for pod in self._pods()))
-            runs = [run for state in observed for run in state.running()]
-            used = await in_thread(total, filter(None, map(self._groups.usage, runs)))
+        used = await self._sum_pod_usage()
         return node_stats(await in_thread(self._read_node, used), self._clock.now())
+
+    async def _sum_pod_usage(self) -> Usage | None:
+        """Add up the containers' usage if no cgroup has their total and a memory limit needs it.
+
+        Such a limit is the node's configured size, or what is left after reserved memory.
+        """
+        # Without reserved memory, the machine runs out of memory before the pods reach their limit.
+        has_reserve = self._cgroups.memory_bytes < self._cgroups.capacity_bytes
+        if self._cgroups.size.memory_bytes and await in_thread(self.meter.cgroup_usage) is None:
+            measurement = await self.meter.measure({pod.metadata.uid for pod in self._pods()})
+            return total(measurement.usage.values())
+        if has_reserve and not self._runtime.uses_pod_cgroups:
+            observed = filter(None, (self._last_observed(pod.metadata.uid) for pod in self._pods()))
+            runs = [run for state in observed for run in state.running()]
+            return await in_thread(total, filter(None, map(self._cgroups.usage, runs)))
+        return None
 
     def usage_of_pod(self, pod: Pod) -> Usage | None:
         """Return the usage of a pod's cgroup; None if its containers must be summed instead."""
-        return self._groups.usage_of_pod(pod) if self._runtime.uses_pod_cgroups else None
+        return self._cgroups.usage_of_pod(pod) if self._runtime.uses_pod_cgroups else None
 
     async def summary(self, *, with_storage: bool = True) -> Summary:
         """Return the current usage of the node and all pods; storage is the expensive part."""
@@ -107,7 +113,7 @@ class Statistics:
     async def _pod_stats_of(
         self, pods: Iterable[Pod], measurement: Measurement, *, with_storage: bool = True
     ) -> tuple[PodStats, ...]:
-        running: dict[str, dict[str, Run]] = {}
+        running: dict[str, dict[str, Run]] = {}  # by pod uid, then by container name
         for run in measurement.runs:
             running.setdefault(run.uid, {})[run.container] = run
         active = [(pod, running[pod.metadata.uid]) for pod in pods if pod.metadata.uid in running]
@@ -166,7 +172,7 @@ class Statistics:
             containers=containers,
             usage=self.usage_of_pod(pod),
             network=_network(pid, now) if has_network else None,
-            stalls=self._groups.stalls(pod) if self._runtime.uses_pod_cgroups else {},
+            stalls=self._cgroups.stalls(pod) if self._runtime.uses_pod_cgroups else {},
             volumes=volumes,
             shared=(storage or {}).get(SHARED, Storage()).layer,
             in_memory=frozenset(volume.name for volume in in_memory),
@@ -183,7 +189,7 @@ class Statistics:
         pids, pids_max = machine.pid_usage()
         data_dir = self._config.data_dir
         runtime_dir = self._runtime.image_folder or self._runtime.folder
-        size_bytes = self._groups.size.memory_bytes
+        size_bytes = self._cgroups.size.memory_bytes
         is_summed = size_bytes or not self._runtime.uses_pod_cgroups
         summed_usage = containers if is_summed else None
         return Node(
@@ -196,7 +202,7 @@ class Statistics:
             image_disk=disk_of(runtime_dir) if runtime_dir else None,
             pods=self.meter.cgroup_usage() or summed_usage,
             size_bytes=size_bytes,
-            pods_memory_bytes=self._groups.memory_bytes,
+            pods_memory_bytes=self._cgroups.memory_bytes,
         )
 
 

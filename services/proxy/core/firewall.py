@@ -118,9 +118,10 @@ def isolation(bridge: str, networks: Iterable[IPv4Network]) -> list[nft.Message]
 def nat(
     pods: IPv4Network, no_masquerade: Iterable[IPv4Network], *, keeps_clients: bool
 ) -> list[nft.Message]:
-    """Masquerade traffic that leaves the pod network, and SNAT the proxy's to the client's IP.
+    """Return the NAT table, which masquerades the traffic that leaves the pod network.
 
-    The proxy puts that address into its socket's priority; see `client_addresses`.
+    With `keeps_clients`, the proxy's connections to pods get the original client's IP as their
+    source. The proxy passes that IP to the rule in its socket's priority; see `client_addresses`.
     """
     table = nat_table(pods)
     accept = nft.verdict(nft.ACCEPT)

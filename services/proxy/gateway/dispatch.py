@@ -47,7 +47,7 @@ def dispatch(
     `body` is the part of its body that has arrived, and `is_end` says that this is all of it.
     `route` is the rule, path and query if the request has been routed already.
     """
-    owner = NO_OWNER
+    owner = NO_OWNER  # names the route in metrics, once it is known
     started_s = monotonic()
     try:
         rule, path, query = route or router.route(request, origin.server_name)
@@ -132,13 +132,14 @@ def _create_mirrors(
 
 
 class _Mirror(Subrequest):
-    """The client of a mirrored request."""
+    """Stands in for the client of a mirrored request: a copy whose response is discarded."""
 
     forwarding: Exchange
     _lag_bytes: int | None = None
     """The bytes sent since the mirror's backend stopped reading; None while it keeps up."""
 
     def copy(self, data: bytes) -> None:
+        """Pass on a part of the request's body, or cancel the mirror if it lags too far behind."""
         if self._lag_bytes is not None:
             self._lag_bytes += len(data)
             if self._lag_bytes > MIRROR_LAG_BYTES_MAX:

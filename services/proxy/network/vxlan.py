@@ -1,6 +1,7 @@
-"""The cluster's VXLAN device, with static forwarding and neighbor entries for its peers.
+"""Sets up the VXLAN device that carries pod traffic to the cluster's other machines, its peers.
 
-A machine's MAC address follows from its IP address, so nothing is learned, flooded or stored.
+A machine's MAC address follows from its IP address. So the forwarding and neighbor entries are
+static, and nothing is learned, flooded or stored.
 Source: linux/if_link.h, linux/neighbour.h.
 """
 
@@ -40,7 +41,9 @@ MAC_PREFIX: Final = b"\x0a\x59"
 def ensure_device(links: Netlink, pods: IPv4Network, port: int, end: TunnelEnd) -> int:
     """Create or correct the device, and return its index. Blocks. Raises OSError.
 
-    Outer packets lack the DF bit, so a router with a smaller MTU fragments them and needs no ICMP.
+    `end.outer` is this machine's own address, and `end.inner` its address inside the tunnel. Outer
+    packets lack the "don't fragment" bit, so a router with a smaller MTU fragments them and needs
+    no ICMP.
     """
     name = firewall.tunnel_device(pods)
     address = IPv4Interface(end.inner)

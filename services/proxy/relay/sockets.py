@@ -59,7 +59,7 @@ class _Excluded(frozenset[Backend]):
 
 
 class _Steering(Protocol):
-    """Listens for Service addresses without binding their ports; see `steering.Steering`."""
+    """Listens for Service addresses with eBPF, not by binding their ports; see `steering.py`."""
 
     def covers(self, address: str) -> bool: ...
     def listen(self, address: str, port: int, sock: socket.socket | None) -> socket.socket: ...
@@ -72,7 +72,7 @@ class Network:
 
     def __init__(self, clients: ClientAddresses | None = None, bound: Bound | None = None) -> None:
         self.clients = clients
-        """None where pods share the host's network."""
+        """Lets backends see their clients' addresses. None where pods share the host's network."""
         self.steering: _Steering | None = None
         """The eBPF socket steering; set only if the proxy may load eBPF programs."""
         self.allows: Allows | None = None
@@ -80,6 +80,7 @@ class Network:
         self.nftables: Nftables | None = None if clients is None else Nftables()
         """The ruleset of the namespace that has the pod bridge."""
         self.bound = bound or Bound()
+        """The listening sockets, including those that are inherited from the previous proxy."""
 
     def pick(
         self,
@@ -156,6 +157,7 @@ class HighPorts(Network):
         return high_ports.Socket(self._ports, kind | socket.SOCK_NONBLOCK)
 
     def places(self, front: Front) -> list[Place]:
+        """Return a frontend's address, with the higher port if its own has been moved."""
         address, port, protocol = front
         if protocol == TCP and IPv4Address(address) in self._services:  # a NodePort must not move
             return [Place(address, self._ports.divert_if_taken(address, port))]

@@ -1,4 +1,11 @@
-"""DRA PreBind: writes the allocation and reservation of a pod's ResourceClaims."""
+"""Writes a pod's ResourceClaims for Dynamic Resource Allocation (DRA), at three points.
+
+PreBind (`bind`) writes the allocations that the scheduler has chosen, and reserves the claims for
+the pod. Unreserve (`unreserve`) takes the reservations back if the binding fails. PostFilter
+(`post_filter`) frees an *obstacle*: a claim whose allocation keeps its own pod unschedulable.
+If a pod asks for devices as extended resources, the scheduler creates the claim itself. Such a
+claim from an earlier, failed attempt is a *leftover*.
+"""
 
 import asyncio
 
@@ -22,6 +29,7 @@ from ..core.preemption import PREEMPTED
 from ..core.schedule import Unschedulable
 
 _DEALLOCATED: Json = dict.fromkeys(("allocation", "reservedFor", "devices"))
+"""The merge patch that clears a claim's status."""
 log = get_logger("scheduler")
 
 
@@ -43,11 +51,11 @@ class DeviceBinder:
         for entry in pod.spec.resource_claims:
             if name := device_claims.claim_name(pod, entry):
                 key = f"{pod.metadata.namespace}/{name}"
-                await self._bind(name, devices.claims.get(key), pod, node)
+                await self._bind_claim(name, devices.claims.get(key), pod, node)
         if (extended := devices.claim_to_create(pod.metadata.uid)) is not None:
             claim = await self._create_claim(extended.claim)
             devices.claim_created(pod.metadata.uid, claim)
-            await self._bind(claim.metadata.name, claim, pod, node)
+            await self._bind_claim(claim.metadata.name, claim, pod, node)
             meta = pod.metadata
             mappings = msgspec.to_builtins(extended.mappings)
             claim_status = {"resourceClaimName": claim.metadata.name, "requestMappings": mappings}
@@ -187,7 +195,7 @@ class DeviceBinder:
         return True
 
     async def _discard(self, claim: ResourceClaim, pod_uid: str) -> frozenset[str]:
-        """Delete a ResourceClaim that was created for a pod in a failed attempt.
+        """Delete a leftover ResourceClaim. Return the pod's uid, for a requeue, if that fails.
 
         Kubernetes: `deleteClaim`.
         """
@@ -218,7 +226,9 @@ class DeviceBinder:
                 ResourceClaim, claim.metadata.name, claim.metadata.namespace
             )
 
-    async def _bind(self, name: str, claim: ResourceClaim | None, pod: Pod, node: str) -> None:
+    async def _bind_claim(
+        self, name: str, claim: ResourceClaim | None, pod: Pod, node: str
+    ) -> None:
         """Allocate and reserve one claim, retrying conflicts; without `claim`, read it first.
 
         Kubernetes: `bindClaim`.
@@ -226,11 +236,12 @@ class DeviceBinder:
         while True:
             claim = claim or await self._client.get(ResourceClaim, name, pod.metadata.namespace)
             try:
-                return await self._write(claim, pod, node)
+                return await self._allocate_and_reserve(claim, pod, node)
             except errors.Conflict:  # a concurrent write: read the ResourceClaim again
                 claim = None
 
-    async def _write(self, claim: ResourceClaim, pod: Pod, node: str) -> None:
+    async def _allocate_and_reserve(self, claim: ResourceClaim, pod: Pod, node: str) -> None:
+        """Write a claim's allocation and the pod's reservation, unless it has them already."""
         change: Json = {}
         if claim.status.allocation is None:
             allocation = self._cluster.devices.assumed_allocation(claim.metadata.uid)

@@ -80,7 +80,7 @@ class Alarms:
 
 def grows(command: Command) -> bool:
     """Return whether any branch of a command can add data, and so needs space."""
-    if isinstance(command, As):
+    if isinstance(command, As):  # a command wrapped with the user who sent it
         return grows(command.command)
     if isinstance(command, Txn):
         return any(map(grows, (*command.success, *command.failure)))

@@ -9,9 +9,9 @@ import grpc
 from ..core import errors
 
 Context = grpc.aio.ServicerContext[Any, Any]
-S = TypeVar("S")
-Q = TypeVar("Q")
-A = TypeVar("A")
+Servicer = TypeVar("Servicer")
+Request = TypeVar("Request")
+Response = TypeVar("Response")
 
 CODES: dict[type[errors.StoreError], grpc.StatusCode] = {
     errors.EmptyKey: grpc.StatusCode.INVALID_ARGUMENT,
@@ -78,12 +78,12 @@ async def abort(context: Context, error: errors.StoreError) -> None:
 
 
 def maps_errors(
-    method: Callable[[S, Q, Context], Awaitable[A]],
-) -> Callable[[S, Q, Context], Awaitable[A]]:
+    method: Callable[[Servicer, Request, Context], Awaitable[Response]],
+) -> Callable[[Servicer, Request, Context], Awaitable[Response]]:
     """Decorate a unary method so that its StoreErrors become gRPC statuses."""
 
     @wraps(method)
-    async def guarded(self: S, request: Q, context: Context) -> A:
+    async def guarded(self: Servicer, request: Request, context: Context) -> Response:
         try:
             return await method(self, request, context)
         except errors.StoreError as error:

@@ -62,8 +62,9 @@ def create_for_kernel(path: str) -> None:
 def create_directory(path: str, *, keep: Sequence[str] = ()) -> None:
     """Create a world-readable directory and its parents. Raises OSError.
 
-    A directory of the host that this process may not write to is covered with a tmpfs, unless it is
-    below one of `keep`. In a volume, that would send the container's data to memory.
+    A container without an image sees the host's directories, to which this process may be unable to
+    write. Such a directory is covered with a tmpfs, except below the paths in `keep`: in a volume,
+    that would send the container's data to memory.
     """
     if os.path.isdir(path):
         return

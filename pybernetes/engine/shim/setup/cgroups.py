@@ -10,13 +10,17 @@ THIS_PROCESS = "0"
 
 
 def join(spec: Spec, container_pid: int | None) -> None:
-    """Join the container's cgroups, and take its OOM score. Raises OSError."""
+    """Join the container's cgroups, and take its OOM score. Raises OSError.
+
+    For an exec command, `container_pid` is the host's PID of the container's first process.
+    """
     for procs_file in spec.cgroups:
         try:
             _add_this_process(procs_file)
         except OSError:
             # On cgroup v2, a cgroup that gives controllers to its children takes no process.
-            # systemd and dockerd do that to theirs. As in runc, a command then joins PID 1.
+            # systemd and dockerd do that to theirs. As in runc, an exec command then joins the
+            # cgroup of the container's PID 1.
             nested = _find_below(procs_file, container_pid) if container_pid else None
             if nested is None:
                 raise
@@ -37,7 +41,7 @@ def _add_this_process(procs_file: str) -> None:
 
 
 def _find_below(procs_file: str, pid: int) -> str | None:
-    """Return the `cgroup.procs` of the descendant cgroup that has a process."""
+    """Return the `cgroup.procs` of the descendant cgroup that contains `pid`, if any."""
     listed_pid = _pid_in_container(pid)
     for parent, children, _files in os.walk(os.path.dirname(procs_file)):
         for child in children:

@@ -81,7 +81,7 @@ def pod_status(write: NodeWrite) -> str | None:
     if trees.labels_of(new) != trees.labels_of(old):
         return f"{node} cannot update labels through pod status"
     for field, description in (
-        ("resourceClaimStatuses", "resource claim statues"),
+        ("resourceClaimStatuses", "resource claim statues"),  # the typo is Kubernetes'
         ("extendedResourceClaimStatus", "extended resource claim status"),
     ):
         if (trees.at(new, f"status.{field}") or None) != (trees.at(old, f"status.{field}") or None):

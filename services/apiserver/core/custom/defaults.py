@@ -60,8 +60,10 @@ def _field_wrapper(name: str, wrap_parent: Wrap) -> Wrap:
 
 
 def _validate_default(field: str, schema: Json, default: Any) -> Causes:
+    """Validate a default: its unknown fields and metadata, and then its value by the schema."""
     violations = _pruning_violations(schema, default)
-    if any(not violation.fault for violation in violations):
+    has_unknown_fields = any(not violation.fault for violation in violations)
+    if has_unknown_fields:
         yield checks.invalid(field, default, "must not have unknown fields")
     errors = [
         checks.invalid(f"{field}.{violation.path}", violation.value, violation.fault)

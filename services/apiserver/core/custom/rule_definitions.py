@@ -88,7 +88,9 @@ def _validate_defaults(field: str, schema: Json) -> Causes:
     if default is not None and has_rules(schema):
         rules = Rules(schema, is_object=is_resource(schema))
         default_field = f"{field}.default"
-        for cause in (*rules.validate(default, default), *rules.validate(default)):
+        on_update = tuple(rules.validate(default, default))
+        on_create = tuple(rules.validate(default))
+        for cause in (*on_update, *on_create):
             path = "" if cause.field == ROOT_FIELD else cause.field
             separator = "." if path and path[0] != "[" else ""
             yield replace(cause, field=f"{default_field}{separator}{path}")
@@ -114,6 +116,11 @@ def _validate_rules(field: str, schema: Json) -> Causes:
 def _check_node(
     schema: Json, location: _Location, declared: Declared | None, costs: _Costs
 ) -> Causes:
+    """Validate the rules of a schema and of all its subschemas, and add them to `costs`.
+
+    `declared` describes the CEL type of the rules' `self`; it is None if the schema has no such
+    type.
+    """
     for segment, inner in subschemas(schema):
         if has_rules(inner):
             child_location = replace(

@@ -109,9 +109,7 @@ class PodCertificateRequests(Strategy):
 
 
 def _state(obj: Json) -> str:
-    """Return Issued, Denied or Failed, from the request's only condition; "" while it is
-    pending.
-    """
+    """Return the type of the only condition (Issued, Denied or Failed), or "" while pending."""
     return next((condition["type"] for condition in trees.items(obj, _CONDITIONS)), "")
 
 

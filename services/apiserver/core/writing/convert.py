@@ -153,7 +153,8 @@ def _as_v2_field(part: str, key: str, value: Any) -> Any:
     tree = {key: value}
     type_ = scheme.load().types[f"autoscaling.v2.HorizontalPodAutoscaler{part}"]
     problems = normalise(type_, tree)
-    return tree.get(key) if all(problem.code == "unknown" for problem in problems) else None
+    fits = all(problem.code == "unknown" for problem in problems)  # unknown fields do no harm
+    return tree.get(key) if fits else None
 
 
 def _autoscaler_from_storage(autoscaler: Json) -> Json:

@@ -26,7 +26,7 @@ from .. import trees
 from .client_side import with_last_applied
 
 _TEMPLATE: Final = "f:spec.f:template"
-_ORDER: Final = "$setElementOrder/"
+_ORDER_DIRECTIVE: Final = "$setElementOrder/"
 
 
 def hand_over(type_: Type, new: Json, old: Json, rollback: Manager) -> None:
@@ -37,15 +37,15 @@ def hand_over(type_: Type, new: Json, old: Json, rollback: Manager) -> None:
     before = _managers(old)
     after = _managers(new)
     restored = after.pop(rollback, None)
-    users = [key for key, owned in before.items() if trees.at(owned.fields, _TEMPLATE)]
+    users = [manager for manager, owned in before.items() if trees.at(owned.fields, _TEMPLATE)]
     if restored is not None and users:
 
-        def rank(key: Manager) -> tuple[object, ...]:
+        def rank(manager: Manager) -> tuple[object, ...]:
             """Prefer the applier of the failed rollout, then whoever defines the containers."""
-            is_apply = key.operation == APPLY
-            lost_fields = key not in after or after[key].fields != before[key].fields
-            defines_containers = _names_containers(before[key].fields)
-            last_write = before[key].time or ""
+            is_apply = manager.operation == APPLY
+            lost_fields = manager not in after or after[manager].fields != before[manager].fields
+            defines_containers = _names_containers(before[manager].fields)
+            last_write = before[manager].time or ""
             return is_apply and lost_fields, defines_containers, is_apply, lost_fields, last_write
 
         user = max(users, key=rank)
@@ -80,10 +80,10 @@ def _unnamed_items(shape: Shape, patch: Any, owned: Fields) -> Fields:
                 unnamed[step] = below
     elif shape is not ATOMIC and isinstance(patch, dict):
         for name, value in patch.items():
-            member = name.removeprefix(_ORDER)
+            member = name.removeprefix(_ORDER_DIRECTIVE)
             if (step := fieldsets.member_step(member)) not in owned:
                 continue
-            if name.startswith(_ORDER):
+            if name.startswith(_ORDER_DIRECTIVE):
                 item_steps = [key for key in owned[step] if key.startswith("k:")]
                 below = {key: LEAF for key in item_steps if not _is_listed(key, value)}
             else:
@@ -116,10 +116,10 @@ def _managers(obj: Json) -> Managers:
 def _update_last_applied(shape: Shape, new: Json, old: Json) -> None:
     """Make client-side apply see the restored template as what it applied last."""
     last_applied = json.loads(trees.annotations_of(new)[well_known.LAST_APPLIED])
-    added = apply.compare(shape, without_managers(new), without_managers(old)).removed
-    applied = _extract_fields(
-        shape, new, fieldsets.union(apply.fields_of(shape, last_applied), added)
-    )
+    # The fields that `old` lacks: those that a change from `new` back to `old` would remove.
+    restored = apply.compare(shape, without_managers(new), without_managers(old)).removed
+    applied_fields = fieldsets.union(apply.fields_of(shape, last_applied), restored)
+    applied = _extract_fields(shape, new, applied_fields)
     last_applied["spec"]["template"] = applied["spec"]["template"]
     last_applied["metadata"]["annotations"] = trees.annotations_of(applied)
     annotations = trees.annotations_of(with_last_applied(new, last_applied))

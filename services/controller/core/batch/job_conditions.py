@@ -67,7 +67,7 @@ def condition(
 
 
 def decide(job: Job, owned: list[Pod], counts: Counts, now: datetime) -> JobCondition | None:
-    """Return the condition that a Job reaches now, if any."""
+    """Return the interim condition that a Job reaches now, if any. `owned` holds its pods."""
     if failure := _failure(job, owned, counts, now):
         return condition("FailureTarget", *failure, now)
     if is_indexed(job.spec) and (

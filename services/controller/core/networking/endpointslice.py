@@ -145,8 +145,10 @@ def _desired_endpoints(observed: Observed) -> dict[Group, dict[str, Endpoint]]:
 def _distribute(
     desired: Mapping[str, Endpoint] | None, existing: list[EndpointSlice]
 ) -> Iterator[tuple[EndpointSlice | None, Endpoints]]:
-    """Distribute the endpoints of one group, filling existing slices before new ones (None).
+    """Yield each slice of one group with the endpoints that it should have.
 
+    Existing slices are filled first; None stands for a slice to create. `desired` has the endpoints
+    by pod uid, and is None if the group is no longer needed.
     Kubernetes: `reconcileByPortMapping`.
     """
     unassigned = dict(desired or {})
@@ -172,6 +174,7 @@ def _update_slice(
     endpoints: Endpoints,
     transitions: Mapping[str, datetime],
 ) -> Iterator[Action]:
+    """Yield the patch, if any, that gives a slice these ports and endpoints."""
     patch: Json = {}
     metadata: Json = {}
     if group != group_of(endpoint_slice):

@@ -21,7 +21,7 @@ from .. import pods
 from ..actions import Action, Patch, RecheckAt, RecordEvent, tree_of
 
 _MIN_TIME = datetime.min.replace(tzinfo=UTC)
-_REPORTED = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
+_AGENT_CONDITION_TYPES = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
 _CONDITION_TAINTS = {
     "MemoryPressure": well_known.MEMORY_PRESSURE,
     "DiskPressure": well_known.DISK_PRESSURE,
@@ -36,7 +36,9 @@ _MANAGED_TAINTS = frozenset(
         *((key, "NoExecute") for key in _READINESS_TAINTS.values()),
     }
 )
+"""The (key, effect) of each taint that this controller adds and removes."""
 _BETA_LABELS = {well_known.OS: well_known.BETA_OS, well_known.ARCH: well_known.BETA_ARCH}
+"""The deprecated label that repeats each of these labels."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,7 +170,8 @@ def _unknown_conditions(node: Node, now: datetime) -> tuple[NodeCondition, ...]:
     """Return the node's conditions with those that its agent reports set to Unknown."""
     before = {condition.type: condition for condition in node.status.conditions}
     unknown = {
-        type_: _unknown_condition(before.get(type_), type_, node, now) for type_ in _REPORTED
+        type_: _unknown_condition(before.get(type_), type_, node, now)
+        for type_ in _AGENT_CONDITION_TYPES
     }
     updated = tuple(unknown.pop(condition.type, condition) for condition in node.status.conditions)
     return (*updated, *unknown.values())

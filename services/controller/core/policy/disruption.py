@@ -227,7 +227,7 @@ def _status_patch(pdb: PodDisruptionBudget, status: PodDisruptionBudgetStatus) -
     timestamps_by_pod = {
         name: timestamps.format(since) for name, since in status.disrupted_pods.items()
     }
-    cleared = dict.fromkeys(pdb.status.disrupted_pods)
+    cleared = dict.fromkeys(pdb.status.disrupted_pods)  # in a merge patch, null removes a key
     change: Json = {
         "observedGeneration": status.observed_generation,
         "disruptedPods": {**cleared, **timestamps_by_pod},
@@ -241,6 +241,7 @@ def _status_patch(pdb: PodDisruptionBudget, status: PodDisruptionBudgetStatus) -
 
 
 def _tree(condition: Condition) -> Json:
+    """Return a condition as JSON, with its `message` even if that is empty."""
     return {"message": "", **tree_of(condition)}
 
 

@@ -106,14 +106,15 @@ def _step_without_surge(daemons: Daemons) -> Step:
     unavailable_old = []
     available_old = []
     for _, new, old in _by_node(daemons):
-        if len(old) == 1 and not new:
-            if daemons.is_available(old[0]):
-                available_old.append(old[0])
-                continue
+        has_only_old = len(old) == 1 and not new
+        has_only_new = len(new) == 1 and not old
+        if has_only_old and daemons.is_available(old[0]):
+            available_old.append(old[0])
+        elif has_only_old:
             unavailable_old.append(old[0])
-        elif len(new) == 1 and not old and daemons.is_available(new[0]):
-            continue
-        unavailable += 1
+            unavailable += 1
+        elif not (has_only_new and daemons.is_available(new[0])):
+            unavailable += 1  # also a node with no pod, or with several
     spare = max_unavailable(daemons.owner, daemons.desired) - unavailable
     return Step(deleted=[*unavailable_old, *available_old[: max(0, spare)]])
 
@@ -126,7 +127,7 @@ def _step_with_surge(daemons: Daemons, surge_left: int) -> Step:
     created = []  # nodes whose old pod is unavailable, which get a new pod regardless of maxSurge
     candidates = []  # nodes whose old pod is available, which get a new pod within maxSurge
     for name, new, old in _by_node(daemons):
-        if len(new) > 1 or len(old) > 1:
+        if len(new) > 1 or len(old) > 1:  # it counts as surging until its extra pods are deleted
             surge_left -= 1
             continue
         if any(map(daemons.is_available, old or new)):

@@ -29,7 +29,8 @@ def write_status(replicas: Replicas) -> Iterator[Patch | RecheckAt]:
             current_revision=status.update_revision,
             current_replicas=status.updated_replicas,
         )
-    if auto_rollback.is_rejected(status.conditions):  # no pod will get the spec's template
+    # After an automatic rollback (our extension), no pod will get the spec's template.
+    if auto_rollback.is_rejected(status.conditions):
         status = msgspec.structs.replace(status, updated_replicas=0)
     if status != owner.status:
         yield Patch(

@@ -1,4 +1,9 @@
-"""The node lifecycle controller: finds nodes that have stopped sending heartbeats."""
+"""The node lifecycle controller: finds nodes that have stopped sending heartbeats.
+
+This module gathers the facts, and `core/nodes/node_lifecycle.py` decides. A heartbeat is a renewed
+Lease or a status report, timed by when it arrives here. Silence counts only since this process
+could reach the API server (`Reachability`). An *outage* is a time when no node is ready.
+"""
 
 from dataclasses import replace
 from datetime import datetime
@@ -120,6 +125,11 @@ class _Monitor:
         name = node.metadata.name
         if old is not None and new is not None and _has_reported(old, new):
             self._heartbeats[name] = self._context.clock.now()
+        self._track_readiness(name, new)
+        self.loop.queue.add(name)
+
+    def _track_readiness(self, name: str, new: Node | None) -> None:
+        """Record a node's readiness; if an outage begins or ends, requeue the unready nodes."""
         for names in (self._not_ready, self._counted_ready, self._counted_not_ready):
             names.discard(name)
         if new is not None and not is_ready(new):
@@ -133,7 +143,6 @@ class _Monitor:
             self._any_ready_since = None if is_outage else self._context.clock.now()
             for unready_name in self._not_ready:
                 self.loop.queue.add(unready_name)
-        self.loop.queue.add(name)
 
     def _pod_changed(self, old: Pod | None, new: Pod | None) -> None:
         if new is not None and new.spec.node_name in self._not_ready:

@@ -69,7 +69,7 @@ def resource_quotas(context: ControllerContext, _: Config) -> Loop:
             )
 
     def initial_keys() -> Iterator[Key]:
-        """Yield the keys for a new term; the last leader may have had newer caches."""
+        """As a new leader, treat all quotas as just charged: the last one's caches may be newer."""
         for obj in quotas.list():
             charges.change(None, obj)
             yield key_of(obj)

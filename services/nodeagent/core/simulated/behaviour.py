@@ -27,12 +27,15 @@ INVALID: Final = "CreateContainerConfigError"
 _ENDLESS: Final = ("never", "forever")
 _POD_ONLY_FIELDS: Final = ("starts", "stops", "cpu", "memory", "load")
 """The fields that a rule for one container cannot have."""
-_NANOS: Final = 1e9
+_NANOS_PER_SECOND: Final = 1e9
 _CRC_END: Final = 1 << 32
 
 
 class Span(tuple[float, float]):
-    """A single value, or a range from which each pod gets one."""
+    """A range (low, high), from which each pod gets one value.
+
+    The two are equal for a fixed value.
+    """
 
     __slots__ = ()
 
@@ -169,8 +172,8 @@ def behaviour_of(pod: Pod, rules: Sequence[Rule], lasts_s: float | None = None) 
         merged = _with_annotations(rule, overrides)
     except ValueError as error:
         return Behaviour(fails=(INVALID, str(error)))
-    load = index if rule.load and f"{PREFIX}cpu" not in annotations else None
-    behaviour = _resolve(merged, pod, lasts_s, load)
+    load_rule_index = index if rule.load and f"{PREFIX}cpu" not in annotations else None
+    behaviour = _resolve(merged, pod, lasts_s, load_rule_index)
     container_rules = [rule for rule in rules if rule.container and rule.matches(pod)]
     if not container_rules:
         return behaviour
@@ -192,21 +195,21 @@ def _first_pod_rule(pod: Pod, rules: Sequence[Rule]) -> tuple[int, Rule]:
 
 
 def _resolve(
-    merged: PodBehaviour, pod: Pod, lasts_s: float | None, load: int | None = None
+    configured: PodBehaviour, pod: Pod, lasts_s: float | None, load_rule_index: int | None = None
 ) -> Behaviour:
     """Pick the pod's value from each range. `lasts_s` is the default run time."""
-    lasts_s = merged.lasts.of(pod) if merged.lasts else lasts_s
+    lasts_s = configured.lasts.of(pod) if configured.lasts else lasts_s
     return Behaviour(
-        starts_after_s=merged.starts.of(pod),
-        ready_after_s=merged.ready.of(pod),
+        starts_after_s=configured.starts.of(pod),
+        ready_after_s=configured.ready.of(pod),
         lasts_s=None if lasts_s == math.inf else lasts_s,
-        stops_after_s=merged.stops.of(pod),
-        exit_code=merged.exits,
-        fails=(merged.fails, "simulated") if merged.fails else None,
-        cpu=merged.cpu.of(pod),
-        memory_bytes=int(merged.memory.of(pod)),
-        load=load,
-        logs=merged.logs,
+        stops_after_s=configured.stops.of(pod),
+        exit_code=configured.exits,
+        fails=(configured.fails, "simulated") if configured.fails else None,
+        cpu=configured.cpu.of(pod),
+        memory_bytes=int(configured.memory.of(pod)),
+        load=load_rule_index,
+        logs=configured.logs,
     )
 
 
@@ -251,7 +254,7 @@ def _with_annotations(rule: Rule, annotations: tuple[tuple[str, str], ...]) -> P
 
 
 def _seconds(text: str) -> float:
-    return durations.parse(text) / _NANOS
+    return durations.parse(text) / _NANOS_PER_SECOND
 
 
 def _amount(text: str) -> float:

@@ -48,8 +48,9 @@ def contents(
 ) -> Iterator[Content]:
     """Yield the resolved content of each of a pod's `used_volumes`.
 
-    Raises NotMounted for a volume that is not available yet. If the pod `is_mounted` already, a
-    volume of written files is yielded with its error instead.
+    `references` has the objects that the pod refers to. Raises NotMounted for a volume that is not
+    available yet. If the pod `is_mounted` already, a volume whose files the agent writes (a
+    ConfigMap, a Secret and the like) is yielded with its error instead.
     """
     for volume in used_volumes(pod):
         try:

@@ -43,7 +43,7 @@ def spec_of(
     env = {"HOSTNAME": sandbox["hostname"]}
     if config.tty:
         env["TERM"] = "xterm"
-    pause = sandbox.get("pause")
+    pause = sandbox.get("pause")  # the process that holds the pod's shared PID namespace, if any
     spec = Spec(
         mode,
         labels={"image": config.image},
@@ -88,6 +88,7 @@ def spec_of(
 
 
 def _without_image(spec: Spec, node: Config, config: ContainerConfig) -> Spec:
+    """Complete the spec of a container that runs on the host's file system. Raises StartError."""
     if not config.command:
         raise StartError(
             "CreateContainerError",

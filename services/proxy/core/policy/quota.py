@@ -15,14 +15,17 @@ from .model import Key, Policy, PortName, parse, port_names
 
 NAMESPACE_ENTRIES_MAX: Final = 500_000
 NAMESPACE_GROUPS_MAX: Final = 1_000
-"""The kernel's chains need two rules for each group that one pod is in."""
+"""The limit on groups, which are the distinct pairs of a podSelector and a named port.
+
+The kernel's chains need two rules for each group that one pod is in.
+"""
 
 
 class _Size(NamedTuple):
     """What one policy costs."""
 
     entries: int
-    """Its peers times ports."""
+    """The number of combinations of a peer and a port in its rules."""
     groups: frozenset[tuple[Selector, PortName]]
     """Its podSelector with each named port. Policies share the groups that they have in common."""
 

@@ -3,6 +3,10 @@
 Each path yields an `Entry`, its rules by the Ingress API, and a `Location`, the same path as
 ingress-nginx sees it. Annotations and the default backend add further entries. Other Ingresses play
 no part here: `ingress_hosts` combines those that share a host.
+
+Rules start as copies of `settings.template`, which holds what the annotations say. A rule with a
+`status` is *closed*: it responds with that error and forwards nothing. A *protected* rule restricts
+access, so its requests must never fall through to another rule.
 """
 
 import re
@@ -67,6 +71,7 @@ class RuleBuilder:
         self._entries: list[Entry] = []
         self._locations: list[Location] = []
         self._roots: list[Location] = []
+        """For each host, the location for requests that match no path."""
         self._regex_count = 0
 
     def build(self) -> Compiled:

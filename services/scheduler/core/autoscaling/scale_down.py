@@ -9,7 +9,12 @@ draining while it has the taint. The drain is given up as soon as the node is ne
 evictions stall, and the node then keeps its pods until the workloads change. So with unchanged
 workloads each node is drained at most once, and the cluster reaches a fixed point.
 
-The taint and that failure are stored on the Node. A restart loses only the times, and so delays.
+The taint and that failure are stored on the Node. A restart loses only the timers, which merely
+delays a removal.
+
+A `Drain` is the prediction for one node. Its `moving` pods are evicted one by one. Its `last` pods
+are evicted together, because their replacements fit only once the node is gone. Its `receivers` are
+the nodes that get those pods. `up` is the scale-up plan, which says what the pending pods need.
 """
 
 import zlib
@@ -60,7 +65,7 @@ class Policy:
 
 @dataclass(slots=True)
 class ScaleDown:
-    """The next steps."""
+    """The result of `plan`: the nodes to taint, untaint and remove, and the pods to evict."""
 
     statuses: dict[str, str] = field(default_factory=dict)
     """By node: why it stays, or that it is going."""
@@ -93,8 +98,9 @@ def plan(
     cluster = simulation.cluster
     result = ScaleDown()
     volumes = dict(_local_volumes(cluster.volumes.volumes.values()))
-    workloads = cache(partial(_checksum, cluster, up, pdbs))
+    workloads_checksum = cache(partial(_checksum, cluster, up, pdbs))
     nodes: dict[str, Node] = {}
+    # They sort by rank, then those unneeded for longest, then the least used, then by name.
     candidates: list[tuple[int, datetime, float, str]] = []
     for group, number, info, node in _existing_members(cluster, groups):
         name = info.name
@@ -103,7 +109,7 @@ def plan(
             result.statuses[name] = f"it is part of its group's minimum of {group.minimum}"
         elif name in up.awaited:
             result.statuses[name] = "it is starting, or pending pods need it"
-        elif reason := _reason_to_stay(info, node, volumes, pdbs, policy, workloads):
+        elif reason := _reason_to_stay(info, node, volumes, pdbs, policy, workloads_checksum):
             result.statuses[name] = reason
         else:
             rank = _removal_rank(info, node)
@@ -122,7 +128,7 @@ def plan(
             elif now - start > STALL_MAX and (left := _evictable_pods(pods)):
                 limit = f"{STALL_MAX.total_seconds():.0f} s"
                 result.statuses[name] = f"pod {_title(left[0])} could not be evicted within {limit}"
-                continue
+                continue  # given up: without an entry in `since`, it is untainted below
             elif drain.moving or drain.last:
                 result.evict += _next_evictions(drain, taint, up, pdbs)
             else:
@@ -140,7 +146,7 @@ def plan(
         result.since[name] = start
     kept = (node for name, node in nodes.items() if name not in result.since)
     result.untaint = [node for node in kept if drain_taint(node)]
-    result.workloads = workloads() if result.untaint else ""
+    result.workloads = workloads_checksum() if result.untaint else ""
     return result
 
 
@@ -168,7 +174,7 @@ def _reason_to_stay(
     volumes: Mapping[str, str],
     pdbs: PdbIndex,
     policy: Policy,
-    workloads: Callable[[], str],
+    workloads_checksum: Callable[[], str],
 ) -> str:
     """Return why a node must stay, whether or not its pods fit elsewhere; "" if it need not."""
     if node.metadata.annotations.get(SCALE_DOWN_DISABLED) == "true":
@@ -188,7 +194,10 @@ def _reason_to_stay(
             return f"pod {title} has no controller that would replace it"
         if tolerates(pod.pod.spec.tolerations, TAINT):
             return f"pod {title} tolerates the taint {TAINT.key}, so it could return"
-        if taint and _age_s(taint, pod.pod.metadata.creation_timestamp) >= TAINT_MIN_S:
+        if (
+            taint
+            and _seconds_since_taint(taint, pod.pod.metadata.creation_timestamp) >= TAINT_MIN_S
+        ):
             return f"pod {title} was put on it during the drain"
         if taint:
             continue  # the drain itself uses up the PDBs
@@ -196,7 +205,7 @@ def _reason_to_stay(
             if not _allows_eviction(pdbs[key], pod.pod):
                 return f"PodDisruptionBudget {key} allows no eviction of pod {title}"
     failed = node.metadata.annotations.get(SCALE_DOWN_FAILED)
-    if pods and failed and failed == workloads():
+    if pods and failed and failed == workloads_checksum():
         return "its last drain was given up, and the workloads have not changed since"
     return ""
 
@@ -240,7 +249,7 @@ def _find_unneeded(
             early_rival = rival_of(name)  # between the evictions and their replacements
             simulation.undo(mark)
         drain = predict(simulation, info, targets)
-        if isinstance(drain, PodInfo):
+        if isinstance(drain, PodInfo):  # `predict` returns the pod for which it found no room
             statuses[name] = f"pod {_title(drain.pod)} fits on no other node"
         elif not is_started and pdbs.violating(drain.last, Counter()):
             statuses[name] = (
@@ -262,10 +271,11 @@ def _is_replaced_later(pod: Pod) -> bool:
 
 
 def _next_evictions(drain: Drain, taint: Taint, up: ScaleUp, pdbs: PdbIndex) -> list[Pod]:
-    """Return the next pod, once the previous one's replacement has a node; or the last pods."""
+    """Return the pods to evict now: the next moving one, or else all of the last ones."""
     if not drain.moving:
         return [] if pdbs.violating(drain.last, Counter()) else [info.pod for info in drain.last]
-    if any(_age_s(taint, pod.metadata.creation_timestamp) >= 0 for pod in up.placed):
+    # A pending pod that is younger than the taint may replace the previously evicted one.
+    if any(_seconds_since_taint(taint, pod.metadata.creation_timestamp) >= 0 for pod in up.placed):
         return []
     return [drain.moving[0].pod]
 
@@ -278,7 +288,7 @@ def _finish_drain(
     daemons = _evictable_pods(pods)
     if all(map(is_daemon, ending)):
         result.evict += daemons
-    if not ending and not daemons and _age_s(taint, now) >= TAINT_MIN_S:
+    if not ending and not daemons and _seconds_since_taint(taint, now) >= TAINT_MIN_S:
         result.remove.append(node)
 
 
@@ -340,7 +350,7 @@ def _local_volumes(volumes: Iterable[PersistentVolume]) -> Iterator[tuple[str, s
                     yield from ((value, name) for value in requirement.values)
 
 
-def _age_s(taint: Taint, time: datetime | None) -> float:
+def _seconds_since_taint(taint: Taint, time: datetime | None) -> float:
     """Return the taint's age at a time; negative before it was set. Its value is a Unix time."""
     tainted_s = int(taint.value) if taint.value.isdecimal() else 0
     time_s = time.timestamp() if time else 0

@@ -23,9 +23,9 @@ class DynamicResourcesForm:
         if not self._plugin.concerns(pod):
             return True
         if (device_nodes := self._plugin.device_nodes(pod)) is not None:
-            nodes, resources = device_nodes
-            lacking = table.other_than(nodes)
-            for name in resources:
+            nodes, extended_resources = device_nodes
+            lacking = table.other_than(nodes)  # a mask of the nodes without devices
+            for name in extended_resources:  # a device plugin may provide these instead
                 lacking &= table.allocatable(name) == 0
             # All these nodes get the same result, so the plugin is asked about the first, if any.
             for row in np.flatnonzero(lacking)[:1].tolist():

@@ -5,6 +5,10 @@ each request's alternatives. `_choose_devices` picks that request's devices one 
 pick if the rest cannot be satisfied. Of equivalent devices only one is tried: if it leads to no
 solution, neither do the others. A budget of backtracking steps bounds the search.
 
+A request is a list of alternatives, each a `ClassRequest`: one for `exactly`, several for
+`firstAvailable`. A `Candidate` is a device. Where a selector fails on a device, a `SelectorError`
+takes its place in the list, and is raised only if the search gets that far.
+
 Source: structured/internal/incubating/allocator_incubating.go.
 """
 
@@ -95,6 +99,7 @@ class _Search:
         self._pools = pools.at(node)
         self.backtracks_left = 0
         self._candidates: dict[tuple[int, str], Sequence[Candidate | SelectorError]] = {}
+        """The results of `_devices`, by claim index and request name."""
         self._selected_ids: Sequence[frozenset[DeviceId]] | None = None
         self._equivalence_keys: dict[DeviceId, tuple[object, ...]] = {}
         self.chosen = Chosen(claims, [pool for pool, _ in self._pools], usage)
@@ -108,21 +113,25 @@ class _Search:
 
     def run(self) -> bool:
         """Return whether an allocation exists; if so, `chosen` holds it."""
+        return self._has_enough_candidates() and self._allocate_from(claim_index=0, request_index=0)
+
+    def _has_enough_candidates(self) -> bool:
+        """Check each request by its number of candidates alone. Raises AllocationError."""
         for claim_index, pending in enumerate(self._claims):
             minimum = 0
             for request in pending.requests:
-                numbers = []  # how many devices each satisfiable alternative needs
+                counts = []  # how many devices each satisfiable alternative needs
                 for class_request in request:
-                    number = self._device_count(claim_index, class_request)
-                    if number <= len(self._devices(claim_index, class_request)):
-                        numbers.append(number)
-                if not numbers:
+                    count = self._device_count(claim_index, class_request)
+                    if count <= len(self._devices(claim_index, class_request)):
+                        counts.append(count)
+                if not counts:
                     return False
-                minimum += min(numbers)
+                minimum += min(counts)
             if minimum > RESULTS_MAX:
                 text = f"claim {pending.key}: number of requested devices {minimum}"
                 raise AllocationError(f"{text} exceeds the claim limit of {RESULTS_MAX}")
-        return self._allocate_from(0, 0)
+        return True
 
     def _allocate_from(self, claim_index: int, request_index: int) -> bool:
         """Allocate a request and all following ones. Kubernetes: `allocateOne`."""
@@ -152,16 +161,16 @@ class _Search:
         self,
         claim_index: int,
         class_request: ClassRequest,
-        number: int,
+        count: int,
         start: int,
         allocate_rest: Callable[[], bool],
     ) -> bool:
-        """Choose `number` devices from index `start` on, such that `allocate_rest` succeeds."""
-        if not number:
+        """Choose `count` devices from index `start` on, such that `allocate_rest` succeeds."""
+        if not count:
             return allocate_rest()
         candidates = self._devices(claim_index, class_request)
-        failed: set[tuple[object, ...]] = set()
-        for index in range(start, len(candidates) - number + 1):
+        failed: set[tuple[object, ...]] = set()  # the equivalence keys that led to no solution
+        for index in range(start, len(candidates) - count + 1):
             candidate = self._require_device(claim_index, class_request, candidates[index])
             if failed and self._equivalence_key(candidate) in failed:
                 continue
@@ -170,7 +179,7 @@ class _Search:
                 continue
             self.chosen.add(claim_index, allocated)
             if self._choose_devices(
-                claim_index, class_request, number - 1, index + 1, allocate_rest
+                claim_index, class_request, count - 1, index + 1, allocate_rest
             ):
                 return True
             self.chosen.undo(claim_index)
@@ -198,36 +207,36 @@ class _Search:
             else:
                 lists = [
                     candidates
-                    for part in self._parts()
-                    if (candidates := self._candidates_in(part, class_request))
+                    for group in self._slice_groups()
+                    if (candidates := self._candidates_in(group, class_request))
                 ]
                 self._candidates[key] = lists[0] if len(lists) == 1 else [*chain(*lists)]
         return self._candidates[key]
 
     def _candidates_in(
-        self, part: SliceGroup, class_request: ClassRequest
+        self, group: SliceGroup, class_request: ClassRequest
     ) -> Sequence[Candidate | SelectorError]:
         if class_request.is_admin:
-            return part.selected(class_request.selectors, self._node)
-        return part.free(class_request.selectors, self._node, self._usage)
+            return group.selected(class_request.selectors, self._node)
+        return group.free(class_request.selectors, self._node, self._usage)
 
-    def _parts(self) -> Iterable[SliceGroup]:
+    def _slice_groups(self) -> Iterable[SliceGroup]:
         """Yield the node's groups of ResourceSlices, from complete and valid pools."""
-        for pool, parts in self._pools:
+        for pool, groups in self._pools:
             if not (pool.content.is_incomplete or pool.content.is_invalid):
-                yield from parts
+                yield from groups
 
     def _all_matching(self, claim_index: int, class_request: ClassRequest) -> Iterable[Candidate]:
         """Yield all devices that match a request with allocationMode All."""
-        for pool, parts in self._pools:
+        for pool, groups in self._pools:
             if pool.content.is_incomplete or pool.content.is_invalid:
                 state = "invalid" if pool.content.is_invalid else "being updated"
                 key = self._claims[claim_index].key
                 text = f"claim {key}, request {class_request.name}: asks for all devices"
                 name = "/".join(pool.id)
                 raise AllocationError(f"{text}, but resource pool {name} is currently {state}")
-            for part in parts:
-                for match in part.selected(class_request.selectors, self._node):
+            for group in groups:
+                for match in group.selected(class_request.selectors, self._node):
                     candidate = self._require_device(claim_index, class_request, match)
                     # A device that is full belongs to "all" too, and so fails the request.
                     needs = capacity.consumption(candidate.device, class_request.capacity, {})
@@ -266,8 +275,8 @@ class _Search:
             self._selected_ids = [
                 frozenset(
                     match.id
-                    for part in self._parts()
-                    for match in part.selected(selectors, self._node)
+                    for group in self._slice_groups()
+                    for match in group.selected(selectors, self._node)
                     if isinstance(match, Candidate)
                 )
                 for selectors in (selector_sets if len(selector_sets) > 1 else ())

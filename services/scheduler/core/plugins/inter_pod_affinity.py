@@ -1,5 +1,8 @@
 """InterPodAffinity: pod affinity and anti-affinity, including the terms of existing pods.
 
+The matching pods are counted once for each term and topology domain. Such a `Tally` maps the values
+of the term's topology key to counts, as in `{"zone-a": 2}`, and omits domains without a match.
+Checking a node is then one lookup of its label for each term.
 Source: kube-scheduler plugin of the same name.
 """
 
@@ -91,11 +94,14 @@ class InterPodAffinity:
         return None
 
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
-        """Yield the violated terms, each with the number of pods that preemption must remove."""
+        """Yield the violated terms, each with the number of pods that preemption must remove.
+
+        `lower` holds the node's pods of lower priority, which are the possible victims.
+        """
         state = self.counts_for(pod)
         labels = node.labels
         if state.affinity and not self._has_affinity_without(state, node, lower):
-            yield Excess(AFFINITY_MISMATCH, 1, holds_nothing)
+            yield Excess(AFFINITY_MISMATCH, 1, holds_nothing)  # no victim can mend it
         for term, tally in state.anti_affinity:
             if term.topology_key in labels and (count := tally[labels[term.topology_key]]):
                 yield Excess(ANTI_AFFINITY_MISMATCH, count, state.matchers[term])
@@ -108,19 +114,20 @@ class InterPodAffinity:
     ) -> bool:
         """Whether the required affinity still holds after the `lower` pods are evicted."""
         evicted = sum(map(state.matchers[None], lower))
-        values = [node.labels.get(term.topology_key) for term, _ in state.affinity]
-        if None in values:
+        domains = [node.labels.get(term.topology_key) for term, _ in state.affinity]
+        if None in domains:
             return False
-        pairs = zip(values, state.affinity, strict=True)
-        if all(tally.get(value or "", 0) > evicted for value, (_, tally) in pairs):
+        pairs = zip(domains, state.affinity, strict=True)
+        if all(tally.get(domain or "", 0) > evicted for domain, (_, tally) in pairs):
             return True
+        # If no matching pod is left anywhere, the pod may be the first of its group.
         return state.matches_itself and all(
             sum(tally.values()) == evicted for _, tally in state.affinity
         )
 
     def _matches_all(self, terms: Sequence[Term], other: Pod) -> bool:
-        namespace = self._counts.labels_of(other.metadata.namespace)
-        return all(term.matches(other, namespace) for term in terms)
+        namespace_labels = self._counts.labels_of(other.metadata.namespace)
+        return all(term.matches(other, namespace_labels) for term in terms)
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
         """Return the summed weights of the preferred terms that the node meets.
@@ -161,7 +168,7 @@ class InterPodAffinity:
     def _count(self, pod: PodInfo) -> AffinityCounts:
         terms = pod.terms
         counts = self._counts
-        namespace = counts.labels_of(pod.pod.metadata.namespace)
+        namespace_labels = counts.labels_of(pod.pod.metadata.namespace)
         affinity = counts.count_matching(CountQuery(terms.affinity)) if terms.affinity else {}
         matchers: dict[Term | None, PodMatcher] = {
             None: PodMatcher(partial(self._matches_all, terms.affinity))
@@ -175,7 +182,7 @@ class InterPodAffinity:
             pod=pod,
             revision=counts.revision,
             affinity=tuple((term, affinity[term.topology_key]) for term in terms.affinity),
-            matches_itself=all(term.matches(pod.pod, namespace) for term in terms.affinity),
+            matches_itself=all(term.matches(pod.pod, namespace_labels) for term in terms.affinity),
             anti_affinity=tuple(anti_affinity),
             existing_anti_affinity=tuple(counts.existing_anti_affinity(pod)),
             scoring_terms=self._preferred_terms(pod),

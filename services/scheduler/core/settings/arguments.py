@@ -161,33 +161,33 @@ class NodeAffinityArgs(Arguments, frozen=True):
     def validate(self, path: str) -> FieldErrors:
         if self.added_affinity is None:
             return
-        ignored = "DuringSchedulingIgnoredDuringExecution"
+        suffix = "DuringSchedulingIgnoredDuringExecution"
         required_terms = self.added_affinity.required_during_scheduling_ignored_during_execution
         path = f"{path}.addedAffinity"
         if required_terms is not None:
-            at_terms = f"{path}.required{ignored}.nodeSelectorTerms"
+            at_terms = f"{path}.required{suffix}.nodeSelectorTerms"
             for index, term in enumerate(required_terms.node_selector_terms):
                 yield from _term_errors(f"{at_terms}[{index}]", term)
         preferred = self.added_affinity.preferred_during_scheduling_ignored_during_execution
         for index, weighted in enumerate(preferred):
             yield from _term_errors(
-                f"{path}.preferred{ignored}[{index}].preference", weighted.preference
+                f"{path}.preferred{suffix}[{index}].preference", weighted.preference
             )
 
 
 def _term_errors(path: str, term: NodeSelectorTerm) -> FieldErrors:
     for index, requirement in enumerate(term.match_expressions):
-        where = f"{path}.matchExpressions[{index}]"
+        item_path = f"{path}.matchExpressions[{index}]"
         for detail in names.qualified_name(requirement.key):
-            yield invalid(f"{where}.key", requirement.key, detail)
+            yield invalid(f"{item_path}.key", requirement.key, detail)
         if requirement.operator not in OPERATORS:
-            yield not_supported(f"{where}.operator", requirement.operator, OPERATORS)
+            yield not_supported(f"{item_path}.operator", requirement.operator, OPERATORS)
         elif requirement.operator in ("In", "NotIn") and not requirement.values:
-            yield required(f"{where}.values")
+            yield required(f"{item_path}.values")
         elif requirement.operator in ("Exists", "DoesNotExist") and requirement.values:
-            yield forbidden(f"{where}.values", "may not be specified when operator is 'Exists'")
+            yield forbidden(f"{item_path}.values", "may not be specified when operator is 'Exists'")
         elif requirement.operator in ("Gt", "Lt") and not _is_one_integer(requirement.values):
-            yield invalid(f"{where}.values", list(requirement.values), "must be one integer")
+            yield invalid(f"{item_path}.values", list(requirement.values), "must be one integer")
     for index, requirement in enumerate(term.match_fields):
         if requirement.key != "metadata.name":
             yield not_supported(
@@ -211,28 +211,28 @@ class PodTopologySpreadArgs(Arguments, frozen=True):
             yield invalid(f"{path}.defaultingType", self.defaulting_type, detail)
         seen = set()
         for index, constraint in enumerate(self.default_constraints):
-            where = f"{path}.defaultConstraints[{index}]"
+            item_path = f"{path}.defaultConstraints[{index}]"
             if constraint.max_skew <= 0:
                 yield invalid(
-                    f"{where}.maxSkew", constraint.max_skew, "not in valid range (0, inf)"
+                    f"{item_path}.maxSkew", constraint.max_skew, "not in valid range (0, inf)"
                 )
             if not constraint.topology_key:
-                yield required(f"{where}.topologyKey")
+                yield required(f"{item_path}.topologyKey")
             else:
                 for detail in names.qualified_name(constraint.topology_key):
-                    yield invalid(f"{where}.topologyKey", constraint.topology_key, detail)
+                    yield invalid(f"{item_path}.topologyKey", constraint.topology_key, detail)
             if not constraint.when_unsatisfiable:
-                yield required(f"{where}.whenUnsatisfiable")
+                yield required(f"{item_path}.whenUnsatisfiable")
             elif constraint.when_unsatisfiable not in ACTIONS:
                 yield not_supported(
-                    f"{where}.whenUnsatisfiable", constraint.when_unsatisfiable, ACTIONS
+                    f"{item_path}.whenUnsatisfiable", constraint.when_unsatisfiable, ACTIONS
                 )
             if constraint.label_selector is not None:
                 detail = "constraint must not define a selector, as they deduced for each pod"
-                yield forbidden(f"{where}.labelSelector", detail)
+                yield forbidden(f"{item_path}.labelSelector", detail)
             key = constraint.topology_key, constraint.when_unsatisfiable
             if key in seen:
-                yield duplicate(where, "{" + ", ".join(key) + "}")
+                yield duplicate(item_path, "{" + ", ".join(key) + "}")
             seen.add(key)
 
 

@@ -1,4 +1,4 @@
-"""Reads and changes the fields of a struct sockaddr, which is kept as the bytes of a program.
+"""Reads and changes a struct sockaddr, given as the bytes that a traced program has passed.
 
 An address may be too short for its family. The kernel reports that, so nothing here raises.
 Source: ip(7), ipv6(7), unix(7).
