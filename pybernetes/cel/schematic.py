@@ -14,26 +14,27 @@ from .escaping import escape
 from .types import CelType
 
 
-def same(kind: CelType, left: Any, right: Any, spend: Spend, *, nested: bool = False) -> bool:
+def same(cel_type: CelType, left: Any, right: Any, spend: Spend, *, nested: bool = False) -> bool:
     """Return whether two values are equal, given the first one's type.
 
-    The cost of nested lists and objects is charged here.
+    `spend` charges the evaluation's cost budget; the cost of nested lists and objects is charged
+    here.
     """
     if type(left) is not type(right) or type(left) not in (list, dict):
         if equal(left, right, spend):
             return True
-        read = READ.get(kind.kind)
+        read = READ.get(cel_type.kind)  # converts JSON to a CEL value, such as text to a timestamp
         return read is not None and equal(read(left), read(right), spend)
     if nested:
         spend(len(left) // ITEMS_PER_COST)
     if len(left) != len(right):
         return False
-    if kind.kind == "list" and type(left) is list:
-        return _same_items(kind, left, right, spend)
-    if kind.kind == "object" and type(left) is dict:
-        return _same_fields(kind, left, right, spend)
-    if kind.kind == "map" and type(left) is dict:
-        element_type = kind.parameters[1]
+    if cel_type.kind == "list" and type(left) is list:
+        return _same_items(cel_type, left, right, spend)
+    if cel_type.kind == "object" and type(left) is dict:
+        return _same_fields(cel_type, left, right, spend)
+    if cel_type.kind == "map" and type(left) is dict:
+        element_type = cel_type.parameters[1]
         return all(
             has_key(right, key) and same(element_type, value, right[key], spend, nested=True)
             for key, value in left.items()
@@ -41,11 +42,11 @@ def same(kind: CelType, left: Any, right: Any, spend: Spend, *, nested: bool = F
     return equal(left, right, spend)
 
 
-def _same_fields(kind: CelType, left: Any, right: Any, spend: Spend) -> bool:
+def _same_fields(cel_type: CelType, left: Any, right: Any, spend: Spend) -> bool:
     """Compare objects; a null field equals an absent one."""
     for key, value in left.items():
         escaped = escape(key)
-        field = kind.fields(escaped) if kind.fields and escaped else None
+        field = cel_type.fields(escaped) if cel_type.fields and escaped else None
         counterpart = right.get(key)
         if field is None:
             if key in right and not equal(value, counterpart, spend):
@@ -58,15 +59,15 @@ def _same_fields(kind: CelType, left: Any, right: Any, spend: Spend) -> bool:
     return True
 
 
-def _same_items(kind: CelType, left: list[Any], right: list[Any], spend: Spend) -> bool:
+def _same_items(cel_type: CelType, left: list[Any], right: list[Any], spend: Spend) -> bool:
     """Compare lists: in order, or by each item's identity if the list type is set or map."""
-    element_type = kind.parameters[0]
-    if kind.keys is None:
+    element_type = cel_type.parameters[0]
+    if cel_type.keys is None:
         pairs = zip(left, right, strict=True)
         return all(
             same(element_type, item, counterpart, spend, nested=True) for item, counterpart in pairs
         )
-    identity = _identity(kind.keys)
+    identity = _identity(cel_type.keys)
     by_identity = {identity(item): item for item in left}
     if len(set(map(identity, right))) != len(by_identity):
         return False
@@ -87,7 +88,7 @@ def merged(keys: tuple[str, ...], left: list[Any], right: list[Any]) -> list[Any
 
 
 def _identity(keys: tuple[str, ...]) -> Callable[[Any], Any]:
-    """Return the function that computes a list item's identity."""
+    """Return the function that identifies a list item: by its `keys`, or in a set by its value."""
     if not keys:
         return _hashable
 

@@ -239,7 +239,7 @@ def _run(container: Container, command: Sequence[str]) -> None:
 
 
 def _forward(container: Container, *, has_changed: bool) -> ClusterSpec:
-    """Make the cluster reachable from the host, with a current kubeconfig; return it."""
+    """Make the cluster reachable from the host, with a current kubeconfig; return its spec."""
     directory = container.directory
     if has_changed or not run_dir.locked_by(directory / "run"):
         stop_forwarder(directory)
@@ -280,7 +280,7 @@ def _start_forwarder(container: Container) -> None:
         )
     assert process.stdout is not None
     with process.stdout:
-        is_ready = bool(process.stdout.read())
+        is_ready = bool(process.stdout.read())  # it writes to stdout and closes it once it is ready
     process.returncode = 0  # the forwarder outlives this command; Popen must not warn of that
     if not is_ready:
         raise ClusterError(

@@ -20,6 +20,7 @@ _LOGFMT_PREFIX = re.compile(
     r"timestamp=\S+ level=(\w+) (?:program=\S+ )?component=(\S+)"
     r' event=(?:"((?:[^"\\]|\\.)*)"|(\S+))'
 )
+"""The start of a log line. The groups: level, component, and the event with or without quotes."""
 
 
 def add_command(commands: Commands) -> None:
@@ -53,7 +54,10 @@ def _logs(arguments: argparse.Namespace) -> int:
 
 
 def show(directory: Path, service: str, tail: int | None, *, follow: bool) -> None:
-    """Print logs, with the name of their service unless it was given. Raises ClusterError."""
+    """Print the logs of the matching services. Raises ClusterError.
+
+    Each line starts with its service's name, unless that is exactly the `service` asked for.
+    """
     if not (all_names := logs.services(directory)):
         raise ClusterError(f"there are no logs in {directory}")
     if not (names := logs.services(directory, service)):
@@ -88,7 +92,10 @@ def _format_for_terminal(text: str, timestamp: str) -> str:
 
 
 def pause() -> None:
-    """Wait for new lines. Raises BrokenPipeError without a reader, as after `| grep -m1 TEXT`."""
+    """Sleep until the next poll for new lines.
+
+    Raises BrokenPipeError if nobody reads the output any more, as after `| grep -m1 TEXT`.
+    """
     sys.stdout.flush()
     time.sleep(POLL_S)
     poll = select.poll()

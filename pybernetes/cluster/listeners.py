@@ -11,7 +11,7 @@ from .spec import ClusterError
 BACKLOG = 1_024
 
 ON_BRIDGE = "--extra-listen"
-"""This flag's address does not exist until the first node has started."""
+"""The flag for an address on the pods' bridge, which exists only once a node has started."""
 FLAGS: tuple[str, ...] = ("--listen=", f"{ON_BRIDGE}=", "--grpc-listen=")
 """The flags whose addresses are opened for a service in advance.
 

@@ -35,7 +35,7 @@ _log = get_logger("console")
 
 
 class Page:
-    """The server's side of the protocol, after `Hello`."""
+    """The server's side of one page's WebSocket, after the page has logged in."""
 
     def __init__(self, ws: web.WebSocketResponse, cluster: Cluster) -> None:
         self._ws = ws
@@ -116,8 +116,10 @@ class Page:
                 if view.is_incremental or encoded != sent:
                     sent = encoded
                     await self._send({"id": id, "data": msgspec.Raw(encoded)})
-                due_s = start_s + (time.process_time() - start_cpu_s) / CPU_SHARE
-                await asyncio.sleep(min(max(due_s - time.monotonic(), PAUSE_MIN_S), PAUSE_MAX_S))
+                used_cpu_s = time.process_time() - start_cpu_s
+                due_s = start_s + used_cpu_s / CPU_SHARE  # by then, the average is CPU_SHARE
+                pause_s = min(max(due_s - time.monotonic(), PAUSE_MIN_S), PAUSE_MAX_S)
+                await asyncio.sleep(pause_s)
                 start_s = time.monotonic()
                 start_cpu_s = time.process_time()
 

@@ -101,6 +101,8 @@ class _Chunks:
                 self._parser.feed_data(chunk)
             except (httptools.HttpParserError, httptools.HttpParserUpgrade):
                 raise HttpError(400, "malformed chunked encoding") from None
+            # Framing bytes add up, and each body byte pays off some of them. So endless chunk
+            # extensions reach the limit, while a long body in tiny chunks does not.
             body_bytes = sum(map(len, self._pieces[chunks_before:]))
             allowed = body_bytes * (1 + FRAMING_PER_BYTE_MAX)
             self._framing_bytes = max(0, self._framing_bytes + len(chunk) - allowed)
@@ -147,11 +149,11 @@ class Reader:
         self.is_http_10 = False
         self.trailers: Fields = []
         self._parser: Any = None
-        self._names = consumed_names
+        self._consumed_names = consumed_names
         self._head_bytes_max = head_bytes_max
         self._headers_max = headers_max
         self._has_head = False
-        self._tail = b""
+        self._tail = b""  # the last bytes parsed, in which the head's blank line may have begun
         # The headers of the head that is being parsed.
         self._headers: Fields = []
         self._consumed: dict[bytes, bytes] = {}
@@ -250,7 +252,7 @@ class Reader:
     def on_header(self, name: bytes, value: bytes) -> None:
         """Take a header from llhttp."""
         lower = name.lower()
-        if lower not in self._names:
+        if lower not in self._consumed_names:
             self._headers.append((name, value))
         elif lower in self._consumed:
             self._consumed[lower] += b"," + value
@@ -270,6 +272,7 @@ class RequestReader(Reader):
     method = b""
     target = b""
     _target = b""
+    """The target so far of the head that is being parsed."""
     _method = b""
     """The current request's method, if llhttp was given GET in its place."""
     _incomplete_method = b""

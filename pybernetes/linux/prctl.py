@@ -1,4 +1,4 @@
-"""The settings of this process that prctl(2) changes. All raise OSError."""
+"""The settings of this process that prctl(2) changes."""
 
 import signal
 
@@ -17,7 +17,7 @@ SET_NO_NEW_PRIVS = 38
 
 
 def prctl(option: int, value: int = 1) -> int:
-    """Read or change a setting."""
+    """Read or change a setting. Raises OSError."""
     return call("prctl", option, value, 0, 0, 0)
 
 

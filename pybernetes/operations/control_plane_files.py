@@ -40,6 +40,7 @@ KEYS = (
     f"pki/{ROTATION}",
     *(f"pki/{EXTERNAL_ETCD}/{name}" for name in ("ca.crt", "client.crt", "client.key")),
 )
+"""The paths, in the data directory, of all keys and certificates that may be shared."""
 COPIES = "settings"
 """The directory for copies of the files that settings name."""
 _COPY = re.compile(rf"{COPIES}/\w+")
@@ -54,6 +55,7 @@ class Shared:
     settings: dict[str, Any]
     """Fields of ClusterSpec."""
     environment: dict[str, str]
+    """The environment variables that configure the services."""
     files: dict[str, bytes]
     """File contents by path in the data directory; settings and variables refer to the files by
     that path.
@@ -95,7 +97,7 @@ def collect(spec: ClusterSpec, services: Iterable[str] = SERVICES) -> Shared:
 
 
 def with_variables(local_variables: Mapping[str, str], shared: Mapping[str, str]) -> dict[str, str]:
-    """Return a machine's variables, with those of the control plane replaced by `shared`."""
+    """Return a machine's environment variables, with the control plane's replaced by `shared`."""
     prefixes = _prefixes(SERVICES)
     return {
         **{name: value for name, value in local_variables.items() if not name.startswith(prefixes)},

@@ -33,11 +33,13 @@ _CONDITION = re.compile(
     r"(?!(?:status|spec|metadata)\.|(?:phase|for)=)"  # these would be mistakes, not conditions
     r"(?P<type>\w[\w./-]*)(?:=(?P<status>[\w.-]*))?"
 )
+"""Matches `Ready` and `Ready=False`."""
 _JSONPATH = re.compile(
     r"""jsonpath=(?P<quote>['"]?)"""
     r"""(?:\{(?P<braced_path>[^{}]+)\}|(?P<bare_path>(?:\[.*?\]|[^={}\['"])+))"""
     r"(?P=quote)(?:=(?P<value>[^=].*))?"
 )
+"""Matches `jsonpath={.status.phase}=Running`. Quotes, braces and the value are optional."""
 
 
 class Goal(NamedTuple):
@@ -130,7 +132,7 @@ def _describe_condition(name: str, obj: Json) -> str:
     for field, value in status.items():
         if str(value).lower() == name.lower():  # such as the phase "Running"
             return f'{missing}; wait for "jsonpath={{.status.{field}}}={value}"'
-    verb = name.lower().removesuffix("d")
+    verb = name.lower().removesuffix("d")  # the user may have written "Deleted"
     if verb in ("create", "delete"):
         return f'{missing}; wait for "{verb}"'
     return missing
@@ -218,7 +220,8 @@ async def wait(
     details = [_describe_last(last), diagnosis]
     # The diagnosis comes first for a built-in object. For a missing object or a custom resource,
     # its findings are mostly about other objects.
-    if last is not None and "." not in resource.group:
+    is_built_in = "." not in resource.group
+    if last is not None and is_built_in:
         details.reverse()
     parts = (
         f"{resource.kind} {name}{where}: not {description} after {timeout_s:g} s{actual_state}",

@@ -9,6 +9,12 @@ Each type gets one decoder, a closure with a table of field handlers by tag; a t
 Most varints are a single byte, at most 0x7F, and are read inline to save a call. A form is a
 message with a special JSON value, such as a time or a quantity (`wire_forms.py`).
 
+For example, an ObjectMeta that starts with `0a 03 77 65 62` has the tag 0x0a (field 1, wire type
+BYTES) and the length 3, and so decodes to `{"name": "web"}`.
+
+Of a `Field`, `json` is its JSON name; of a `Type`, `json` names its form, if it has one. A zero
+value is left out, as by Go's `omitempty`, unless the field has `keep` or `presence`.
+
 Source: Kubernetes staging/src/k8s.io/api/core/v1/generated.pb.go.
 """
 
@@ -56,17 +62,17 @@ def decode_into(tree: Json, type_: Type, raw: bytes) -> Json:
 @cache
 def _decoder(type_: Type, level: int) -> _Decoder:
     """Return a type's decoder. Its tables are filled by its first call, so types may recurse."""
-    strings: dict[int, str] = {}
+    string_names: dict[int, str] = {}
     handlers: dict[int, _Handler] = {}
     keep_empty: set[str] = set()  # strings that are kept even when empty
-    numbers: set[int] = set()
+    field_numbers: set[int] = set()
     is_ready = False
 
     def run(data: bytes, offset: int, end: int, tree: Json) -> Json:
         nonlocal is_ready
         if not is_ready:
-            _fill_tables(type_, level, strings, keep_empty, handlers)
-            numbers.update(tag >> 3 for tag in (*strings, *handlers))
+            _fill_tables(type_, level, string_names, keep_empty, handlers)
+            field_numbers.update(tag >> 3 for tag in (*string_names, *handlers))
             is_ready = True
         while offset < end:
             tag = data[offset]
@@ -79,7 +85,7 @@ def _decoder(type_: Type, level: int) -> _Decoder:
                     tag += (high - 1) << 7  # the 1 cancels the first byte's continuation bit
                     offset += 1
             # Fast path: most fields are strings, so they are decoded inline.
-            name = strings.get(tag)
+            name = string_names.get(tag)
             if name is not None:
                 size = data[offset]
                 offset += 1
@@ -95,7 +101,7 @@ def _decoder(type_: Type, level: int) -> _Decoder:
             handle = handlers.get(tag)
             if handle is not None:
                 offset = handle(tree, data, offset)
-            elif tag >> 3 in numbers:
+            elif tag >> 3 in field_numbers:
                 raise WireError(f"proto: wrong wireType = {tag & 7} for field {tag >> 3}")
             else:
                 offset = skip(data, offset, tag, end)
@@ -109,33 +115,35 @@ def _decoder(type_: Type, level: int) -> _Decoder:
 def _fill_tables(
     type_: Type,
     level: int,
-    strings: dict[int, str],
+    string_names: dict[int, str],
     keep_empty: set[str],
     handlers: dict[int, _Handler],
 ) -> None:
+    """Fill a decoder's tables by tag: the names of plain strings, and handlers for all else."""
     for field in type_.own_fields:
-        head = field.number << 3
+        tag_base = field.number << 3
         if field.single and field.scalar is Scalar.STRING:
-            strings[head | BYTES] = field.json
+            string_names[tag_base | BYTES] = field.json
             if field.keep or field.presence:
                 keep_empty.add(field.json)
         elif field.map:
-            handlers[head | BYTES] = _map_handler(field, level)
+            handlers[tag_base | BYTES] = _map_handler(field, level)
         elif field.repeated and field.scalar is not Scalar.MESSAGE:
             read, wire_type = reader(field)
-            handlers[head | wire_type] = _list_handler(field, read)
+            handlers[tag_base | wire_type] = _list_handler(field, read)
             if wire_type != BYTES:
-                handlers[head | BYTES] = _packed_handler(field, read)
+                handlers[tag_base | BYTES] = _packed_handler(field, read)
         elif field.scalar is Scalar.MESSAGE:
-            handlers[head | BYTES] = _message_handler(field, level)
+            handlers[tag_base | BYTES] = _message_handler(field, level)
         elif field.scalar in _VARINTS:
-            handlers[head | VARINT] = _number_handler(field)
+            handlers[tag_base | VARINT] = _number_handler(field)
         else:
             read, wire_type = reader(field)
-            handlers[head | wire_type] = _scalar_handler(field, read)
+            handlers[tag_base | wire_type] = _scalar_handler(field, read)
 
 
 def _number_handler(field: Field) -> _Handler:
+    """Return the handler of an integer or a boolean, which reads 0 and 1 without a call."""
     name = field.json
     is_bool = field.scalar is Scalar.BOOL
     drops_zero = not field.keep and not field.presence
@@ -200,6 +208,7 @@ def _packed_handler(field: Field, read: Reader) -> _Handler:
 
 
 def _message_handler(field: Field, level: int) -> _Handler:
+    """Return the handler of a nested message: inlined in its parent, a list item, or single."""
     assert field.type is not None
     name = field.json
     type_ = field.type
@@ -336,11 +345,11 @@ def _entry_reader(field: Field, level: int) -> _Handler:
     """Return the handler that decodes any map entry (the slow path)."""
     if field.type is None:
         read, wire_type = reader(field)
-        empty = bytes(1 if field.scalar is not Scalar.DOUBLE else 8)
+        encoded_zero = bytes(1 if field.scalar is not Scalar.DOUBLE else 8)
     else:
         read = _message_reader(field, level)
         wire_type = BYTES
-        empty = b"\0"
+        encoded_zero = b"\0"
     value_tag = 2 << 3 | wire_type
 
     def run(items: Json, data: bytes, offset: int) -> int:
@@ -361,7 +370,7 @@ def _entry_reader(field: Field, level: int) -> _Handler:
         if offset != end:
             raise WireError("unexpected EOF")
         if not has_value:
-            value, _ = read(empty, 0)
+            value, _ = read(encoded_zero, 0)
         items[key] = value
         return offset
 

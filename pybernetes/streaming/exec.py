@@ -73,7 +73,10 @@ class Session:
             receiving.cancel()
 
     async def _relay(self, call: Any, console: Console) -> None:
-        """Relay both ways until the process exits, or has all the input of a client that left."""
+        """Relay both ways until the process exits.
+
+        If the client leaves first, the relay ends once the process has received all of its input.
+        """
         try:
             async with TaskGroup() as tasks:
                 inputs = tasks.create_task(self._relay_input(call, console), name="exec-input")
@@ -105,7 +108,7 @@ class Session:
                     continue
                 elif message.channel == STDIN:
                     await send_input(call, pb.ExecInput(stdin=message.data))
-                else:
+                else:  # the client has closed its standard input
                     await send_input(call, pb.ExecInput(stdin_closed=True))
         await send_input(call, pb.ExecInput(detach=True))
 

@@ -7,7 +7,7 @@ sandbox: mount and network namespaces of its own.
 """
 
 import os
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -20,6 +20,7 @@ from pybernetes.machinery.names import PORT_MAX
 from pybernetes.primitives.dataclass import dataclass
 
 from . import accounts
+from .core.client_configs import ServicePort
 from .core.faults import Faults
 from .core.requests import RequestLog
 from .operator import QUIET_S, Command, Operator, check_command
@@ -129,17 +130,28 @@ async def launch(
             command, proxy, env=env, cwd=settings.cwd, quiet_s=quiet_s, sandbox=sandbox, ports=ports
         )
         if ports:
-            operator.webhooks = webhooks = Redirection(client)
-            async with AsyncExitStack() as on_failure:
-                on_failure.push_async_callback(webhooks.restore)
-                if deploy:
-                    on_host = {port: sandbox.publish(port) if sandbox else port for port in ports}
-                    routes = {service: on_host[port] for service, port in port_by_service.items()}
-                    await webhooks.add(deploy.webhooks, routes)
-                else:
-                    await webhooks.redirect(settings.webhook_service, ports[0])
-                on_failure.pop_all()
+            operator.webhooks = Redirection(client)
+            await _redirect_webhooks(operator.webhooks, settings, sandbox, ports, port_by_service)
         yield await stack.enter_async_context(operator)
+
+
+async def _redirect_webhooks(
+    webhooks: Redirection,
+    settings: Settings,
+    sandbox: "Sandbox | None",
+    ports: Sequence[int],
+    port_by_service: Mapping[ServicePort, int],
+) -> None:
+    """Make the API server call the operator's `ports`. After a failure, undo what was done."""
+    async with AsyncExitStack() as on_failure:
+        on_failure.push_async_callback(webhooks.restore)
+        if settings.deploy:
+            on_host = {port: sandbox.publish(port) if sandbox else port for port in ports}
+            routes = {service: on_host[port] for service, port in port_by_service.items()}
+            await webhooks.add(settings.deploy.webhooks, routes)
+        else:
+            await webhooks.redirect(settings.webhook_service, ports[0])
+        on_failure.pop_all()
 
 
 async def _emulate_container(
@@ -153,15 +165,15 @@ async def _emulate_container(
     assert settings.deploy is not None
     inputs = await inputs_of(settings.deploy, client, settings.env or {})
     sandbox = None
-    places = {path: host_path(directory, path) for path in inputs.files}
-    _write_files({places[path]: content for path, content in inputs.files.items()})
+    host_paths = {path: host_path(directory, path) for path in inputs.files}
+    _write_files({host_paths[path]: content for path, content in inputs.files.items()})
     if can_isolate():
         ports = [port.container_port for port in settings.deploy.container.ports]
         ports += (*settings.deploy.ports.values(), settings.webhook_port)
         sandbox = Sandbox(directory, proxy.kubeconfig, ports, host_network=settings.host_network)
     else:
         inputs = containers.outside_a_pod(
-            inputs, {path: str(on_host) for path, on_host in places.items()}
+            inputs, {path: str(on_host) for path, on_host in host_paths.items()}
         )
     command = containers.command_with([os.fspath(word) for word in command], inputs.arguments)
     return command, {**inputs.env, **(sandbox.variables if sandbox else {})}, sandbox

@@ -3,6 +3,10 @@
 Changes flow from the informers through `Follower`, which builds the routing table, to `Listeners`,
 which opens the sockets. `Engine` relays their connections. In an upgrade there is a *predecessor*:
 the old proxy, which keeps serving until `Lifecycle` has taken over its sockets.
+
+`Bound` holds those listening sockets. `Load` and `Outliers` track each backend's connections and
+failures. `Zone` has the cluster's DNS records, and `Trigger` starts the Ingress and Gateway support
+when it is needed. `Writers` runs the tasks that must stop when a successor takes over.
 """
 
 import asyncio

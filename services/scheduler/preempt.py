@@ -113,7 +113,13 @@ class Evictor:
 
 
 class Preemptor:
-    """Selects victims synchronously, and evicts them asynchronously."""
+    """Selects victims synchronously, and evicts them asynchronously.
+
+    The pod is *nominated* for the victims' node, which holds the room for it until they are gone.
+    Pods of lower priority that were nominated for that node are *displaced*. `post_filter` and
+    `_nominate` return coroutines instead of being `async`, so that they update this state before
+    the next pod is scheduled.
+    """
 
     def __init__(
         self,

@@ -1,5 +1,8 @@
 """The CEL IP and CIDR libraries: `cidr('10.0.0.0/8').containsIP(self.address)`.
 
+A function's `cost` is charged for each call. Its `estimate` is the worst case, which is computed
+from the arguments' sizes when a rule is compiled. TRAVERSAL is the cost of reading one byte.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library, ip.go and cidr.go.
 """
 
@@ -149,27 +152,27 @@ def _canonical_cost(_result: Any, text: str) -> int:
     return traversal(text, 2 * TRAVERSAL)
 
 
-def _estimated_canonical(text: Argument) -> Estimate:
+def _canonical_estimate(text: Argument) -> Estimate:
     return Estimate(text.size.times(2 * TRAVERSAL))
 
 
-def _ip_cost(_result: Any, network: Cidr, other: Any) -> int:
+def _contains_ip_cost(_result: Any, network: Cidr, other: Any) -> int:
     parsed = traversal(other) if isinstance(other, str) else 0
     return scaled(2 * network.size, TRAVERSAL) + parsed
 
 
-def _cidr_cost(result: Any, network: Cidr, other: Any) -> int:
-    return _ip_cost(result, network, other) + scaled(network.size, TRAVERSAL) + 1
+def _contains_cidr_cost(result: Any, network: Cidr, other: Any) -> int:
+    return _contains_ip_cost(result, network, other) + scaled(network.size, TRAVERSAL) + 1
 
 
-def _estimated_ip(_network: Argument, other: Argument) -> Estimate:
+def _contains_ip_estimate(_network: Argument, other: Argument) -> Estimate:
     parsed = other.size.times(TRAVERSAL) if other.type == STRING else 0
     return Estimate(bounded(scaled(2 * _BYTES_MAX, TRAVERSAL) + parsed))
 
 
-def _estimated_cidr(network: Argument, other: Argument) -> Estimate:
+def _contains_cidr_estimate(network: Argument, other: Argument) -> Estimate:
     more = scaled(_BYTES_MAX, TRAVERSAL) + 1
-    return Estimate(bounded(_estimated_ip(network, other).cost + more))
+    return Estimate(bounded(_contains_ip_estimate(network, other).cost + more))
 
 
 def _string_function(name: str, result: CelType, function: Callable[[str], Any]) -> Overload:
@@ -190,7 +193,7 @@ IPS: Final = Library(
             BOOL,
             is_canonical,
             cost=_canonical_cost,
-            estimate=_estimated_canonical,
+            estimate=_canonical_estimate,
         ),
         Overload("string", (IP,), STRING, lambda value: str(value.address)),
         Overload("family", (IP,), INT, lambda value: value.address.version, member=True),
@@ -218,8 +221,8 @@ CIDRS: Final = Library(
                 BOOL,
                 contains_ip,
                 member=True,
-                cost=_ip_cost,
-                estimate=_estimated_ip,
+                cost=_contains_ip_cost,
+                estimate=_contains_ip_estimate,
             )
             for type_ in (STRING, IP)
         ),
@@ -230,8 +233,8 @@ CIDRS: Final = Library(
                 BOOL,
                 contains_cidr,
                 member=True,
-                cost=_cidr_cost,
-                estimate=_estimated_cidr,
+                cost=_contains_cidr_cost,
+                estimate=_contains_cidr_estimate,
             )
             for type_ in (STRING, CIDR)
         ),

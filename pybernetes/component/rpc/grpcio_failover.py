@@ -114,7 +114,12 @@ class FailoverChannel:
         return None
 
     def _call(self, kind: str, method: Any, codecs: Any, *request: Any, **options: Any) -> Any:
-        """Make a call on the server in use, or return one that first waits for a server."""
+        """Make a call on the server in use, or return one that first waits for a server.
+
+        The call is `channel.<kind>(*method, **codecs)(*request, **options)`. `kind` is a factory
+        such as `unary_unary`, to which a generated stub passes the method's path and its
+        serializers.
+        """
         # The plain channel must not wait for its server, which may never recover.
         wait_for_ready = options.pop("wait_for_ready", None)
         if (channel := self._connected_channel()) is not None:

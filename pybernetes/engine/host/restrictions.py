@@ -67,7 +67,11 @@ def _is_due_to_apparmor(result: int) -> bool:
 
 
 def with_profile(cause: Restriction) -> Restriction:
-    """Replace the fix that lifts AppArmor's restriction for all programs, if a profile will do."""
+    """Replace the fix that lifts AppArmor's restriction for all programs, if a profile will do.
+
+    A profile is tied to the `pybernetes` script, so it helps only a process that runs that script
+    (`own_process.is_claimed`), and not a program that imports this package.
+    """
     if cause != host_restrictions.APPARMOR or not own_process.is_claimed:
         return cause
     has_profile_abi = os.path.exists(f"{apparmor.PROFILES}/{apparmor.ABI}")

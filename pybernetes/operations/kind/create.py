@@ -2,6 +2,9 @@
 
 `release_fields` and `spec_fields` convert the config to fields of ClusterSpec. `start` brings the
 cluster up with them, and adds the objects that scripts expect to find in a kind cluster.
+
+kind runs its control plane in pods. Here *mirror pods* stand in for those, so that scripts can wait
+for them.
 """
 
 import asyncio
@@ -126,7 +129,10 @@ def spec_fields(name: str, cluster: config.Cluster, log: Callable[[str], None]) 
 def _patched_fields(
     cluster: config.Cluster, log: Callable[[str], None]
 ) -> tuple[list[dict[str, Any]], dict[str, Any]]:
-    """Return each node's KubeletConfiguration, and fields of ClusterSpec. Raises ValueError."""
+    """Return each node's KubeletConfiguration, and ClusterSpec fields, from kubeadmConfigPatches.
+
+    Raises ValueError.
+    """
     nodes = [config.kubeadm_settings(cluster, index) for index in range(len(cluster.nodes))]
     control_plane_index = config.api_server_node(cluster)
     control_plane = nodes[control_plane_index]
@@ -211,7 +217,7 @@ def start(
     with redirect_stdout(io.StringIO()):
         spec = bring_up(directory, directory.name, overrides, timeout_s)
     try:
-        asyncio.run(asyncio.wait_for(_finish(spec, cluster), timeout_s))
+        asyncio.run(asyncio.wait_for(_add_kind_objects(spec, cluster), timeout_s))
     except ApiError as error:
         raise ClusterError(error.message) from error
     except TimeoutError as error:
@@ -219,7 +225,7 @@ def start(
     return spec
 
 
-async def _finish(spec: ClusterSpec, cluster: config.Cluster) -> None:
+async def _add_kind_objects(spec: ClusterSpec, cluster: config.Cluster) -> None:
     """Create kind's objects, label the nodes and wait for the mirror pods.
 
     A node cannot set its own role label.

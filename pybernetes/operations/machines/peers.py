@@ -34,9 +34,9 @@ def describe(servers: Mapping[str, str]) -> str:
 
 
 def responding(servers: Mapping[str, str]) -> dict[str, str]:
-    """Return the servers that accept a connection.
+    """Return the servers that accept a TCP connection.
 
-    No TLS: their CA may be newer than the backup's.
+    TLS is not tried: after a restore from a backup, their CA may be newer than this machine's.
     """
     return asyncio.run(_filter_servers(servers, _accepts_connection))
 

@@ -82,7 +82,7 @@ class Procedure:
         return self._state
 
     async def dependents(self) -> list[str]:
-        """Return descriptions of the dependents that `finish` would break."""
+        """Describe the pods, nodes and Secrets that may still need the old keys."""
         await self._repeat_until_done(self._synchronize)
         if self._state.phase == TRUST:
             raise ClusterError("the new keys do not sign yet: run `pybernetes rotate start` again")
@@ -124,6 +124,7 @@ class Procedure:
         await self._repeat_until_done(lambda: self._synchronize(state))
 
     async def _synchronize(self, proposed: State | None = None) -> str:
+        """Share the rotation's state with all machines; name those that have not installed it."""
         self._state = await self._peers.synchronize(proposed)
         behind = await self._peers.behind(self._state)
         advice = "if one is down, start it, or remove it with `pybernetes remove`"

@@ -88,7 +88,7 @@ class FaultProxy:
         return tuple(self.log.requests)
 
     def add(self, fault: Fault) -> SetFault:
-        """Set a fault; `faults.remove` takes the result.
+        """Activate a fault, and return the handle that `faults.remove` takes.
 
         A `stale_list` returns the objects as of the newest resourceVersion that the proxy has seen
         by now, so it raises ValueError before the operator has read anything.
@@ -158,7 +158,7 @@ class FaultProxy:
             stop = asyncio.Event()
             # Not in a TaskGroup, which would have to be left by the task that entered it.
             serving = loop.create_task(self._serve(context, port, stop), name=_NAME)
-            stack.push_async_callback(lambda: serving)
+            stack.push_async_callback(lambda: serving)  # on exit, await it after `stop` is set
             stack.callback(stop.set)
             self._cluster = {
                 "server": f"https://{HOST}:{await port}",

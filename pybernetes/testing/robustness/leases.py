@@ -19,7 +19,7 @@ class _LeaseHistory:
     confirmed: list[Call] = field(default_factory=list)
     """Its successful grant and renewals."""
 
-    revoked_s: float = inf
+    revoke_requested_s: float = inf
     """When a revocation was first requested."""
 
     ended_s: float = inf
@@ -42,7 +42,7 @@ def check_leases(
             if lease_history is None:
                 yield f"revision {revision} ended lease {id}, which nobody was granted"
                 continue
-            if lease_history.revoked_s <= seen_s:
+            if lease_history.revoke_requested_s <= seen_s:
                 continue
             for call in lease_history.confirmed:
                 due_s = call.invoked_s + call.answer.TTL / rate_max
@@ -52,7 +52,8 @@ def check_leases(
                         f" not before {due_s:.4f}: {call}"
                     )
     for revision, call in ordered.writers.items():
-        for lease in {event.kv.lease for event in ordered.world.events[revision]} - {0}:
+        used_leases = {event.kv.lease for event in ordered.world.events[revision]} - {0}  # 0: none
+        for lease in used_leases:
             lease_history = leases.get(lease)
             if lease_history is not None and lease_history.ended_s < call.invoked_s:
                 yield f"a key was hung on lease {lease}, which had ended: {call}"
@@ -71,7 +72,7 @@ def _lease_histories(calls: Iterable[Call]) -> dict[int, _LeaseHistory]:
                 leases.setdefault(request.ID, _LeaseHistory()).confirmed.append(call)
         elif isinstance(request, pb.LeaseRevokeRequest):
             lease_history = leases.setdefault(request.ID, _LeaseHistory())
-            lease_history.revoked_s = min(lease_history.revoked_s, call.invoked_s)
+            lease_history.revoke_requested_s = min(lease_history.revoke_requested_s, call.invoked_s)
             if is_ok:
                 lease_history.ended_s = min(lease_history.ended_s, call.returned_s)
     return leases

@@ -61,7 +61,7 @@ class Watcher:
             except (TimeoutError, asyncio.InvalidStateError) as error:
                 log.error = repr(error)
             await asyncio.sleep(AFTER_ERROR_S)
-            self._client.move()
+            self._client.move()  # to another member
 
     async def _stream(self, log: WatchLog, *, bookmarks: bool) -> None:
         """Record the responses of one watch stream until it ends."""
@@ -101,7 +101,11 @@ class Watcher:
 async def run_short_watches(
     client: Client, history: History, complete_to: Callable[[], int]
 ) -> None:
-    """Repeatedly run a few short-lived watches on one stream, until cancelled."""
+    """Repeatedly run a few short-lived watches on one stream, until cancelled.
+
+    `complete_to` returns the revision up to which all events are recorded; most watches start near
+    it.
+    """
     rng = client.rng
     while True:
         requests = [_random_watch(client, complete_to()) for _ in range(rng.choice((1, 1, 2, 4)))]

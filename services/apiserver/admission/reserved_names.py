@@ -24,7 +24,9 @@ class ReservedNames:
     name = "ReservedNames"
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Match writes of webhook configurations and policies, the resources exempt from both."""
+        """Match writes of webhook configurations, policies and bindings, which `is_exempt`
+        lists.
+        """
         return is_exempt(resource) and verb in ("create", "update") and not subresource
 
     async def validate(self, attributes: Attributes) -> None:

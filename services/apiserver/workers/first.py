@@ -1,4 +1,8 @@
-"""Starts the API server as worker 1, which starts the others, if there are any."""
+"""Starts the API server's first process.
+
+With `--workers`, several processes serve requests, and the first one starts the others. A `Worker`
+object coordinates a process with the rest; the base class is for a process that runs alone.
+"""
 
 import asyncio
 from contextlib import AsyncExitStack
@@ -13,11 +17,11 @@ from .upgrades import may_start_workers
 
 
 async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
-    def join(caches: Caches) -> Worker:
+    def create_worker(caches: Caches) -> Worker:
         if config.workers == 1 or not may_start_workers():
             return Worker(caches)
         from .pool import FirstWorker
 
         return FirstWorker(config, caches, tasks)
 
-    return await app.start(config, tasks, resources, join)
+    return await app.start(config, tasks, resources, create_worker)

@@ -127,7 +127,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         command = list(start.command)
 
         async def open_session() -> ExecSession:
-            async with self._freezer.changing(uid):
+            async with self._freezer.changing(uid):  # waits while the PVs are frozen
                 return await self._runtime.exec(
                     uid, name, command, tty=start.tty, stdin=start.stdin
                 )
@@ -252,7 +252,8 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         if previous:
             # The run in lastState. While the container waits to restart, that is the newest.
             last = status.last_state.terminated
-            if not (runs and last and last.container_id == runs[-1].id):
+            is_newest_in_last_state = runs and last and last.container_id == runs[-1].id
+            if not is_newest_in_last_state:
                 runs = runs[:-1]
             exited = [run for run in runs if run.phase is Phase.EXITED]
             if not exited:

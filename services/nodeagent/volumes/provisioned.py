@@ -19,6 +19,7 @@ from ..core.pods.environment import ConfigError
 
 ROOT = "local-volumes"
 USED = "used-volumes"
+"""The directory of the marker files."""
 
 
 def root_of(data_dir: Path) -> Path:
@@ -42,20 +43,22 @@ def locate(data_dir: Path, volume: PersistentVolume) -> Path:
     assert volume.spec.local is not None
     path = root_of(data_dir) / volume.metadata.name
     spec_path = Path(volume.spec.local.path)
-    has_old = spec_path != path and os.path.exists(spec_path)
+    old_path_exists = spec_path != path and os.path.exists(spec_path)
     if not path.exists():
-        if has_old or _marker(data_dir, path.name).exists():
-            source = f"move or copy {spec_path} there" if has_old else "restore it"
+        if old_path_exists or _marker(data_dir, path.name).exists():
+            advice = f"move or copy {spec_path} there" if old_path_exists else "restore it"
             raise ConfigError(
-                f"its directory {path} is missing; {source}, or start with an empty one:"
+                f"its directory {path} is missing; {advice}, or start with an empty one:"
                 f" mkdir -p -m 777 {path}"
             )
-    elif has_old and not path.samefile(spec_path):
+    elif old_path_exists and not path.samefile(spec_path):
         # The old path is CLUSTER/nodes/NODE/local-volumes/PV. If that cluster still exists, this
         # one is its copy. Otherwise an older release may have created the path again after a move.
         cluster_dirs = spec_path.parents[3:4]  # empty for a shorter path
-        is_original = any((directory / "cluster.json").exists() for directory in cluster_dirs)
-        if not is_original and os.listdir(spec_path):
+        belongs_to_other_cluster = any(
+            (directory / "cluster.json").exists() for directory in cluster_dirs
+        )
+        if not belongs_to_other_cluster and os.listdir(spec_path):
             raise ConfigError(
                 f"it has data in both {path} and {spec_path}; put the files that you need into the"
                 " first, and remove the second"

@@ -38,14 +38,23 @@ _ENDS: Final = re.compile(
 """Matches the catch-all rules that typically end a chain: they log, deny or return."""
 _DOCKER_DENIES: Final = re.compile(r"-A DOCKER ! -i pyb\w+ -o pyb\w+ -j DROP")
 """Matches the drop rule that Docker 28+ adds for a network in the default gateway mode."""
+_EXCEPTION: Final = (
+    r"(?:mark|connmark|owner|cgroup) ! \S+ \S+"
+    r"|(?:addrtype|iprange) ! --dst-\w+ \S+"
+    r"|set ! --match-set \S+ dst"
+)
+"""A negated match that exempts a few packets from a rule, such as those of the VPN itself."""
+_NEW_CONNECTIONS: Final = r"(?:conntrack|state) --(?:ct)?state \S*NEW\S*"
+_COMMENT: Final = r'comment --comment (?:"(?:\\.|[^"\\])*"|\S+)'
 _GENERAL: Final = re.compile(
     r"-A (?P<chain>\S+)(?: ! -d \S+)?(?: (?P<negated>! )?-o (?P<interface>[\w.+-]+))?"
-    r"(?: -m (?:(?:mark|connmark|owner|cgroup) ! \S+ \S+"
-    r"|(?:addrtype|iprange) ! --dst-\w+ \S+|set ! --match-set \S+ dst"
-    r'|(?:conntrack|state) --(?:ct)?state \S*NEW\S*|comment --comment (?:"(?:\\.|[^"\\])*"|\S+)))*'
+    rf"(?: -m (?:{_EXCEPTION}|{_NEW_CONNECTIONS}|{_COMMENT}))*"
     r" -(?P<jump>[jg]) (?P<target>\S+)"
 )
-"""Matches a *general* rule: one for all new connections through an interface, bar exceptions."""
+"""Matches a *general* rule: one for all new connections through an interface, bar exceptions.
+
+An example is `-A OUTPUT ! -o wg0 -m mark ! --mark 0xca6c -j REJECT`.
+"""
 _DROP: Final = nft.encode({nfta.VERDICT_CODE: nft.DROP})
 _COMMENT_TYPE: Final = 0
 """Marks a comment in the user data of an nftables rule."""
@@ -191,7 +200,8 @@ def required_openings(
 def kill_switch(listing: Sequence[str]) -> dict[str, bool]:
     """Return, by interface, whether the host's connections are denied; empty if none are.
 
-    A name overrides the patterns before it, such as `tun+` and ANY_INTERFACE.
+    A name overrides the patterns before it, such as `tun+` and ANY_INTERFACE. For example, `-A
+    OUTPUT ! -o wg0 -j REJECT` yields `{"+": True, "wg0": False}`: all are denied, except wg0.
     """
     chains = _general_rules(listing)
     policy = "DROP" if "-P OUTPUT DROP" in listing else "ACCEPT"
@@ -287,6 +297,7 @@ def iptables_changes(
     # Earlier releases wrote these rules without a tag.
     legacy_matches = (f"-s {pods}", f"-d {pods}", f"-s {pods} -d {pods}")
     legacy_lines = [f"-A FORWARD {match} -j ACCEPT" for match in legacy_matches]
+    # One tag for each line; it is empty for a rule of the host.
     tags = [our_prefix if line in legacy_lines else _tag_in(line) for line in lines]
     our_lines = [line for line, tag in zip(lines, tags, strict=True) if tag.startswith(our_prefix)]
 
@@ -300,7 +311,8 @@ def iptables_changes(
         return []
 
     commands = ["-D" + line.removeprefix("-A") for line in our_lines]
-    # Positions count from 1. The `is_last` rules are inserted first, while theirs is still valid.
+    # Positions count from 1. The `is_last` rules are inserted first, because each insertion at the
+    # top would shift `last_position`.
     last_position = 1 + sum(not tag.startswith(our_prefix) for tag in tags[:end])
     for opening in sorted(desired, key=lambda opening: not opening.is_last):
         position = last_position if opening.is_last else 1

@@ -41,6 +41,7 @@ class DnsConfig:
         forwarder: Forwarder,
         events: EventRecorder,
     ) -> None:
+        """`saved` has each ConfigMap's file on disk, and `maps` its informer, both by name."""
         self._cluster_domain = config.cluster_domain
         self._own_server = config.dns_address, config.dns_port
         self._saved_paths = saved
@@ -49,6 +50,7 @@ class DnsConfig:
         self._forwarder = forwarder
         self._events = events
         self._blocks = {name: list[tuple[str, coredns.Block]]() for name in COREDNS_CONFIG_MAPS}
+        """The parsed server blocks of each ConfigMap that is in CoreDNS's format."""
         self._forwarding: dict[str, Forwarding] = {name: {} for name in (*self._blocks, *maps)}
         """The servers by domain that each ConfigMap asks for; a later ConfigMap has priority."""
         self._changed = asyncio.Event()

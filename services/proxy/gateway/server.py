@@ -252,6 +252,8 @@ class GatewayServer:
         gateway = self._gateway
         async with asyncio.timeout(gateway.limits.handshake_s):
             name = await tls.peek_server_name(sock)
+        # `targets` are the backends of a tunnel, or None for HTTPS. Without a certificate, a tunnel
+        # passes TLS through, and an HTTPS connection is closed.
         certificate, targets = site.router.for_handshake(name)
         options: dict[str, Any] = {}
         if certificate is not None:

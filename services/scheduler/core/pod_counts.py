@@ -3,9 +3,9 @@
 InterPodAffinity and PodTopologySpread ask how many matching pods each domain (a zone, say) has.
 Such a question is a `CountQuery`, and its result is a `Tally`.
 
-Pods with the same labels form a group, and a query is matched against one example per group. A
-query is counted in full once, and then updated as pods are added, changed or removed. The affinity
-terms of assigned pods are stored once for all pods with the same term.
+Pods with the same namespace and labels (an equal `pod.alike`) form a group, and a query is matched
+against one example per group. A query is counted in full once, and then updated as pods are added,
+changed or removed. The affinity terms of assigned pods are stored once for all pods with that term.
 """
 
 from collections import Counter, OrderedDict
@@ -103,7 +103,10 @@ class _PodGroup:
 
 
 class _PlacedTerms(Generic[K]):
-    """The affinity terms of assigned pods, with the pod count per topology domain."""
+    """The affinity terms of assigned pods, with the pod count per topology domain.
+
+    An entry (K) is a `Term`, or a `Preference`, which is a term with a weight.
+    """
 
     def __init__(self, term_of: Callable[[K], Term]) -> None:
         self._term_of = term_of
@@ -115,7 +118,7 @@ class _PlacedTerms(Generic[K]):
         """Add `delta` pods with this term on a node."""
         tally = self._tallies.get(entry)
         if tally is None:
-            if len(self._tallies) >= self._capacity:
+            if len(self._tallies) >= self._capacity:  # prune the terms that no pod has any more
                 self._tallies = {key: tally for key, tally in self._tallies.items() if tally}
                 self._capacity = max(TERMS_MIN, 2 * len(self._tallies))
             tally = self._tallies[entry] = Tally()
@@ -123,14 +126,16 @@ class _PlacedTerms(Generic[K]):
         if (domain := domain_of(node, self._term_of(entry).topology_key)) is not None:
             tally.shift(domain, delta)
 
-    def matching(self, pod: PodInfo, namespace: Mapping[str, str]) -> Iterator[tuple[K, Tally]]:
+    def matching(
+        self, pod: PodInfo, namespace_labels: Mapping[str, str]
+    ) -> Iterator[tuple[K, Tally]]:
         """Yield the terms that match a pod, each with its pod count per domain."""
         matches = self._cache.get(pod.alike)
         if matches is None:
             matches = self._cache[pod.alike] = [
                 (entry, tallies)
                 for entry, tallies in self._tallies.items()
-                if self._term_of(entry).matches(pod.pod, namespace)
+                if self._term_of(entry).matches(pod.pod, namespace_labels)
             ]
             if len(self._cache) > QUERIES_MAX:
                 self._cache.popitem(last=False)

@@ -1,4 +1,4 @@
-"""Matches writes to watchers. Pure: the shell delivers the results to the clients.
+"""Matches writes to watchers. It does no I/O: `keyspace/watching.py` sends the events.
 
 A watcher is *synced* when it has received every event so far; new writes are then matched once for
 all watchers of a range. An unsynced watcher reads the history in slices until it catches up. A
@@ -30,6 +30,7 @@ class Watcher:
     id: int
     key: bytes
     end: bytes
+    """The exclusive end of the range; empty for a single key, and ALL_FROM for no limit."""
     next_revision: int
     """The first revision not yet delivered."""
     want_puts: bool = True
@@ -47,6 +48,7 @@ class Watcher:
 
     def wants(self, record: KeyValue) -> bool:
         """Return whether a write in the watcher's range should be delivered to it."""
+        # A record with version 0 is a deletion.
         is_enabled = self.want_puts if record.version else self.want_deletes
         return is_enabled and record.mod_revision >= self.next_revision
 
@@ -151,9 +153,8 @@ def catch_up(mvcc: Mvcc, watcher: Watcher) -> list[KeyValue]:
     events: list[KeyValue] = []
     last_revision = size = 0
     for scanned, record in enumerate(mvcc.events(watcher.next_revision)):
-        if (
-            scanned >= SCAN_RECORDS or size >= SLICE_BYTES
-        ) and record.mod_revision != last_revision:
+        is_slice_full = scanned >= SCAN_RECORDS or size >= SLICE_BYTES
+        if is_slice_full and record.mod_revision != last_revision:
             watcher.next_revision = record.mod_revision
             return events
         last_revision = record.mod_revision

@@ -92,11 +92,11 @@ class Watch:
             key = create.key or b"\0"
             AuthorizedStore(self._hub.store, auth_info).check(Range(key, create.range_end))
         except StoreError as error:
-            code = CODES[type(error)].name.title().replace("_", "")
+            code = CODES[type(error)].name.title().replace("_", "")  # as Go: PermissionDenied
             return f"rpc error: code = {code} desc = {error.text}"
         return ""
 
 
 def _no_write_now(message: bytes) -> bool:
-    """Fallback for a transport without `write_now`."""
+    """Stand in for `write_now`, our own transport's synchronous send; False means "not sent"."""
     return False

@@ -4,7 +4,11 @@ A role is written as a line with its name, then one line per rule: verbs, API gr
 empty group), resources and optional resourceNames; or verbs and URLs. `read` stands for get, list
 and watch; `write` for all mutating verbs. A more deeply indented line continues the previous one.
 After a role's name, `> x` aggregates the role into role x, and `< x` makes it the role that
-collects such rules.
+collects such rules. For example:
+
+    pod-reader > view
+      read core pods,pods/log
+      get /healthz
 
 Source: Kubernetes plugin/pkg/auth/authorizer/rbac/bootstrappolicy and
 staging/src/k8s.io/component-helpers/auth/rbac/reconciliation.

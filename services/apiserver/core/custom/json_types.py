@@ -58,9 +58,10 @@ def is_integral(value: float) -> bool:
     if not abs(value) <= EXACT_MAX:
         return False
     truncated = float(math.trunc(value))
-    return value == truncated or (
-        truncated != 0 and abs(value - truncated) / (abs(value) + abs(truncated)) < _EPSILON
-    )
+    if value == truncated:
+        return True
+    relative_error = abs(value - truncated) / (abs(value) + abs(truncated))
+    return truncated != 0 and relative_error < _EPSILON
 
 
 def is_identical(left: Any, right: Any) -> bool:

@@ -1,6 +1,7 @@
-"""Builds the state metrics' series for numbers, phases, conditions, owners and resources.
+"""Helpers for the metrics about objects' state, as kube-state-metrics exports them.
 
-`Samples` maps a tuple of label values to a number, and holds one object's series of one metric.
+A `Family` is one metric. `Samples` holds one object's series of it, and maps label values to a
+number. For example, a pod's phase is `{("Pending",): 0, ("Running",): 1, ...}`.
 """
 
 import re

@@ -36,6 +36,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         pvc = observed.claims.get(name)
         if pvc is None:
             failed = f"{text}: create PVC {name}: {{error}}"
+            # Only a failure gets an Event, so the reason and message for success are empty.
             events = WriteEvents(pod, "", "", reason_failed="FailedBinding", message_failed=failed)
             yield Create(PersistentVolumeClaim, _claim(pod, volume, name), events)
             continue

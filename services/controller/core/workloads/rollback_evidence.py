@@ -79,6 +79,7 @@ class Rollout:
     """Whether the API server has refused some write, perhaps that of a new pod."""
     nodes: Mapping[str, Node]
     inputs: Inputs
+    """Facts that must be looked up: missing ConfigMaps and Secrets, and why a pod is refused."""
     started: datetime
     deadline: timedelta
     now: datetime
@@ -95,9 +96,16 @@ class Rollout:
 
 
 def first_failure(rollout: Rollout) -> TimedFailure | None:
-    """Return the failure that counts first, which may be in the future. Raises LookupNeeded."""
-    old = [pod for pod in rollout.old_pods if _node_ready_since(rollout, pod)]
-    if old and not rollout.is_rollback and all(_is_unhealthy(pod, rollout.now) for pod in old):
+    """Return the failure that counts first, which may be in the future.
+
+    Raises LookupNeeded if `rollout.inputs` lacks a fact, which the caller must fetch first.
+    """
+    old_on_ready_nodes = [pod for pod in rollout.old_pods if _node_ready_since(rollout, pod)]
+    if (
+        old_on_ready_nodes
+        and not rollout.is_rollback
+        and all(_is_unhealthy(pod, rollout.now) for pod in old_on_ready_nodes)
+    ):
         return None  # an outage of something that they all need
     return min(_failures(rollout), key=lambda due: (due.at, due.failure.pod), default=None)
 

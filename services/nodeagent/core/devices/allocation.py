@@ -72,8 +72,10 @@ def shortage(needed: Iterable[Request], free: Mapping[str, Collection[str]]) -> 
 def choose(
     count: int, reusable: Iterable[str], preferred: Iterable[str], free: Collection[str]
 ) -> tuple[str, ...]:
-    """Return `count` devices: first the `reusable` ones of the pod's init containers, then free
-    ones that the plugin prefers, then any free ones.
+    """Choose `count` devices for a container.
+
+    The `reusable` ones of the pod's init containers come first, then free ones that the plugin
+    prefers, then any free ones.
     """
     ranked = (*sorted(reusable), *(device for device in preferred if device in free), *sorted(free))
     return tuple(dict.fromkeys(ranked))[:count]

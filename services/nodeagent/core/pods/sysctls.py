@@ -41,8 +41,9 @@ def network_defaults(gid_map: str) -> dict[str, str]:
     `gid_map` is the content of /proc/self/gid_map, because the kernel refuses unmapped groups.
     """
     ends = (int(first) + int(count) for first, _, count in map(str.split, gid_map.splitlines()))
-    last = min(max(ends, default=PING_GROUPS_END), PING_GROUPS_END) - 1
-    return {"net.ipv4.ip_unprivileged_port_start": "0", PING_GROUPS: f"0 {last}"}
+    mapped_end = max(ends, default=PING_GROUPS_END)
+    last_gid = min(mapped_end, PING_GROUPS_END) - 1
+    return {"net.ipv4.ip_unprivileged_port_start": "0", PING_GROUPS: f"0 {last_gid}"}
 
 
 def namespace_of(name: str) -> str:

@@ -31,18 +31,17 @@ def mode_of(
 ) -> Mode:
     """Return a container's mode; on a rootless node, the least that gives it what it needs.
 
-    `has_own_root` means that the container needs a root file system of its own.
-
-    Differs: a `plain` container gets no service account token. Raises StartError for a container
-    that needs more than this agent is allowed to do.
+    `has_own_root` means that the container needs a root file system of its own. `can_trace` means
+    that the tracer is available in place of namespaces. Raises StartError for a container that
+    needs more than this agent is allowed to do.
+    Differs: a PLAIN container gets no service account token.
     """
     if not node.is_rootless:
         return ROOT
     can_be_traced = can_trace and has_own_root
     if config.security.privileged and not (is_root() or can_be_traced):
-        require_namespaces(
-            "privileged", restriction
-        )  # the next error suggests --full, which would not help
+        # A restriction is reported first: the other error suggests --full, which would not help.
+        require_namespaces("privileged", restriction)
         raise StartError("CreateContainerError", format_needs_root("privileged"))
     is_own_user = config.user in (None, os.getuid()) and config.group in (None, os.getgid())
     # Each of these features needs more than a plain process.

@@ -1,4 +1,4 @@
-"""The nginx variables that annotations may use in URLs and header values."""
+"""Expands the nginx variables, such as `$host`, in the URLs and headers of Ingress annotations."""
 
 import re
 from collections.abc import Callable, Mapping
@@ -14,7 +14,9 @@ EXPANDED_BYTES_MAX: Final = 64 << 10
 HOSTS: Final = ("host", "server_name", "http_host", "best_http_host")
 
 _VARIABLE: Final = re.compile(r"\$(?:\{(\w+)\}|(\w*))", re.ASCII)
+"""Matches `${name}` or `$name`."""
 _NOT_IN_URL: Final = re.compile(r"[^!-~]")
+"""Matches a space, and anything that is not printable ASCII."""
 
 
 class Routed(NamedTuple):

@@ -58,7 +58,7 @@ def parse(owner: str, meta: ObjectMeta, destinations: Destinations, secrets: Sec
 
     `owner` names the Ingress in its rules, such as `Ingress default/shop`.
     """
-    read = Reader(meta.annotations)
+    read = Reader(meta.annotations)  # called as read(name without its prefix, parser, default)
     redirect = None
     for name, code in (("permanent-redirect", 301), ("temporal-redirect", 302)):
         status = read(f"{name}-code", int, code)

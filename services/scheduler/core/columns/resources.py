@@ -34,14 +34,14 @@ class FitForm:
         self._plugin = plugin
         self._strategy = strategy
         self._extended = [resource.name for resource in strategy.resources if "/" in resource.name]
-        self._rates: Ints | None = None
+        self._score_by_percent: Ints | None = None
         """The score for each utilization percentage, with RequestedToCapacityRatio."""
         if (ratio := strategy.requested_to_capacity_ratio) is not None:
             rates = [interpolate(ratio.shape, used) for used in range(SCORE_MAX + 1)]
-            self._rates = np.array(rates, np.int64)
+            self._score_by_percent = np.array(rates, np.int64)
 
     def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
-        """Reject nodes with insufficient resources."""
+        """Reject nodes with insufficient resources. True means that no node needs the plugin."""
         self.reject_with_reserved(nothing_reserved, pod, table, filtered, self._plugin.filter)
         return True
 
@@ -66,7 +66,7 @@ class FitForm:
             if amount > 0 and not self._plugin.ignores(name):
                 allocatable = table.allocatable(name)
                 short = amount + reserved(name) > allocatable - table.requested(name)
-                if name in self._plugin.devices:
+                if name in self._plugin.devices:  # DRA may provide it on nodes that have none
                     short &= allocatable > 0
                 if short.any():
                     is_any_short = True
@@ -74,8 +74,10 @@ class FitForm:
                     insufficient |= short & (amount > allocatable)
         if not is_any_short:
             return
-        insufficient[filtered.codes > 0] = 0
+        insufficient[filtered.codes > 0] = 0  # an earlier plugin has rejected these nodes
         if insufficient.any():
+            # Group the nodes by mask. For [0, 4, 8, 4], `masks` is [0, 4, 8], `first_rows` is
+            # [0, 1, 2], and `codes`, each node's index in `masks`, is [0, 1, 2, 1].
             masks, first_rows, codes = np.unique(
                 insufficient, return_index=True, return_inverse=True
             )
@@ -102,23 +104,25 @@ class FitForm:
             allocatable = table.allocatable(resource.name)[rows]
             weight = np.where(allocatable > 0, resource.weight, 0)
             allocatable = np.maximum(allocatable, 1)
-            score = self._rate(
+            score = self._resource_score(
                 np.minimum(table.counted(resource.name)[rows] + requested, allocatable), allocatable
             )
-            if self._rates is not None:
+            if self._score_by_percent is not None:
                 weight[score == 0] = 0
             total += score * weight
             weights += weight
-        if self._rates is not None:  # makes the division below round to the nearest integer
+        if (
+            self._score_by_percent is not None
+        ):  # makes the division below round to the nearest integer
             total = 2 * total + weights
             weights = 2 * weights
         scores: Ints = total // np.maximum(weights, 1)
         return scores
 
-    def _rate(self, used: Ints, allocatable: Ints) -> Ints:
+    def _resource_score(self, used: Ints, allocatable: Ints) -> Ints:
         """Return the score for one resource's usage with the pod added."""
-        if self._rates is not None:
-            rates: Ints = self._rates[used * SCORE_MAX // allocatable]
+        if self._score_by_percent is not None:
+            rates: Ints = self._score_by_percent[used * SCORE_MAX // allocatable]
             return rates
         amount: Ints = used if self._strategy.type == "MostAllocated" else allocatable - used
         return amount * SCORE_MAX // allocatable
@@ -165,7 +169,11 @@ def _balance(shares: Sequence[tuple[Flags, Floats]]) -> Ints:
 
 
 def _deviation(shares: Sequence[tuple[Flags, Floats]]) -> Floats:
-    """Return each node's standard deviation of utilization, over the resources that it has."""
+    """Return each node's standard deviation of utilization, over the resources that it has.
+
+    `shares` has two arrays for each resource: whether a node has it, and the fraction in use. The
+    deviation of two values is half their distance.
+    """
     if len(shares) <= 2:
         has_first, first = shares[0]
         has_last, last = shares[-1]

@@ -165,9 +165,9 @@ class NodeAffinityArgs(Arguments, frozen=True):
         required_terms = self.added_affinity.required_during_scheduling_ignored_during_execution
         path = f"{path}.addedAffinity"
         if required_terms is not None:
-            at_terms = f"{path}.required{suffix}.nodeSelectorTerms"
+            terms_path = f"{path}.required{suffix}.nodeSelectorTerms"
             for index, term in enumerate(required_terms.node_selector_terms):
-                yield from _term_errors(f"{at_terms}[{index}]", term)
+                yield from _term_errors(f"{terms_path}[{index}]", term)
         preferred = self.added_affinity.preferred_during_scheduling_ignored_during_execution
         for index, weighted in enumerate(preferred):
             yield from _term_errors(

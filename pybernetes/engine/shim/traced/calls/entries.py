@@ -3,6 +3,10 @@
 The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
 call's result, a `Rewrite` of the call, or None to let it run.
 
+A `FileArgument` says which arguments of a call name a file. `find_file` resolves them in the
+container's root, and returns the file with the arguments that lead to it on the host. The kernel
+does not know the container's users and mounts, so their rules are checked here.
+
 Source: mkdir(2), link(2), unlink(2), rename(2).
 """
 
@@ -58,7 +62,7 @@ def _require_removable(root: Root, thread: Thread, file: ResolvedFile) -> None:
     if not file.exists:
         raise failure(errno.ENOENT)
     user = thread.credentials
-    if user.has(DAC_OVERRIDE) and user.has(FOWNER):  # this saves reading the records
+    if user.has(DAC_OVERRIDE) and user.has(FOWNER):  # no need to read the files' recorded owners
         return
     directory = file.parent()
     directory.require_access(user, CHANGE_ENTRIES)

@@ -75,11 +75,9 @@ def app_armor_profile(metadata: Json, spec: Json) -> Finding | None:
         and value not in ("", "runtime/default")
         and not value.startswith("localhost/")
     )
-    subjects = (
-        [parts.format_subjects(bad_containers, pod=is_pod_bad)]
-        if bad_containers or is_pod_bad
-        else []
-    )
+    subjects = []
+    if bad_containers or is_pod_bad:
+        subjects.append(parts.format_subjects(bad_containers, pod=is_pod_bad))
     if annotations:
         subjects.append(parts.plural("annotation", annotations))
     if not subjects:
@@ -114,9 +112,8 @@ def capabilities(_: Json, spec: Json) -> Finding | None:
     bad_containers = []
     forbidden_capabilities = set[str]()
     for container in containers(spec):
-        added = {
-            *(parts.security_setting(container, "capabilities.add") or ())
-        } - _DEFAULT_CAPABILITIES
+        requested = parts.security_setting(container, "capabilities.add") or ()
+        added = set(requested) - _DEFAULT_CAPABILITIES
         if added:
             bad_containers.append(container.get("name") or "")
             forbidden_capabilities |= added
