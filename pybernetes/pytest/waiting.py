@@ -220,8 +220,8 @@ async def wait(
     details = [_describe_last(last), diagnosis]
     # The diagnosis comes first for a built-in object. For a missing object or a custom resource,
     # its findings are mostly about other objects.
-    is_built_in = "." not in resource.group
-    if last is not None and is_built_in:
+    is_surely_built_in = "." not in resource.group  # a CRD's group always has a dot
+    if last is not None and is_surely_built_in:
         details.reverse()
     parts = (
         f"{resource.kind} {name}{where}: not {description} after {timeout_s:g} s{actual_state}",

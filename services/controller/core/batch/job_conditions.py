@@ -83,7 +83,7 @@ def decide(job: Job, owned: list[Pod], counts: Counts, now: datetime) -> JobCond
 def _failure(job: Job, owned: list[Pod], counts: Counts, now: datetime) -> tuple[str, str] | None:
     """Return the reason and the message of a Job's failure; None if it has not failed.
 
-    Kubernetes: `getFailJobMessage`.
+    Kubernetes: the failure checks of `syncJob`, which start with `getFailJobMessage`.
     """
     spec = job.spec
     if spec.pod_failure_policy is not None:
