@@ -74,12 +74,13 @@ class Program:
         self._run = compiled.run
         self._constant_cost = compiled.cost
         self._variables = compiled.variables
-        self._shares = compiled.shares
+        self._may_return_constants = compiled.shares
         self._empty_frame = [None] * compiled.size
 
     def evaluate(self, values: Mapping[str, Any], budget: int) -> tuple[Any, int]:
         """Return the value and its cost. Raises EvaluationError and CostExceeded."""
-        # A frame holds the remaining cost budget, then the variables.
+        # The compiled code runs on a frame: a list with the remaining cost budget, then the
+        # variables.
         frame: list[Any] = self._empty_frame.copy()
         frame[0] = budget - self._constant_cost
         try:
@@ -99,7 +100,9 @@ class Program:
         remaining = frame[0]
         if remaining < 0:
             raise self._exceeded(CostExceeded(), budget)
-        if self._shares:  # the caller must not get the program's own constants to modify
+        if (
+            self._may_return_constants
+        ):  # the caller must not get the program's own constants to modify
             value = deep_copy(value, memo={})
         return value, budget - remaining
 

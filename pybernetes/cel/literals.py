@@ -1,4 +1,7 @@
-"""Compile-time validation of literals. Source: cel-go cel/validator.go."""
+"""Checks the literals of a CEL expression at compile time, such as `[1, "a"]` or `duration("x")`.
+
+Source: cel-go cel/validator.go.
+"""
 
 from collections.abc import Callable, Iterable
 from typing import Any, Final
@@ -18,7 +21,8 @@ _CHECKS: Final[dict[str, Callable[[Any], object]]] = {
     "find": regex.compiled,
     "findAll": regex.compiled,
 }
-_LATE: Final = frozenset(("find", "findAll"))
+"""By CEL function, a check of its literal argument. It raises EvaluationError."""
+_CHECKED_LATE: Final = frozenset(("find", "findAll"))
 """Functions whose patterns cel-go checks only at program creation, after type checking."""
 
 
@@ -26,20 +30,21 @@ def check_uniform(nodes: Iterable[List | Map], issues: Issues) -> None:
     """Report list and map literals with items of different types."""
     for node in nodes:
         if isinstance(node, List):
-            _compare([(entry.value, entry.optional) for entry in node.items], issues)
+            _check_same_type([(entry.value, entry.optional) for entry in node.items], issues)
         else:
-            _compare([(entry.key, False) for entry in node.entries], issues)
-            _compare([(entry.value, entry.optional) for entry in node.entries], issues)
+            _check_same_type([(entry.key, False) for entry in node.entries], issues)
+            _check_same_type([(entry.value, entry.optional) for entry in node.entries], issues)
 
 
-def _compare(items: list[tuple[Node, bool]], issues: Issues) -> None:
+def _check_same_type(items: list[tuple[Node, bool]], issues: Issues) -> None:
     """Report the first item whose type differs. Each item comes with whether it is optional."""
     expected = None
     for node, optional in items:
-        kind = node.type.parameters[0] if optional and node.type.parameters else node.type
-        expected = expected or kind
-        if kind != expected:
-            issues.report(node.at, f"expected type '{expected}' but found '{kind}'")
+        # An optional item, `?x`, has the type optional(T), and contributes a T.
+        item_type = node.type.parameters[0] if optional and node.type.parameters else node.type
+        expected = expected or item_type
+        if item_type != expected:
+            issues.report(node.at, f"expected type '{expected}' but found '{item_type}'")
             return
 
 
@@ -54,6 +59,6 @@ def check_literals(nodes: Iterable[Node], issues: Issues) -> None:
             try:
                 _CHECKS[node.function](literal.value)
             except EvaluationError as error:
-                if node.function in _LATE:
+                if node.function in _CHECKED_LATE:
                     raise PatternError(str(error)) from None
                 issues.report(literal.at, f"invalid {node.function} argument")

@@ -163,7 +163,7 @@ def existing_cluster(arguments: argparse.Namespace) -> ClusterSpec:
             + sudo_hint(arguments)
         )
     try:
-        requested_pair()
+        requested_pair()  # validates the variable that selects the gRPC implementation
     except ValueError as error:
         raise ClusterError(str(error)) from error
     return spec

@@ -1,4 +1,7 @@
-"""The command `pybernetes install`."""
+"""The command `pybernetes install`, which turns an existing cluster into a systemd service.
+
+If the cluster is running, its supervisor (the parent of its services) restarts under systemd.
+"""
 
 import argparse
 import hashlib
@@ -45,32 +48,35 @@ def _install(arguments: argparse.Namespace) -> int:
     service.require_root_only(data_dir(arguments))
     spec = existing_cluster(arguments)
     directory = spec.data_dir
-    record = launch.read(spec)
+    launch_record = launch.read(spec)
     if (directory / "cluster.json").stat().st_uid != 0:
         raise ClusterError(f"{directory} is another user's cluster; the service would run as root")
-    if record.living_owner is not None:
-        raise ClusterError(f"this cluster stops with process {record.owner} (`up --owner`)")
+    if launch_record.living_owner is not None:
+        raise ClusterError(f"this cluster stops with process {launch_record.owner} (`up --owner`)")
     local.require_member(spec)
-    file = service.find(directory) or _new_unit(spec)
+    unit_file = service.find(directory) or _new_unit(spec)
     unit.format_unit(sys.executable, directory)  # validate before writing any files
     if not arguments.force:
         require_spare_member(spec)
     if unsafe := service.writable_by_others(Path(sys.executable).parent):
         text = f"another user can write to {unsafe}, and so replace {sys.executable}"
         print(f"Warning: {text}, which the service runs as root", file=sys.stderr)
-    supervisor = run_dir.locked_by(spec.run)
+
+    # The service must get the environment with which the cluster runs.
+    supervisor_pid = run_dir.locked_by(spec.run)
     supervisor_environ = {}
-    if supervisor is not None:
+    if supervisor_pid is not None:
         launch.refuse_other_settings(spec, os.environ)
-        supervisor_environ = launch.environment_of(supervisor)
+        supervisor_environ = launch.environment_of(supervisor_pid)
     host_variables = service.host_variables({**supervisor_environ, **os.environ})
-    service.save_environment(directory, {**host_variables, **record.settings})
-    service.write_unit(directory, file)
-    if supervisor is not None:
+    service.save_environment(directory, {**host_variables, **launch_record.settings})
+    service.write_unit(directory, unit_file)
+
+    if supervisor_pid is not None:
         print("Restarting the services under systemd. Pods keep running.", flush=True)
-        service.restart(spec, file)
+        service.restart(spec, unit_file)
     bring_up(directory, spec.name, overrides={}, timeout_s=arguments.timeout, force=True)
-    print(f"Installed {file}. The cluster is up, and starts at boot.")
+    print(f"Installed {unit_file}. The cluster is up, and starts at boot.")
     return 0
 
 

@@ -25,7 +25,10 @@ SHARED_AFTER: Final = 100
 """Sharing starts when a cache has this many objects, and stops below half as many."""
 
 REMEMBERED_BYTES_PER_OBJECT: Final = 1 << 10
-"""The cache size for one kind's parts; parts that do not recur within it are dropped."""
+"""The size of one generation of a kind's part caches, per cached object.
+
+A part that does not recur within a generation is dropped.
+"""
 REMEMBERED_BYTES_MAX: Final = 1 << 20
 PART_BYTES_MAX: Final = 16 << 10
 PART_OVERHEAD_BYTES: Final = 100
@@ -56,7 +59,7 @@ class CacheDecoder(Generic[T]):
             self._shared = None
         elif self._shared is not None:
             return self._shared(raw)
-        elif self.live >= SHARED_AFTER:
+        elif self.live >= SHARED_AFTER:  # sharing starts with the next object
             self._shared = sharing(
                 self._kind, managed_fields=self._managed_fields, live=lambda: self.live
             )
@@ -73,8 +76,8 @@ def sharing(
 ) -> Callable[[bytes], T]:
     """Return a decoder whose objects share equal parts. `live` counts the cached objects."""
     parts = _PartCaches(left_out="" if managed_fields else _MANAGED_FIELDS, live=live)
-    members, convert = _plan_struct(kind, parts, is_top_level=True)
-    decode = msgspec.json.Decoder(members).decode
+    intermediate, convert = _plan_struct(kind, parts, is_top_level=True)
+    decode = msgspec.json.Decoder(intermediate).decode
     return lambda raw: convert(decode(raw))
 
 
@@ -136,10 +139,12 @@ def _plan_struct(
     The Struct fields of a top-level object, such as its spec, are never shared as a whole.
     """
     fields = [field for field in msgspec.structs.fields(type_) if field.name != parts.left_out]
-    members: dict[str, Any] = {}
+    intermediate: dict[str, Any] = {}
     converters: dict[str, tuple[str, Converter | None]] = {}
     for field in fields:
-        members[field.encode_name], convert = _plan_field(field, parts, is_top_level=is_top_level)
+        intermediate[field.encode_name], convert = _plan_field(
+            field, parts, is_top_level=is_top_level
+        )
         converters[field.encode_name] = field.name, convert
     # Objects that lack a map all share one empty dict for it.
     empty: dict[str, Any] = {field.name: {} for field in fields if field.default_factory is dict}
@@ -151,7 +156,7 @@ def _plan_struct(
             arguments[name] = value if convert is None else convert(value)
         return type_(**arguments)
 
-    return TypedDict(type_.__name__, members, total=False), build  # type: ignore[operator]
+    return TypedDict(type_.__name__, intermediate, total=False), build  # type: ignore[operator]
 
 
 def _plan_field(
@@ -164,14 +169,16 @@ def _plan_field(
         return type_, None
     if type_ is str:
         return str, None if field.name in _UNIQUE else intern
+    # A Struct that rarely repeats as a whole is taken apart, so that its fields can be shared.
     if _is_struct(inner) and (is_top_level or _is_unique(inner)):
-        members, convert = _plan_struct(inner, parts)
+        intermediate, convert = _plan_struct(inner, parts)
         if inner is type_:
-            return members, convert
-        return members | None, lambda decoded: None if decoded is None else convert(decoded)
+            return intermediate, convert
+        return intermediate | None, lambda decoded: None if decoded is None else convert(decoded)
+    # A `tuple[Item, ...]` of such Structs is taken apart too. Everything else is shared whole.
     if get_origin(type_) is tuple and _is_unique(get_args(type_)[0]):
-        members, convert = _plan_struct(get_args(type_)[0], parts)
-        return list[members], lambda decoded: tuple(map(convert, decoded))  # type: ignore[valid-type]
+        intermediate, convert = _plan_struct(get_args(type_)[0], parts)
+        return list[intermediate], lambda decoded: tuple(map(convert, decoded))  # type: ignore[valid-type]
     return msgspec.Raw, parts.of(type_).value
 
 

@@ -17,32 +17,19 @@ SAME_RANGE = "restore this user's former lines in /etc/subuid and /etc/subgid"
 
 def restriction(spec: ClusterSpec) -> Restriction | None:
     """Return why the images and PVs with files of subordinate IDs are unusable, or None."""
-    volumes = [*spec.data_dir.glob("nodes/*/local-volumes/*")]
-    records = [*spec.image_store.glob("images/*.json")]
-    if os.geteuid() == 0 or not (volumes or records):
+    if os.geteuid() == 0:
         return None
-    from pybernetes.engine.host.volume_owners import has_real_ids
-    from pybernetes.linux.users import subordinate_ids
-
-    owners: set[int] = set()
-    has_files = False
-    with suppress(FileNotFoundError):  # the node has just removed one
-        has_files = any(b'-owners"' in record.read_bytes() for record in records)
-        real_volumes = [] if spec.runtime == "fake" else volumes
-        for volume in filter(has_real_ids, real_volumes):
-            has_files = True
-            with suppress(PermissionError):
-                owners.add(volume.stat().st_uid)
-                owners.update(file.lstat().st_uid for file in volume.iterdir())
-    if not has_files:
+    owners = _owners_of_subordinate_files(spec)
+    if owners is None:
         return None
     from pybernetes.engine.host import restrictions
+    from pybernetes.linux.users import subordinate_ids
 
     from .host_isolation import subordinate_id_restriction
 
-    first, count = map(int, subordinate_ids("/etc/subuid", os.geteuid()) or (0, 0))
-    is_in_range = all(first <= uid < first + count for uid in owners - {os.geteuid()})
-    if count and is_in_range:
+    first_uid, count = map(int, subordinate_ids("/etc/subuid", os.geteuid()) or (0, 0))
+    is_in_range = all(first_uid <= uid < first_uid + count for uid in owners - {os.geteuid()})
+    if count and is_in_range:  # the grant still fits, but the host may not let the user map it
         obstacle = restrictions.restriction(network=False) or subordinate_id_restriction()
     else:
         obstacle = Restriction("their range is gone or has changed", SAME_RANGE)
@@ -53,3 +40,28 @@ def restriction(spec: ClusterSpec) -> Restriction | None:
         f" deleted: {obstacle.cause}",
         obstacle.fix,
     )
+
+
+def _owners_of_subordinate_files(spec: ClusterSpec) -> set[int] | None:
+    """Return some UIDs that own files in PVs; None if no image or PV uses subordinate IDs.
+
+    Only the top level of each PV is examined, so the set is a sample, and may be empty.
+    """
+    volumes = [*spec.data_dir.glob("nodes/*/local-volumes/*")]
+    image_records = [*spec.image_store.glob("images/*.json")]
+    if not (volumes or image_records):
+        return None
+    from pybernetes.engine.host.volume_owners import has_real_ids
+
+    owners: set[int] = set()
+    uses_subordinate_ids = False
+    with suppress(FileNotFoundError):  # the node has just removed an image or a PV
+        # A record is JSON that names the image's layers. Those with such files end in "-owners".
+        uses_subordinate_ids = any(b'-owners"' in record.read_bytes() for record in image_records)
+        real_volumes = [] if spec.runtime == "fake" else volumes
+        for volume in filter(has_real_ids, real_volumes):
+            uses_subordinate_ids = True
+            with suppress(PermissionError):
+                owners.add(volume.stat().st_uid)
+                owners.update(file.lstat().st_uid for file in volume.iterdir())
+    return owners if uses_subordinate_ids else None

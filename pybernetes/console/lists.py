@@ -52,6 +52,7 @@ async def table(cluster: Cluster, params: Listing) -> AsyncGenerator[Json, None]
         raise MethodNotAllowed(f"{kind.name} cannot be listed")
     resource = kind.resource
     selection = Selection(kind, params.namespace if resource.namespaced else "")
+    # Lists of pods and nodes also show CPU and memory, which a task of the mirror polls.
     enrich = partial(_follow_usage, cluster, selection) if kind.name in usage.LISTED else None
     # Each row of an Event links to the object that it is about, which takes its resource name.
     all_kinds = (await cluster.kinds()).values() if kind.name in EVENTS else ()
@@ -81,7 +82,7 @@ async def _follow_usage(cluster: Cluster, selection: Selection, mirror: Mirror[R
     path = path_of(usage.LISTED[selection.kind.name], selection.namespace)
     rows = mirror.store
     while not mirror.is_complete:
-        await mirror.changes.after(mirror.changes.version)
+        await mirror.changes.after(mirror.changes.version)  # the next change
     while True:
         items: list[Json] = []
         try:

@@ -13,8 +13,8 @@ if TYPE_CHECKING:
     from cryptography import x509
 
 _BLOCK: Final = re.compile(
-    r"^-----BEGIN (.*)-----[ \t]*\r?\n"
-    r"((?:(?!-----(?:BEGIN|END) ).*\n)*)"
+    r"^-----BEGIN (.*)-----[ \t]*\r?\n"  # the type
+    r"((?:(?!-----(?:BEGIN|END) ).*\n)*)"  # the content: all lines up to the next marker
     r"-----END \1-----[ \t]*\r?$",
     re.MULTILINE,
 )
@@ -47,6 +47,7 @@ class Block:
 def blocks(text: str) -> Iterator[Block]:
     """Yield the well-formed blocks."""
     for kind, content in _BLOCK.findall(text):
+        # Header lines (`Name: value`) may precede the base64 text, which has no colon.
         _, colon, rest = content.rpartition(":")
         body = rest.partition("\n")[2] if colon else rest  # the lines after the last header
         try:

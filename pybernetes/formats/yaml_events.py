@@ -2,6 +2,11 @@
 
 The parser is libyaml. Values are built and counted here in one pass: PyYAML's own constructor is
 several times slower and limits neither depth nor alias expansion.
+
+The parser reports `a: [1]` as the events MappingStart, Scalar, SequenceStart, Scalar, SequenceEnd
+and MappingEnd. A "tag" is a value's YAML type. A "plain" scalar has no quotes, and its text decides
+its tag. The module first teaches PyYAML how Kubernetes decides that. Then come the entry points,
+`_Builder`, which turns events into values, and the search for duplicate keys.
 """
 
 import codecs
@@ -71,6 +76,7 @@ _Dumper.yaml_implicit_resolvers = {
 _PATTERNS: Final = {
     tag: pattern for entries in _Loader.yaml_implicit_resolvers.values() for tag, pattern in entries
 }
+"""By tag, the pattern that the text of a scalar must match."""
 _CONSTRUCTED: Final = frozenset(f"{_TAG}{name}" for name in ("bool", "float", "int", "null"))
 """The tags of scalars that PyYAML's constructors convert for us."""
 _STR = f"{_TAG}str"
@@ -105,10 +111,14 @@ class _BlockDumper(_Dumper):
 _BlockDumper.add_representer(str, _BlockDumper.represent_text)
 _OTHER_BREAKS: Final = re.compile("[\r\x85\u2028\u2029]")
 _UNFOLDED: Final = -1
+"""The line width at which libyaml never folds a long string."""
 
 
 def dump(value: Any, *, sort_keys: bool, for_editing: bool = False) -> str:
-    """Return a value as YAML."""
+    """Return a value as YAML.
+
+    `for_editing` keeps long lines whole, and writes text as `|` blocks.
+    """
     dumper = _BlockDumper if for_editing else _Dumper
     width = _UNFOLDED if for_editing else None
     return str(
@@ -270,7 +280,8 @@ def duplicate_keys(text: bytes) -> list[str]:
 def _duplicates(text: bytes) -> Iterator[str]:
     open_collections: list[_Keys | None] = []  # None stands for a sequence
     for count, event in enumerate(iter(yaml.CSafeLoader(text).get_event, None)):
-        # JSON can hide large values under duplicate keys
+        # The limits are checked again: a text that was parsed as JSON has had only the last value
+        # of each duplicate key counted.
         if count > _EVENTS_MAX or len(open_collections) > DEPTH_MAX:
             yield f"line {_line(event)}: too many or too deeply nested values in duplicate keys"
             return

@@ -22,9 +22,10 @@ def set_process_title(name: str, command: str) -> None:
     byte is not zero. Source: Linux fs/proc/base.c, get_mm_cmdline. A longer title is truncated.
     The command line stays as it is if that memory cannot be found.
     """
-    if not IS_LINUX:  # there, `forks.run_as` sets the title
+    if not IS_LINUX:  # on macOS, `forks.run_as` sets the title
         return
-    # OpenSSL and child processes read the environment from that memory. putenv makes a copy.
+    # The title may overwrite the original environment, which OpenSSL and child processes still
+    # read. putenv moves each variable to a copy.
     for variable, value in os.environb.items():
         if variable:  # exec allows an empty name, and putenv does not
             os.putenv(variable, value)

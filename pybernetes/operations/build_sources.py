@@ -1,4 +1,8 @@
-"""Chooses where a build finds its base images: as the cluster's nodes would."""
+"""Tells `pybernetes build` where to find base images: where the cluster's nodes would.
+
+The places are the images that the user has built, those that the cluster has, and registries, with
+the nodes' mirrors and logins. A `spec` of None means a build without a cluster.
+"""
 
 import os
 from collections.abc import Mapping
@@ -33,6 +37,7 @@ def open_image_sources(spec: ClusterSpec | None, *, always_pull: bool) -> ImageS
 
 
 def _registry_sources(spec: ClusterSpec | None, *, always_pull: bool) -> ImageSources:
+    """Return the registry settings of the node agents, from their variables and a kind config."""
     env = dict(os.environ)
     if spec:
         env.update(spec.environment)

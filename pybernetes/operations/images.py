@@ -2,6 +2,9 @@
 
 The nodes' runtime decides how: `docker load` for "docker", `ctr images import` for "cri", and our
 own image store for "process".
+
+A local image is a `BuiltImage`, from `pybernetes build`, or an `EngineImage`, which is in Docker or
+Podman. `name` is the new name from `--as`; if it is empty, the image keeps its own names.
 """
 
 import asyncio
@@ -54,7 +57,7 @@ def load_image(
             names = _load_archive(spec, runtime, expand(source), name)
         elif image := _choose_local_image(spec, runtime, source, report):
             names = _load_local_image(spec, runtime, image, name)
-        elif may_be_file and expand(source).exists():  # so the error says what it lacks
+        elif may_be_file and expand(source).exists():  # not an archive; the attempt explains why
             names = _load_archive(spec, runtime, expand(source), name)
         elif may_be_file:
             raise ClusterError(local_images.describe_missing(source))
@@ -94,6 +97,10 @@ def _choose_local_image(
 def _load_local_image(
     spec: ClusterSpec, runtime: str, image: BuiltImage | EngineImage, name: str
 ) -> list[str]:
+    """Load a local image, through an archive unless the runtime can use it in place.
+
+    Returns its names in the cluster.
+    """
     if isinstance(image, EngineImage) and image.engine == runtime:
         return _tag_in_docker([image.name], name)
     if isinstance(image, BuiltImage) and runtime == "process":
@@ -148,7 +155,9 @@ def _load_archive(spec: ClusterSpec, runtime: str, archive: Path, name: str) -> 
     match runtime:
         case "docker":
             output = run_tool("docker", "load", "--quiet", "--input", str(archive))
-            return _tag_in_docker([line.partition(": ")[2] for line in output.splitlines()], name)
+            # Each line is "Loaded image: NAME" or "Loaded image ID: ID".
+            loaded = [line.partition(": ")[2] for line in output.splitlines()]
+            return _tag_in_docker(loaded, name)
         case "cri":
             return _import_with_ctr(spec, archive)
     return _unpack(spec, archive, name)
@@ -236,6 +245,7 @@ def _import_with_ctr(spec: ClusterSpec, archive: Path) -> list[str]:
     command = (*ctr_images(spec), "import")
     flags = ["--local"] if "--local" in run_tool(*command, "--help") else []  # 1.6 lacks it
     output = run_tool(*command, *flags, str(archive))
+    # Each image has a line "unpacking NAME (DIGEST)...".
     return [line.split()[1] for line in output.splitlines() if "unpacking" in line]
 
 

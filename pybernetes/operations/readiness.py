@@ -37,7 +37,7 @@ def wait_ready(
             print(f"  {time.monotonic() - started_s:5.2f} s  {text}", flush=True)
 
     for status in control.statuses(spec, timeout_s):
-        if spec.machine:  # it may be fenced at any time
+        if spec.machine:  # a multi-machine cluster may shut this machine out at any time
             local.require_member(load(spec.data_dir) or spec)
         for process in status["processes"]:
             name = process["name"]
@@ -45,7 +45,7 @@ def wait_ready(
             if process["state"] == "ready":
                 report(name, f"{name} is ready")
             elif attempts >= ATTEMPTS_MAX:
-                local.require_member(spec)
+                local.require_member(spec)  # if this raises, it is the better explanation
                 raise _give_up(spec, process, new_supervisor)
         for node in status["nodes_ready"]:
             display_name = spec.machine if spec.machine and node == "node-1" else node
@@ -54,7 +54,7 @@ def wait_ready(
             return
     # The statuses end only when the supervisor exits.
     if new_supervisor is not None and not run_dir.running_pids(spec.run):
-        launch.forget(spec)
+        launch.forget(spec)  # nothing runs, so the cluster counts as down again
     local.require_member(spec)
     log = spec.logs / "supervisor.log"
     line = last_line(log)

@@ -7,6 +7,13 @@ Each type gets one encoder, a closure that is built on first use. It holds a lis
 of each field when absent, copies that list, and overwrites the entries of the fields that are
 present. A head is what precedes a field's value: its tag, and in `_heads` also its length.
 
+For example, a type with the non-pointer strings `name = 1` and `value = 2` has the list
+`[0a 00, 12 00]`: two tags, each with the length 0. Encoding `{"value": "x"}` replaces the second
+entry, and joins the list to `0a 00 12 01 78`.
+
+A type with `Type.json` set has a special "form" in JSON, such as a Quantity, which is a string
+there. `wire_forms` encodes those.
+
 Source: Kubernetes staging/src/k8s.io/api/core/v1/generated.pb.go.
 """
 
@@ -25,6 +32,8 @@ from .wire_parts import BYTES, FIELD_1, FIELD_2, FIXED64, VARINT, delimited, tag
 _Encoder = Callable[[Any], bytes]
 _Slot = tuple[int, _Encoder, tuple[bytes, ...] | None]
 """A field's index in the output, its encoder, and for a string its `_heads`."""
+_Inlined = tuple[int, bytes, frozenset[str], _Encoder]
+"""A struct whose fields JSON puts into the parent: its index, tag, JSON names and encoder."""
 
 ONE_BYTE_LENGTHS: Final = 128
 """Lengths below this take one byte."""
@@ -46,9 +55,8 @@ def encoder(type_: Type) -> _Encoder:
         return FORMS_ENCODED[type_.json](type_, encoder)
     slots: dict[str, _Slot] = {}
     absent: list[bytes] = []
-    # For each inlined struct: its index in the output, its tag, its JSON names and its encoder.
-    inlined: list[tuple[int, bytes, frozenset[str], _Encoder]] = []
-    is_ready = False
+    inlined: list[_Inlined] = []
+    is_ready = False  # the tables are filled on first use, because a type may contain itself
 
     def run(tree: Json) -> bytes:
         nonlocal is_ready
@@ -91,8 +99,9 @@ def _fill_tables(
     type_: Type,
     slots: dict[str, _Slot],
     absent: list[bytes],
-    inlined: list[tuple[int, bytes, frozenset[str], _Encoder]],
+    inlined: list[_Inlined],
 ) -> None:
+    """Fill the three empty tables of a type's encoder, in the order of the field numbers."""
     for index, field in enumerate(sorted(type_.own_fields, key=lambda field: field.number)):
         absent.append(_encode_absent(type_, field))
         if field.inline and field.type is not None:
@@ -108,13 +117,14 @@ def _encode_absent(type_: Type, field: Field) -> bytes:
     """Return the encoding of an unset field."""
     if not field.single or field.inline or (type_.name, field.json) in _ADDED_LATER:
         return b""
-    if field.type is not None:
-        if field.value:
-            zero = encoder(field.type)({}) if not field.type.json else _ZERO_FORMS[field.type.json]
+    if field.type is not None:  # a message
+        if field.value:  # not a pointer in Go
+            form = field.type.json
+            zero = _ZERO_FORMS[form] if form else encoder(field.type)({})
             return tag(field.number, BYTES) + delimited(zero)
         is_by_value = (type_.name, field.json) in _HELD_BY_VALUE
         return tag(field.number, BYTES) + b"\0" if is_by_value else b""
-    if field.presence or field.scalar is Scalar.BYTES:
+    if field.presence or field.scalar is Scalar.BYTES:  # nil in Go
         return b""
     return _ZERO_ITEMS[field.scalar](field.number)
 
@@ -153,10 +163,8 @@ def _field_encoder(field: Field) -> _Encoder:
 
 def _map_encoder(field: Field) -> _Encoder:
     head = tag(field.number, BYTES)
-    item = _item_encoder(
-        field, number=2
-    )  # an entry is a message: the key is field 1, the value field 2
-
+    # An entry is a message: the key is field 1, and the value is field 2.
+    item = _item_encoder(field, number=2)
     if field.scalar is Scalar.STRING:
         return _string_map_encoder(head)
 

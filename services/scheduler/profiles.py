@@ -20,7 +20,7 @@ PLUGINS: Final = "pybernetes.scheduler_plugins"
 
 def profiles_of(config: Config, settings: Settings, cluster: Cluster) -> tuple[Profile, ...]:
     """Build a scheduler's profiles. Raises ConfigError naming the invalid field."""
-    ignored = frozenset(
+    ignored_resources = frozenset(
         resource.name
         for extender in settings.extenders
         for resource in extender.managed_resources
@@ -32,7 +32,7 @@ def profiles_of(config: Config, settings: Settings, cluster: Cluster) -> tuple[P
         named_settings = msgspec.structs.replace(profile_settings, scheduler_name=name)
         try:
             plugins = dict(_load_out_of_tree(named_settings))
-            profiles.append(profile_of(cluster, named_settings, plugins, ignored))
+            profiles.append(profile_of(cluster, named_settings, plugins, ignored_resources))
         except ValueError as error:
             raise ConfigError(f"--config {config.config}: profiles[{index}].{error}") from error
     return tuple(profiles)
@@ -43,13 +43,14 @@ def _load_out_of_tree(settings: ProfileSettings) -> Iterator[tuple[str, OutOfTre
 
     Raises ValueError if one fails to load.
     """
-    paths = {name: path for name, _, path in settings.plugins.named() if name not in POINTS}
-    if not paths:
+    # `POINTS` has the built-in plugins. A path says where the configuration names a plugin.
+    field_paths = {name: path for name, _, path in settings.plugins.named() if name not in POINTS}
+    if not field_paths:
         return
     from importlib.metadata import entry_points  # scans all installed packages
 
     for entry in entry_points(group=PLUGINS):
-        if entry.name not in paths:
+        if entry.name not in field_paths:
             continue
         args: Any = settings.args.get(entry.name, {})
         try:
@@ -57,4 +58,6 @@ def _load_out_of_tree(settings: ProfileSettings) -> Iterator[tuple[str, OutOfTre
             yield entry.name, OutOfTreePlugin(entry.name, plugin)
         except Exception as error:
             detail = f'"{entry.name}" ({entry.value}): {type(error).__name__}: {error}'
-            raise ValueError(f"plugins.{paths[entry.name]}: Invalid value: {detail}") from error
+            raise ValueError(
+                f"plugins.{field_paths[entry.name]}: Invalid value: {detail}"
+            ) from error

@@ -3,7 +3,9 @@
 `pods` calls `check` for each container. A container that cannot start at all is passed on to
 `start_errors`, and one that runs to `probes`.
 
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault.
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. A
+`ContainerRun` is a container with its pod and status, and `end` is its latest termination. The
+"tracer" emulates containers on hosts that forbid user namespaces, and its limits can fail them.
 """
 
 import signal
@@ -74,9 +76,9 @@ def check(inquiry: Inquiry, run: ContainerRun) -> Cause | None:
     if end is not None and not _has_recovered(inquiry, run, end):
         if conflict := shared_ports.check(inquiry, run, end):
             return conflict
-        is_failed = end.reason in ("OOMKilled", *_START_REASONS)
+        is_reported_at_once = end.reason in ("OOMKilled", *_START_REASONS)
         if (
-            is_failed
+            is_reported_at_once
             or _is_crash_looping(inquiry, run, end)
             or probes.check_killed(inquiry, run, end)
         ):
@@ -122,6 +124,20 @@ def _cause_of_exit(inquiry: Inquiry, run: ContainerRun, end: ContainerStateTermi
         return _out_of_memory(inquiry, run)._replace(evidence=restarts, log=log)
     if probe_failure := probes.check_killed(inquiry, run, end):
         return probe_failure._replace(evidence=[*probe_failure.evidence, *restarts], log=log)
+    return _cause_of_exit_code(inquiry, run, end, restarts, log)
+
+
+def _cause_of_exit_code(
+    inquiry: Inquiry,
+    run: ContainerRun,
+    end: ContainerStateTerminated,
+    restarts: list[str],
+    log: LogRequest,
+) -> Cause:
+    """Explain an exit by its code and message. `restarts` is the evidence about earlier exits."""
+    pod = run.pod
+    container = run.container
+    ref = Ref.of(pod)
     code = end.exit_code
     meaning = _EXIT_CODES.get(code) or _SIGNALS.get(code)
     exit_text = f"with code {code}" + (f" ({meaning})" if meaning else "")
@@ -130,13 +146,13 @@ def _cause_of_exit(inquiry: Inquiry, run: ContainerRun, end: ContainerStateTermi
     if message:
         evidence.append(f"Termination message: {message}")
     flags = ["-c", container.name]
-    if is_running:
+    if log.previous:
         flags.append("--previous")
     next_steps = steps.kubectl("Look for the error in the container's log", "logs", ref, *flags)
-    limit = tracer.reported_limit(inquiry, pod, container.name, end.started_at)
-    if code and limit:
-        evidence.append(f"{limit.text}, because {limit.restriction.cause}.")
-        next_steps = tracer.steps_to_avoid_tracer(limit.restriction)
+    tracer_limit = tracer.reported_limit(inquiry, pod, container.name, end.started_at)
+    if code and tracer_limit:
+        evidence.append(f"{tracer_limit.text}, because {tracer_limit.restriction.cause}.")
+        next_steps = tracer.steps_to_avoid_tracer(tracer_limit.restriction)
     if _will_not_restart(run):
         return Cause(
             reason="ContainerFailed",

@@ -9,6 +9,7 @@ states are reported only if the user asked about that object (`wants_details`).
 """
 
 from collections.abc import Iterator
+from datetime import datetime
 from ipaddress import IPv4Address, ip_network
 from typing import Final
 
@@ -63,29 +64,8 @@ def check(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
     """Yield the faults of an Ingress itself. Its Services are examined separately."""
     snapshot = inquiry.snapshot
     ref = Ref.of(ingress)
-    report_after = creation_time(ingress) + APPLY_GRACE
-    classes = snapshot.list(IngressClass)
-    class_name = ingress_controller.class_name(ingress)
-    has_classes = snapshot.has_read(IngressClass)
-    if (
-        has_classes
-        and class_name != CLASS
-        and any(ingress_controller.missing_class(ingress, classes))
-    ):
-        root = Ref.to(IngressClass.resource, "", class_name)
-        choices = abbreviate([CLASS, *(other.metadata.name for other in classes)])
-        summary = (
-            f'IngressClass "{class_name}" does not exist, so no controller serves {ref.title}.'
-        )
-        advice = f"Create the class, or set ingressClassName to one of {choices}"
-        next_steps = steps.kubectl(advice, "edit", ref)
-        yield Cause(
-            reason="IngressClassNotFound",
-            summary=summary,
-            chain=(ref, root),
-            next_steps=next_steps,
-            report_after=report_after,
-        )
+    report_after = creation_time(ingress) + APPLY_GRACE  # what it needs may be applied after it
+    yield from _check_class(inquiry, ingress, report_after)
     is_builtin = ingress_problems.is_builtin(snapshot, ingress)
     causes = [
         cause
@@ -101,9 +81,35 @@ def check(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
     causes += _check_unread_secrets(inquiry, ingress)
     if is_builtin:
         causes += _check_source_ranges(inquiry, ingress)
-    yield from (
-        cause._replace(report_after=max(report_after, cause.report_after)) for cause in causes
+    for cause in causes:
+        yield cause._replace(report_after=max(report_after, cause.report_after))
+    yield from _check_address(inquiry, ingress, report_after)
+
+
+def _check_class(inquiry: Inquiry, ingress: Ingress, report_after: datetime) -> Iterator[Cause]:
+    """Yield a cause if the Ingress names an IngressClass that does not exist."""
+    snapshot = inquiry.snapshot
+    classes = snapshot.list(IngressClass)
+    class_name = ingress_controller.class_name(ingress)
+    if not snapshot.has_read(IngressClass) or class_name == CLASS:  # CLASS is the built-in one
+        return
+    if not any(ingress_controller.missing_class(ingress, classes)):
+        return
+    ref = Ref.of(ingress)
+    choices = abbreviate([CLASS, *(other.metadata.name for other in classes)])
+    advice = f"Create the class, or set ingressClassName to one of {choices}"
+    yield Cause(
+        reason="IngressClassNotFound",
+        summary=f'IngressClass "{class_name}" does not exist, so no controller serves {ref.title}.',
+        chain=(ref, Ref.to(IngressClass.resource, "", class_name)),
+        next_steps=steps.kubectl(advice, "edit", ref),
+        report_after=report_after,
     )
+
+
+def _check_address(inquiry: Inquiry, ingress: Ingress, report_after: datetime) -> Iterator[Cause]:
+    """Yield why an Ingress has no address, if it has none."""
+    ref = Ref.of(ingress)
     if not ingress.status.load_balancer.ingress:
         summary = f"{ref.title} has no address"
         next_steps = steps.kubectl("Check the Ingress's events", "describe", ref)
@@ -229,16 +235,16 @@ def _check_backend(
     inquiry: Inquiry, ref: Ref, backend: IngressServiceBackend, *, is_builtin: bool
 ) -> Iterator[Cause]:
     """Yield why one backend of the Ingress `ref` is unreachable: its Service, port or a policy."""
-    root = Ref.to(Service.resource, ref.namespace, backend.name)
+    service_ref = Ref.to(Service.resource, ref.namespace, backend.name)
     service = inquiry.snapshot.get(Service, ref.namespace, backend.name)
     if service is None:
-        if inquiry.snapshot.is_absent(root):
+        if inquiry.snapshot.is_absent(service_ref):
             advice = "Create the Service, or correct the Ingress's backend"
             next_steps = steps.kubectl_get(advice, ref.namespace, "services")
             yield Cause(
                 reason="ServiceNotFound",
-                summary=f'Service "{root.name}" does not exist.',
-                chain=(ref, root),
+                summary=f'Service "{service_ref.name}" does not exist.',
+                chain=(ref, service_ref),
                 next_steps=next_steps,
             )
         return
@@ -254,12 +260,14 @@ def _check_backend(
     ports = abbreviate(
         f"{port.port} ({port.name})" if port.name else str(port.port) for port in service.spec.ports
     )
-    summary = f"An Ingress routes to TCP port {backend_port}, which {root.title} does not have."
+    summary = (
+        f"An Ingress routes to TCP port {backend_port}, which {service_ref.title} does not have."
+    )
     next_steps = steps.kubectl("Correct the backend's port", "edit", ref)
     yield Cause(
         reason="ServicePortNotFound",
         summary=summary,
-        chain=(ref, root),
+        chain=(ref, service_ref),
         evidence=[f"The Service's ports: {ports or 'none'}."],
         next_steps=next_steps,
     )

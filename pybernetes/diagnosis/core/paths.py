@@ -72,16 +72,20 @@ def dependents_of(inquiry: Inquiry, ref: Ref) -> tuple[Path, frozenset[Ref]]:
 
 
 def _find_dependents(inquiry: Inquiry, obj: Any) -> tuple[Path, frozenset[Ref]]:
+    """Compute the result of `dependents_of`: the frontends lead to the object through its
+    owners.
+    """
     snapshot = inquiry.snapshot
     meta = obj.metadata
     owners = inquiry.owners(obj)
+    # A terminating object gets no traffic, but it holds up the deletion of its namespace.
     if meta.deletion_timestamp is not None:
         namespace = snapshot.get(Namespace, "", meta.namespace)
         if namespace is not None and namespace.metadata.deletion_timestamp is not None:
             owners = (Ref.of(namespace), *owners)
         return owners, frozenset(owners)
     frontends = [*_frontends(inquiry, obj)]
-    longest = min(frontends, key=lambda path: (-len(path), path), default=())
+    longest = min(frontends, key=lambda path: (-len(path), path), default=())  # ties: the lowest
     return (*longest, *owners), frozenset(owners).union(*frontends)
 
 

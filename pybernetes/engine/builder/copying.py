@@ -6,6 +6,10 @@
     an archive, for ADD     its content
     a URL, a here-document  a new file
 
+The `origin` is the tree of files that is copied from: the build context, or another stage or image.
+Nothing is written here: each file is yielded as a `Member` of the layer's tar archive. A
+`Placement` knows the image so far, and gives each file its path, owner and mode.
+
 Source: Dockerfile reference; the behaviour of BuildKit.
 """
 
@@ -101,7 +105,10 @@ class _Copier:
         yield from tree_copy.copy(resolved, node, self._placement.path_for_file(name))
 
     def _copy_with_parents(self, source: str) -> Iterator[Member]:
-        """Copy the directory before the pivot, without all that the rest does not match."""
+        """Copy a source for `COPY --parents`.
+
+        For `src/./a/*.txt`, this copies the content of `src`, and excludes all except `a/*.txt`.
+        """
         if PIVOT not in source:
             source = PIVOT + source
         directories, _, rest = source.partition(PIVOT)

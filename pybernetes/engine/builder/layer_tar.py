@@ -1,4 +1,4 @@
-"""Turns the members of a new layer into a tar stream, and hashes them for the cache."""
+"""Turns the files of a new image layer into a tar stream, and hashes them for the build cache."""
 
 import hashlib
 from collections.abc import Iterator
@@ -66,7 +66,10 @@ class LayerTar:
 
 
 def _identity_of(header: TarInfo) -> bytes:
-    """Return what counts of a header. Another layout would make every stored step a miss."""
+    """Return the fields of a header that go into the layer's digest.
+
+    The format must stay the same: a change would invalidate every entry of the build cache.
+    """
     fields = (
         header.name,
         header.type,

@@ -47,7 +47,10 @@ def read_trees(
 
 
 def _prepend_to_filename(error: OSError, path: Path) -> None:
-    """Build an error's path on the way up. A system call's own name for the file is dropped."""
+    """Put `path` in front of an error's `filename`, as the error passes each directory level.
+
+    A `filename` that is not a Path comes from a system call, and is replaced.
+    """
     if isinstance(error.filename, Path):
         error.filename = path / error.filename
     else:
@@ -64,7 +67,10 @@ class _PinnedFile:
 
     @contextmanager
     def allow_reading(self) -> Iterator[None]:
-        """Add the mode bits that this process lacks. Keep the block brief: a kill leaves them."""
+        """Make an unreadable file readable for a block, by changing its mode.
+
+        Keep the block brief: if this process is killed in it, the file keeps the changed mode.
+        """
         missing_bits = _missing_bits(self.info)
         if not missing_bits or os.access(self.path, missing_bits >> OWNER_BITS_SHIFT):
             yield

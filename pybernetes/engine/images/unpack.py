@@ -1,8 +1,9 @@
-"""The program that unpacks one layer, in a process that can see only that layer.
+"""The program that unpacks one image layer, in a process that can see only that layer.
 
 It is started with a bare interpreter, and given a directory, a size limit, and whether to record
-owners for the tracer. It reads a tar archive, possibly compressed, from standard input. On success,
-it prints an `UnpackReport` as JSON. Otherwise it prints the error and exits with 1.
+the files' owners for the tracer (which emulates containers on hosts without namespaces). It reads
+a tar archive, possibly compressed, from standard input. On success, it prints an `UnpackReport` as
+JSON. Otherwise it prints the error and exits with 1.
 
 A layer is untrusted. `extraction.py` keeps every path inside the directory. As a second defence,
 the program first chroots there if the host allows that, and gives up what it does not need.
@@ -99,8 +100,9 @@ def _confine(directory: str) -> _Confinement:
     resource.setrlimit(resource.RLIMIT_AS, (MEMORY_BYTES_MAX, MEMORY_BYTES_MAX))
     sys.meta_path.clear()  # an import would run the layer's code
     kept = list(KEPT_CAPABILITIES)
-    # Without overlays, containers have a single user, which must own every file.
-    if capabilities.has(capabilities.SYS_ADMIN) and not is_sandboxed:
+    # Without overlay mounts, containers have a single user, which must own every file.
+    can_mount_overlays = capabilities.has(capabilities.SYS_ADMIN) and not is_sandboxed
+    if can_mount_overlays:
         kept += [capabilities.SYS_ADMIN, capabilities.CHOWN]
     capabilities.keep_now(kept)
     return confinement

@@ -37,6 +37,8 @@ from . import (
 
 CREATION_FIELDS = ("stores", *networks.FLAGS)
 """The fields that only a new cluster can choose."""
+
+# Headings and warnings for the user.
 CHANGED = "Besides pods, nodes, Services and their endpoints, these objects have new addresses:"
 RENAMED = "Pods have new UIDs, so these objects have new names:"
 LEFT = "These values were left alone, and may still mean the original's networks:"
@@ -58,6 +60,7 @@ def create(
     """
     _require_unused(directory)
     with restoring.open_archive(location) as file:
+        # First, adapt the settings and the store's records in memory.
         backup = archive.read(file, location)
         original, shared, _ = control_plane.decode(backup.control_plane, directory)
         spec = _spec_of_copy(original, name, overrides, backup)
@@ -66,14 +69,17 @@ def create(
         keys = takeover.restored_keys(backup.keys, spec, is_drill=False)
         report = _rewrite(keys, original, spec)
         pods_to_await = relocation.power_off(keys, spec)
-        keeps_directory = directory.exists() and load(directory) is None  # it may be a mount point
+        # Then write them. A failure must not remove a directory that the user has provided, which
+        # may be a mount point.
+        keeps_directory = directory.exists() and load(directory) is None
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
         with replacing.exclusive(directory), ExitStack() as on_failure:
-            _require_unused(directory)
+            _require_unused(directory)  # again, under the lock
             on_failure.callback(purge, directory, keeps_directory=keeps_directory)
             if load(directory) is not None:  # what an interrupted attempt has left
                 purge(directory, keeps_directory=True)
             preflight.check(replace(spec, simulated_config=""))
+            # If this process is killed, the marker tells the next attempt that it may start over.
             marker = progress.Progress(id="", archive=location, is_replacing=True, is_new=True)
             progress.write(directory, marker)
             sync_directory(directory)
@@ -81,17 +87,15 @@ def create(
             notes = unpack(spec, file, backup.parts)
             restoring.install(spec, shared, replace(backup, keys=keys))
             on_failure.pop_all()
+    for line in report:
+        print(line)
     if pods_to_await and not (spec.privileged or spec.has_rootless_network):
         notes.append(SHARED_NETWORK)
     if not backup.parts:
         notes.append("This is a backup, which has neither images nor the data of volumes.")
-    for line in report:
-        print(line)
-    for note in (
-        *notes,
-        *outside.listing(NOT_SAVED, outside.volumes(keys, spec)),
-        *outside.listing(FIXED_PORTS, outside.host_ports(keys, spec)),
-    ):
+    notes += outside.listing(NOT_SAVED, outside.volumes(keys, spec))
+    notes += outside.listing(FIXED_PORTS, outside.host_ports(keys, spec))
+    for note in notes:
         print(f"Warning: {note}")
     return pods_to_await, reservations
 
@@ -108,7 +112,10 @@ def _rewrite(keys: Sequence[KeyValue], original: ClusterSpec, spec: ClusterSpec)
 
 
 def unpack(spec: ClusterSpec, file: IO[bytes], places: parts.Places) -> list[str]:
-    """Fill a new data directory with volumes and images; return warnings. Raises ClusterError."""
+    """Fill a new data directory with volumes and images; return warnings. Raises ClusterError.
+
+    `places` says which parts the archive `file` has, and where they are in it.
+    """
     for number in spec.added_nodes:
         spec.added_nodes_dir.mkdir(exist_ok=True)
         (spec.added_nodes_dir / f"node-{number}").touch()
@@ -136,6 +143,7 @@ def _remove_images(store: Store, layers_before: set[str]) -> None:
 
 
 def _require_unused(directory: Path) -> None:
+    """Raise ClusterError if the directory has a cluster, other than an interrupted copy."""
     marker = progress.read(directory)
     is_interrupted = marker is not None and marker.is_new
     if not is_interrupted and load(directory) is not None:
@@ -170,9 +178,9 @@ def _spec_of_copy(
         spec = replace(spec, images="always")
     if original.privileged and not spec.privileged:
         spec = replace(spec, rootless_network=ISOLATED, runtime="process", no_masquerade="")
-    spec = replace(
-        spec, **{field: overrides[field] for field in overrides.keys() & CREATION_FIELDS}
-    )
+    creation_overrides = {field: overrides[field] for field in overrides.keys() & CREATION_FIELDS}
+    spec = replace(spec, **creation_overrides)
+    # The other flags are treated as if they changed an existing cluster.
     spec = reconcile(spec, replace(spec, **overrides), frozenset(overrides))
     if "images" in backup.parts and (spec.runtime != "process" or spec.images == "never"):
         raise ClusterError("--from: the archive's images need the process runtime, with images")

@@ -1,14 +1,18 @@
-"""The parts of a saved cluster: byte streams with its volumes and images, in Zstandard frames.
+"""Moves the volumes and images of a saved cluster into and out of its archive.
 
-Two programs pack and unpack them: the modules `volumes` and `images`. They are child processes,
-because a rootless user can read and own the files of all container users only in a user namespace.
-Each has two commands, and exits with the cause of a failure:
+A "part" is a named byte stream in the archive, such as `images`. It is stored as a series of
+"frames", which are compressed separately with Zstandard.
 
-- `pack DATA_DIR` prints frames, each after a line with its part and size.
-- `unpack DATA_DIR DESCRIPTOR` reads the frames' places in the open archive from standard input, and
-  prints warnings.
+Two programs pack and unpack the parts: the modules `volumes` and `images`. They are child
+processes, because a rootless user can read and own the files of all container users only in a user
+namespace. Each has two commands, and writes the cause of a failure to standard error:
 
-The parent calls `pack` and `unpack`. The programs use `main`, `emit` and `Source`.
+- `pack DATA_DIR` prints frames, each after a line with the name of its part and its size.
+- `unpack DATA_DIR DESCRIPTOR` reads frames from the archive that is open as DESCRIPTOR, and prints
+  warnings. Standard input tells it where the frames are (`Places`, as JSON).
+
+This module has both sides. The parent calls `pack` and `unpack`. The programs use `main`, `emit`
+and `Source`.
 """
 
 import os
@@ -127,7 +131,7 @@ def main(pack: Callable[[Path], None], unpack: Callable[[Path, Source], None]) -
 
 
 def end_with_parent(descriptor: int) -> None:
-    """Be killed with the parent, so that nothing still writes when its command is run again.
+    """Have this process killed when its parent ends, so that it cannot disturb a second attempt.
 
     `descriptor` is a pipe or socket to the parent, which shows whether it has ended already.
     """
@@ -152,7 +156,8 @@ def pack(program: str, data_dir: Path) -> Frames:
     with _run_program(program, f"cannot save the {program}", "pack", data_dir) as child:
         assert child.stdout is not None
         while header := child.stdout.readline().split():
-            yield header[0].decode(), child.stdout.read(int(header[1]))
+            part, size = header[:2]
+            yield part.decode(), child.stdout.read(int(size))
 
 
 def unpack(programs: Iterable[str], data_dir: Path, file: IO[bytes], places: Places) -> list[str]:

@@ -1,7 +1,11 @@
-"""Writes one archive: from a store that has a quorum, or from a stopped member's directory.
+"""Writes a cluster to an archive, for `pybernetes backup` and `pybernetes save`.
 
 `save` writes a backup, with the objects, CAs and settings. `save_whole` adds volumes and images,
 for `pybernetes save`. It pauses the containers that use a PV, so that objects and volumes agree.
+
+The objects are the keys of the store, our etcd. They come from the running store, or, as a `State`,
+from the directory of a stopped member (`read_offline`). Volumes and images are "parts": byte
+streams that child processes deliver in compressed "frames".
 """
 
 import asyncio
@@ -76,7 +80,8 @@ def save(spec: ClusterSpec, target: Destination, name: str, state: State | None 
 def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bool) -> Saved:
     """Write an archive that also has the volumes and images. Raises ClusterError or OSError.
 
-    Images come last: those that the objects name were there before, and do not change.
+    Images are saved after the containers have resumed: an image does not change, and those that
+    the objects name were there before.
     """
     if spec.machine:
         raise ClusterError("a multi-machine cluster cannot be saved; use `pybernetes backup`")
@@ -97,7 +102,7 @@ def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bo
         async with nullcontext(0) if is_down else freeze_volumes(spec) as paused:
             started_s = time.monotonic()  # it may have waited for another save
             await _copy_keys(spec, content, state)
-            _require_directories(spec, content.kept)
+            _require_directories(spec, content.records_for_outside)
             with closing(parts.pack("volumes", spec.data_dir)) as frames:
                 # Read in a thread, so that the event loop keeps the Freeze calls alive.
                 while frame := await in_thread(next, frames, None):
@@ -111,7 +116,7 @@ def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bo
         paused, paused_s = asyncio.run(copy(content))
         if is_down and run_dir.locked_by(spec.run) is not None:
             raise ClusterError("the cluster was started while it was being saved; try again")
-        unsaved = outside.volumes(content.kept, spec)
+        unsaved = outside.volumes(content.records_for_outside, spec)
         if runtime == "process":
             content.add_images(parts.pack("images", spec.data_dir))
         elif runtime in ("docker", "cri"):
@@ -123,8 +128,10 @@ def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bo
 def _require_directories(spec: ClusterSpec, keys: Iterable[KeyValue]) -> None:
     """Raise ClusterError if a PV has lost its directory, since a copy would start it empty."""
     live = {record.key for record in keys if b'"deletionTimestamp"' not in record.value}
+    # A node keeps a marker, named after the PV, for each PV whose directory has been used.
     for marker in spec.data_dir.glob(f"nodes/*/{provisioned.USED}/*"):
-        path = provisioned.root_of(marker.parents[1]) / marker.name
+        node_directory = marker.parents[1]
+        path = provisioned.root_of(node_directory) / marker.name
         if f"/registry/persistentvolumes/{path.name}".encode() in live and not path.exists():
             raise ClusterError(f"the PV directory {path} is missing; restore it, or delete its PVC")
 
@@ -148,12 +155,12 @@ def check_replaceable(target: Destination, name: str) -> str:
         return "An earlier file of that name could not be read; if there was one, it was replaced."
     if not head:
         return ""
-    if (time := archive.time_of(head)) is None:
+    if (backup_time := archive.time_of(head)) is None:
         raise ClusterError(
             f"{target.url(name)} exists and is not a backup archive; delete it,"
             " or choose another name"
         )
-    return f"It replaces the backup of {time}; name a directory to keep earlier backups."
+    return f"It replaces the backup of {backup_time}; name a directory to keep earlier backups."
 
 
 def read_offline(spec: ClusterSpec, *, warns: bool = True) -> Replayed:
@@ -184,7 +191,7 @@ class _Content:
         self._cleanup = ExitStack()
         self._key_count = 0
         self.leases: set[int] = set()
-        self.kept: list[KeyValue] = []
+        self.records_for_outside: list[KeyValue] = []
         """For `save_whole`: the records of pods, Services and PVs, which `outside` reads."""
         self.images: set[str] = set()
         """For a saved cluster, the images that its objects name."""
@@ -214,7 +221,9 @@ class _Content:
         self._key_count += len(keys)
         self.writer.add_page(keys)
         if self._format == archive.FORMAT_WITH_PARTS:
-            self.kept += (record for record in keys if record.key.startswith(outside.PREFIXES))
+            self.records_for_outside += (
+                record for record in keys if record.key.startswith(outside.PREFIXES)
+            )
             self.images.update(*(engine_images.named_in(record.value) for record in keys))
 
     def add_frame(self, subject: str, part: str, frame: bytes) -> None:

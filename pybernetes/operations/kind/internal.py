@@ -15,7 +15,9 @@ def kubeconfig_tree(spec: ClusterSpec, warn: Callable[[str], None]) -> Json:
     Raises ClusterError if there is no such address.
     """
     address = spec.api_endpoint
-    if address != spec.api_address and spec.runtime == "fake":
+    # Pods with a network of their own cannot reach the host's loopback, and use a node's IP.
+    is_node_ip = address != spec.api_address
+    if is_node_ip and spec.runtime == "fake":
         raise ClusterError("--internal: the runtime `fake` has no network for pods")
     if ip_address(address).is_loopback:
         if spec.privileged:
@@ -23,7 +25,7 @@ def kubeconfig_tree(spec: ClusterSpec, warn: Callable[[str], None]) -> Json:
                 f"--internal: the cluster has no node, so its API server listens only on {address},"
                 " which pods cannot reach"
             )
-        clients = "pods of rootless clusters" if address != spec.api_address else "its own pods"
+        clients = "pods of rootless clusters" if is_node_ip else "its own pods"
         warn(
             f"--internal: the cluster is rootless, so only the host and {clients} reach {address}."
             " For other pods and for Docker containers, set networking.apiServerAddress to an"

@@ -13,7 +13,11 @@ from pybernetes.primitives.dataclass import dataclass
 
 from . import config
 
-_IMAGE = re.compile(r"(?P<name>[^@]+):v?1\.(?P<minor>[0-9]{1,3})(?![^-.+_@])[^/]*")
+_IMAGE = re.compile(
+    r"(?P<name>[^@]+)"
+    r":v?1\.(?P<minor>[0-9]{1,3})"  # the tag starts with a version, as in ":v1.33"
+    r"(?![^-.+_@])[^/]*"  # it ends there, or goes on after a separator, as in ".1@sha256:..."
+)
 _KIND_IMAGE = re.compile(r"(.*/)?kindest/node")
 
 
@@ -34,7 +38,10 @@ class Choice:
     version: str
     feature_gates: str
     unmet: dict[str, str]
-    """The images whose version is not `version`, as `FIELD IMAGE`, each with its warning."""
+    """A warning for each image that does not name `version`.
+
+    A key has the setting and its image, such as `nodes[1].image kindest/node:v1.20.0`.
+    """
     warnings: list[str]
     """The warnings about all other settings."""
 
@@ -45,14 +52,13 @@ def choose(cluster: config.Cluster, image: str, default: Default) -> Choice:
     A version that cannot be emulated gets the nearest one that can.
     """
     images = {"--image": image} if image else _node_images(cluster)
-    patch_version = config.kubeadm_settings(cluster, config.api_server_node(cluster)).values.get(
-        "version"
-    )
+    kubeadm = config.kubeadm_settings(cluster, config.api_server_node(cluster))
+    patch_version = kubeadm.values.get("version")
     patched_minor = _minor_in_tag(f"kubernetes:{patch_version}")  # it has the syntax of a tag
     image_minors = map(_minor_in_tag, images.values())
     tagged_minor = next((minor for minor in image_minors if minor is not None), None)
     warnings = []
-    set_by = ""
+    set_by = ""  # the setting, other than an image, in which the user has named the version
     if tagged_minor is not None:
         minor = _nearest_supported(tagged_minor)
     elif patched_minor is not None:
@@ -66,11 +72,11 @@ def choose(cluster: config.Cluster, image: str, default: Default) -> Choice:
     unmet = {}
     for field, name in images.items():
         subject = f"{field} {name}"
-        named = _minor_in_tag(name)
-        if named is None and set_by:
+        named_minor = _minor_in_tag(name)
+        if named_minor is None and set_by:
             warnings.append(f"{subject} names no version: {set_by} chooses Kubernetes 1.{minor}")
-        elif named != minor:
-            unmet[subject] = _mismatch(subject, named, minor)
+        elif named_minor != minor:
+            unmet[subject] = _mismatch(subject, named_minor, minor)
         elif not _KIND_IMAGE.match(name):
             warnings.append(
                 f"{subject} only chooses the Kubernetes version: nodes do not run in an image"
@@ -96,8 +102,12 @@ def _node_images(cluster: config.Cluster) -> dict[str, str]:
 
 def minor_of(image: str) -> int | None:
     """Return the version in an image's tag, if it can be emulated."""
-    named = _minor_in_tag(image)
-    return named if named is not None and named == _nearest_supported(named) else None
+    named_minor = _minor_in_tag(image)
+    return (
+        named_minor
+        if named_minor is not None and named_minor == _nearest_supported(named_minor)
+        else None
+    )
 
 
 def _minor_in_tag(image: str) -> int | None:
@@ -110,15 +120,15 @@ def _nearest_supported(minor: int) -> int:
     return releases.nearest(f"1.{minor}")[0]
 
 
-def _mismatch(subject: str, named: int | None, minor: int) -> str:
+def _mismatch(subject: str, named_minor: int | None, minor: int) -> str:
     """Return the warning for a setting that does not name the cluster's version."""
-    if named is None:
+    if named_minor is None:
         return (
             f"{subject} is ignored, as it names no version: the cluster runs Kubernetes 1.{minor}"
         )
-    if _nearest_supported(named) == minor:
+    if _nearest_supported(named_minor) == minor:
         return (
-            f"{subject}: Kubernetes 1.{named} cannot be emulated."
+            f"{subject}: Kubernetes 1.{named_minor} cannot be emulated."
             f" The cluster runs 1.{minor}, the nearest version that can"
         )
     return f"{subject} is ignored: the cluster runs Kubernetes 1.{minor}"

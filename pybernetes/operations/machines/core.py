@@ -10,9 +10,12 @@ A record moves through these states:
     Member      -> MustRejoin   `register`: the cluster was restored on another machine
     MustRejoin  -> Joining      `admit`
 
-The epoch is a number that grows with each restore. A control-plane machine from an earlier epoch is
-unfenced until it has learned of the new one, and so has stopped its control plane. A subnet is the
-number of a /24 in the pod network. Most rules return `Changes`, which `roster.change` stores.
+Most rules return `Changes`, which `roster.change` stores. Terms:
+
+- The *epoch* is a number that grows each time that the cluster is restored from a backup.
+- After a restore, the former control-plane machines must stop serving. Such a machine is
+  *unfenced* until it has learned of the new epoch, and so has stopped its control plane.
+- A *subnet* is the number of a /24 in the pod network.
 """
 
 import hashlib
@@ -67,7 +70,7 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     epoch: int = 0
     """The epoch in which the machine last joined."""
     unfenced: str = ""
-    """The address of the machine's Machines service, until it acknowledges a higher epoch."""
+    """For an unfenced machine, the `host:port` at which to tell it of the new epoch; else empty."""
     awaits_node: bool = False
     """Whether the machine has joined, and its Node has not been seen yet."""
 
@@ -120,11 +123,11 @@ def register(machines: Machines, id: str, local_machine: Machine) -> Changes:
         if other_id == id or machine.epoch >= local_machine.epoch:
             continue
         is_same_address = machine.report.address == local_machine.report.address
-        is_server = machine.is_control_plane and not is_same_address
-        unfenced = f"{machine.report.address}:{machine.report.port}" if is_server else ""
+        must_be_fenced = machine.is_control_plane and not is_same_address
+        unfenced = f"{machine.report.address}:{machine.report.port}" if must_be_fenced else ""
         if is_same_address or machine.name == local_machine.name:
             changes[other_id] = Machine(name=machine.name, state=REMOVED, unfenced=unfenced)
-        elif is_server:
+        elif must_be_fenced:
             changes[other_id] = replace(machine, state=MUST_REJOIN, unfenced=unfenced)
     return changes
 
@@ -196,17 +199,17 @@ def admit(
 def replaced_by(machines: Machines, requested: Machine, nodes: Container[str]) -> list[str]:
     """Return the IDs of the machines whose name or address a new one may take.
 
-    Their Nodes have been deleted, so `nodes` must be newer than `machines`. A worker's token never
-    removes a control-plane machine.
+    Those are the machines whose Nodes have been deleted. `nodes` has the names of all Nodes, and
+    must have been read after `machines`. A worker never replaces a control-plane machine.
     """
-    return [
-        id
-        for id, machine in present(machines).items()
-        if _collides(requested, machine)
-        and (requested.is_control_plane or not machine.is_control_plane)
-        and not (machine.awaits_node or machine.state == JOINING)
-        and not any(name in nodes for name in machine.node_names)
-    ]
+    replaced = []
+    for id, machine in present(machines).items():
+        has_sufficient_role = requested.is_control_plane or not machine.is_control_plane
+        is_still_joining = machine.awaits_node or machine.state == JOINING
+        is_gone = not is_still_joining and not any(name in nodes for name in machine.node_names)
+        if _collides(requested, machine) and has_sufficient_role and is_gone:
+            replaced.append(id)
+    return replaced
 
 
 def node_seen(machines: Machines, id: str) -> Changes:

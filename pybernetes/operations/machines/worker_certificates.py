@@ -3,6 +3,9 @@
 A worker has no CA key, and its private keys never leave it. It regularly sends its public files:
 certificates or public keys, the CA bundle, and the state of the latest key rotation. The response
 has the files that it must replace.
+
+A key rotation replaces the CA in several phases, which the machines install one after the other.
+Its state names the current phase, and has a serial number that grows with each.
 """
 
 from collections.abc import Mapping
@@ -19,8 +22,8 @@ from .client import CA
 def renew(worker: ClusterSpec, id: str, files: Mapping[str, bytes]) -> dict[str, bytes]:
     """Return replacements for those of a worker's `files` that need one. Raises BadRequest.
 
-    `worker` is this machine's spec with the worker's name and subnet. An empty replacement asks
-    the worker for a new key.
+    `worker` is this machine's spec with the worker's name and subnet, and `id` identifies the
+    worker. An empty replacement asks the worker for a new key.
     """
     # The state is read first, so that the CA's files may be newer than it, but never older.
     state = rotation_state.load(worker)
@@ -31,20 +34,7 @@ def renew(worker: ClusterSpec, id: str, files: Mapping[str, bytes]) -> dict[str,
         return {}  # this machine's files are about to change to the rotation's next phase
     bundle = (worker.pki / CA).read_bytes()
     replacements = {} if files.get(CA) == bundle else {CA: bundle}
-    ca = issuer.make_ca(worker.pki)
-    lifetime = timedelta(seconds=worker.certificate_lifetime_s)
-    for subject in subjects.worker_certificates(worker, id):
-        name = f"{subject.file_name}.crt"
-        try:
-            old = files.get(name, b"")
-            if issuer.has_other_issuer(old, ca):  # its key may have leaked with the old CA's
-                pem: bytes | None = b""
-            else:
-                pem = issuer.reissue(ca, subject.user, subject.groups, subject.hosts, old, lifetime)
-        except ValueError as error:
-            raise BadRequest(f"{name} is not a certificate or a public key") from error
-        if pem is not None:
-            replacements[name] = pem
+    replacements |= _renew_certificates(worker, id, files)
     phase = rotation_state.encode(state) if state.serial else b""
     # The worker gets the new phase last, once it has all the keys and certificates for it.
     needs_new_key = not all(replacements.values())
@@ -52,6 +42,28 @@ def renew(worker: ClusterSpec, id: str, files: Mapping[str, bytes]) -> dict[str,
     if has_other_phase and not needs_new_key and not is_installing_phase:
         replacements[plan.ROTATION] = phase
     return replacements
+
+
+def _renew_certificates(
+    worker: ClusterSpec, id: str, files: Mapping[str, bytes]
+) -> dict[str, bytes]:
+    """Return the worker's new certificates by file name; empty for one that needs a new key."""
+    ca = issuer.make_ca(worker.pki)
+    lifetime = timedelta(seconds=worker.certificate_lifetime_s)
+    renewed = {}
+    for subject in subjects.worker_certificates(worker, id):
+        name = f"{subject.file_name}.crt"
+        old = files.get(name, b"")
+        try:
+            if issuer.has_other_issuer(old, ca):  # its key may have leaked with the old CA's
+                renewed[name] = b""
+                continue
+            pem = issuer.reissue(ca, subject.user, subject.groups, subject.hosts, old, lifetime)
+        except ValueError as error:
+            raise BadRequest(f"{name} is not a certificate or a public key") from error
+        if pem is not None:  # otherwise the old certificate is still good
+            renewed[name] = pem
+    return renewed
 
 
 def _serial(rotation: bytes) -> int:

@@ -1,7 +1,10 @@
-"""Encrypts and authenticates a phase of a key rotation, for the other control-plane machines.
+"""Encrypts and authenticates the state of a key rotation, for the other control-plane machines.
 
-The key is derived from the private key of the CA that signs in that phase. Only control-plane
-machines have that key, since the previous phase, so access to the Secret reveals no keys. After a
+A rotation replaces a cluster's keys in several phases (see `cluster.pki.phases`). Each phase, with
+its private keys, reaches the other machines through a Secret. It is "sealed" first, so that access
+to that Secret reveals no keys.
+The encryption key is derived from the private key of the CA that signs in that phase. Only
+control-plane machines have that key, and they have had it since the previous phase. After a
 rotation, the old CA's key can neither decrypt nor forge a phase.
 """
 
@@ -25,17 +28,17 @@ PURPOSE: Final = b"pybernetes key rotation 1"
 def seal(state: State) -> bytes:
     """Return a state with its files, encrypted."""
     nonce = os.urandom(NONCE_BYTES)
-    signing_key = blocks(state.files["ca.key"])[0]
+    signing_key = blocks(state.files["ca.key"])[0]  # the first PEM block signs
     return nonce + _cipher(signing_key).encrypt(nonce, rotation_state.encode(state), None)
 
 
 def unseal(sealed: bytes, ca_keys: str) -> State | None:
-    """Return the state; None if it was changed, or sealed with none of the keys (PEM)."""
+    """Decrypt a state; None if it was tampered with, or sealed with none of `ca_keys` (PEM)."""
     for key in blocks(ca_keys):
         with suppress(InvalidTag, ValueError):
             nonce = sealed[:NONCE_BYTES]
-            text = sealed[NONCE_BYTES:]
-            return rotation_state.decode(_cipher(key).decrypt(nonce, text, None))
+            ciphertext = sealed[NONCE_BYTES:]
+            return rotation_state.decode(_cipher(key).decrypt(nonce, ciphertext, None))
     return None
 
 

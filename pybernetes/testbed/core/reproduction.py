@@ -4,6 +4,26 @@ The input is a failed attempt: one run of a scenario with a planned fault, whose
 from runs without faults. The test uses the `pyb` fixture to perform the same steps and inject the
 same fault, and then asserts what the first difference violates. The functions here return Python
 source, as lines or as single expressions.
+
+An attempt has one activity for each step of the scenario; step 0 starts the operator under test.
+The fault begins before step `plan.first`, and ends after step `plan.last`. How it ends depends on
+the plan's kind:
+
+- downtime: the operator is down during these steps, and is then restarted.
+- late-watch: its watch events are held back, and are then delivered.
+- stale-view: it is restarted, and at first sees the objects as they were when the fault began.
+- all others disturb one request, for which the test waits.
+
+If an operator that is down during step 1 leaves a Secret behind, the test is:
+
+    operator = ...  # step 0
+    pyb.settle()
+    operator.kill()  # the fault begins
+    ...  # step 1
+    pyb.settle()
+    operator.restart()  # the fault ends
+    pyb.settle()
+    pyb.wait("secrets", "db", "delete", timeout_s=1)  # the assertion
 """
 
 import json
@@ -53,7 +73,9 @@ def reproduction(attempt: Attempt, difference: Difference, start: Start) -> list
                 step = [hold, *step, SETTLE, set_fault, "held.discard()"]
             else:
                 lines.append(set_fault)
-        save_uids = [f"uids = {uids}"] if number == attempt.previous and is_recreated else []
+        # A recreated object shows by its UID, so the test saves the UIDs while they are right.
+        is_last_correct_step = number == attempt.previous
+        save_uids = [f"uids = {uids}"] if is_last_correct_step and is_recreated else []
         if number == plan.last:
             lines += _last_step(attempt, step, save_uids, start.namespace)
         else:
@@ -62,12 +84,17 @@ def reproduction(attempt: Attempt, difference: Difference, start: Start) -> list
         lines.append(f"assert {uids} == uids")
     else:
         lines += _assertion(difference, start.namespace, math.ceil(attempt.waited_s) or 1)
+    return _imports_for(lines) + lines
+
+
+def _imports_for(lines: list[str]) -> list[str]:
+    """Return the import statements that these lines of code need."""
     imports = []
     for function in _FUNCTIONS:
         if any(f"{function}(" in line for line in lines):
             module, _, _ = function.partition(".")
             imports.append(f"import {module}")
-    return imports + lines
+    return imports
 
 
 def _fault_statement(attempt: Attempt, namespace: str) -> str:
@@ -80,7 +107,10 @@ def _fault_statement(attempt: Attempt, namespace: str) -> str:
 
 
 def _wait_for_probes(activity: Activity) -> list[str]:
-    """Return the lines that wait for the probe delays, which only an exploration skips."""
+    """Return the lines that wait out the initialDelaySeconds of a step's pods.
+
+    `pybernetes explore` skips these delays, but a test does not.
+    """
     pods = (
         change.new for change in activity.changes if change.key.resource == "pods" and change.new
     )
@@ -146,7 +176,7 @@ def _namespace_flag(namespace: str) -> str:
 
 
 def literal(value: object, namespace: str) -> str:
-    """Return a value as code, in which a test's random namespace is that of the new test."""
+    """Return a value as code, with `pyb.namespace` in place of the explored run's namespace."""
     text = repr(value) if isinstance(value, bool) else json.dumps(value, ensure_ascii=False)
     if not namespace:
         return text
@@ -204,19 +234,22 @@ def _predicate(difference: Difference) -> str:
     values, is_list = _value_expression(difference.path)
     if is_observed_generation(difference.path):
         return f'o["metadata"]["generation"] {"in" if is_list else "=="} {values}'
+    # Assert that one of the differing values (JSON texts) occurs as often as without the fault.
     for text in (*difference.expected, *difference.found):
         if MASK in text:  # a part of the value differs from run to run
             continue
         value = json.loads(text)
-        count = difference.reference.count(text)
+        expected_count = difference.reference.count(text)
         is_line_of_text = isinstance(value, str) and value.endswith("\n")
         if is_line_of_text:
             whole_text = f'"\\n".join(filter(None, {values}))' if is_list else f'({values} or "")'
-            return f"{whole_text}.splitlines().count({_plain_literal(value[:-1])}) == {count}"
+            return (
+                f"{whole_text}.splitlines().count({_plain_literal(value[:-1])}) == {expected_count}"
+            )
         if is_list:
-            return f"{values}.count({_plain_literal(value)}) == {count}"
-        if count or difference.expected:
-            return f"{values} {'==' if count else '!='} {_plain_literal(value)}"
+            return f"{values}.count({_plain_literal(value)}) == {expected_count}"
+        if expected_count or difference.expected:
+            return f"{values} {'==' if expected_count else '!='} {_plain_literal(value)}"
     # No value can be quoted, so the condition is about the field's presence.
     if is_list:
         return f"any({values})" if difference.expected else f"not any({values})"
@@ -228,7 +261,11 @@ def _plain_literal(value: object) -> str:
 
 
 def _value_expression(path: Path) -> tuple[str, bool]:
-    """Return an expression for the value at a path, and whether it is a list of all such values."""
+    """Return an expression for the value at a path, and whether it is a list of all such values.
+
+    The path `("spec", "replicas")` gives `o.get("spec", {}).get("replicas")`. A path that leads
+    through the items of a list gives a list comprehension.
+    """
     value = "o"
     loops: list[str] = []
     for index, part in enumerate(path):

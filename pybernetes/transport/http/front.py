@@ -86,7 +86,9 @@ class Front:
         self.handler = handler
         self.limits = limits or HttpLimits()
         self.anonymous = AnonymousConnections(self.limits.anonymous_max)
+        """The connections that have not authenticated, which must not crowd out the others."""
         self.date_line = b""
+        """The current Date header, formatted once for all responses."""
         self.port = 0
         self._tasks = tasks
         self._clock = clock
@@ -101,6 +103,7 @@ class Front:
         self._http2_limits = http2_limits or Limits()
         self._server: Listener | None = None
         self._sweeper: asyncio.Task[None] | None = None
+        """The task of `_sweep`. It is also the sign that `tasks` still accepts new tasks."""
         self._connections: set[Connection] = set()
         self._http1: set[Http1Connection] = set()
         self._is_empty = asyncio.Event()
@@ -316,4 +319,5 @@ def require_client_certificate(grpc: GrpcAccept) -> GrpcAccept:
 
 
 async def _reject_all(*_: object) -> None:
+    """Authenticate nobody: a `Check` that returns None refuses the call."""
     return None

@@ -49,14 +49,14 @@ class NodeRestriction:
         pod = await self._pod_of(attributes)
         node_uid = trees.text(await self._object(_NODES, "", node), "metadata.uid")
         write = NodeWrite(
-            node,
-            attributes.verb,
-            attributes.name,
-            attributes.namespace,
-            attributes.new,
-            attributes.old,
-            pod,
-            node_uid,
+            node=node,
+            verb=attributes.verb,
+            name=attributes.name,
+            namespace=attributes.namespace,
+            new=attributes.new,
+            old=attributes.old,
+            pod=pod,
+            uid=node_uid,
         )
         violation = RULES[resource.group, resource.plural, subresource](write)
         if violation is None and subresource == "token":
@@ -67,7 +67,9 @@ class NodeRestriction:
             raise attributes.forbidden(violation)
 
     def cache_key(self, attributes: Attributes) -> str | None:
-        """Cacheable unless the user is a node."""
+        """Return None if the user is a node, whose admission must not be cached, and otherwise
+        "".
+        """
         user = attributes.user
         return "" if user is None or node_name_of(user) is None else None
 

@@ -1,6 +1,7 @@
 """Proxies requests for aggregated API groups to the extension API servers of APIServices.
 
-The user is passed in request headers, which they trust because of our client certificate.
+The user is passed in request headers. An extension API server trusts them because of our client
+certificate.
 
 Source: Kubernetes staging/src/k8s.io/kube-aggregator/pkg/apiserver/handler_proxy.go.
 """
@@ -121,7 +122,10 @@ class Extension(Proxying):
         )
 
     def split(self, target: str) -> tuple[str, str, str]:
-        """Keep the whole path, which is the same on the upstream server."""
+        """Return a request target's prefix, upstream path and query.
+
+        The prefix is empty, because the path is the same on the upstream server.
+        """
         path, mark, query = target.partition("?")
         return "", path, mark + query
 

@@ -1,4 +1,4 @@
-"""The number of workers: its limit, and the choice for `--workers 0`."""
+"""The number of the API server's worker processes: its limit, and the choice for `--workers 0`."""
 
 import os
 import sys

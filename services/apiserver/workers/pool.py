@@ -1,6 +1,7 @@
-"""The first worker's extra duties: it supervises the others, and distributes connections.
+"""Runs the API server as several processes, called workers, and distributes connections to them.
 
-It shares three things with each of the other workers:
+The first worker starts and supervises the others, accepts all connections, and also serves its own
+share. It has three things in common with each of the other workers:
 
 - a *control* socket, for heartbeats and for the questions of `storage/coordination.py`;
 - an *inbox* socket for each listening address, through which it passes accepted connections;
@@ -96,6 +97,7 @@ class _Child:
         while not self.health.is_hung:
             await asyncio.sleep(CHECK_INTERVAL_S)
             is_late = self.health.silent_checks or self.health.is_paused
+            # The states of its threads matter only if heartbeats are missing.
             self.health.check(thread_states(self.process.pid) if is_late else set())
         log.error("killing a worker that hangs", pid=self.process.pid)
         self.signal(signal.SIGKILL)
@@ -106,14 +108,14 @@ class FirstWorker(CoordinatedWorker):
 
     def __init__(self, config: Config, caches: Caches, tasks: asyncio.TaskGroup) -> None:
         super().__init__(caches, 1, self._gather_answers)
-        if config.grpc_listen.startswith("unix:"):
-            config = replace(config, grpc_listen=config.listen)  # only this worker serves that one
+        if config.grpc_listen.startswith("unix:"):  # only this worker serves a Unix socket
+            config = replace(config, grpc_listen=config.listen)
         self._config = config
         self._load = _Load()
         self._children: dict[int, _Child] = {}
         self._have_started = {number: asyncio.Event() for number in range(2, config.workers + 1)}
         self._stopping = asyncio.Event()
-        self._keepers = [
+        self._restart_loops = [
             tasks.create_task(self._keep_running(number), name=f"worker-{number}")
             for number in self._have_started
         ]
@@ -127,7 +129,7 @@ class FirstWorker(CoordinatedWorker):
         self._stopping.set()
         for child in self._children.values():
             child.signal(signal.SIGTERM, signal.SIGCONT)
-        await asyncio.wait(self._keepers)
+        await asyncio.wait(self._restart_loops)
 
     def _serving(self) -> list[_Child]:
         serving = (child for child in self._children.values() if child.state == activation.SERVING)
@@ -158,7 +160,7 @@ class FirstWorker(CoordinatedWorker):
         return own + b"".join(task.result() for task in others)
 
     async def _keep_running(self, number: int) -> None:
-        """Restart a worker with backoff, until the package changes.
+        """Run a worker, and restart it with backoff, unless Pybernetes was upgraded meanwhile.
 
         A worker that fails in the API server's own startup stops the API server.
         """

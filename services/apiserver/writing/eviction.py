@@ -1,5 +1,8 @@
 """The Eviction API: deletes a pod if its PodDisruptionBudget (PDB) allows it.
 
+A delete is "pinned" if it has a resourceVersion precondition. An eviction may need several writes;
+`partly_done` keeps a failure of a later one from claiming that nothing was changed.
+
 Source: Kubernetes pkg/registry/core/pod/storage/eviction.go.
 """
 
@@ -124,7 +127,7 @@ class Evictions:
                     pod, options, pods.resource, self._clock.now()
                 ),
             )
-            if disruption.pins_version(options):
+            if disruption.pins_version(options):  # the condition has changed the resourceVersion
                 options = disruption.with_version_precondition(options, orjson.loads(marked.raw))
         with partly_done():
             await self._registry.delete(pods, namespace, name, options, dry_run=dry_run)

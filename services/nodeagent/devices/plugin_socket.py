@@ -30,6 +30,7 @@ class PluginSocket:
         self._data_dir = data_dir.absolute()
         self.on_pod = on_pod
         self.on_capacity: Callable[[], None] = lambda: None
+        """Called when `counts` has changed. The node agent sets this and `is_leaving` later."""
         self.is_leaving: Callable[[str], bool] = lambda _uid: False
         """Whether a pod is about to release its devices."""
         self.devices = self._load() if (self._data_dir / CHECKPOINT).exists() else None
@@ -59,11 +60,11 @@ class PluginSocket:
             listener.listen()
             listener.setblocking(False)
             try:
-                first = None
-                if self.devices is None:
-                    first, _ = await loop.sock_accept(listener)
+                first_connection = None
+                if self.devices is None:  # wait for a plugin before loading the manager
+                    first_connection, _ = await loop.sock_accept(listener)
                     self.devices = self._load()
-                await self.devices.serve(short_directory, listener, first)
+                await self.devices.serve(short_directory, listener, first_connection)
             finally:
                 (directory / SOCKET).unlink(missing_ok=True)
 

@@ -1,4 +1,8 @@
-"""Resolves `--runtime auto` on this host. Quick to import, for `up`."""
+"""Resolves `--runtime auto`: Docker if this host has a usable engine, else the process runtime.
+
+An "engine" is a daemon that serves Docker's API. `pybernetes up` imports this module, so slow
+imports are deferred.
+"""
 
 import os
 from contextlib import suppress
@@ -21,9 +25,11 @@ ENGINE_VARIABLES: Final = ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG")
 
 
 async def auto_choice(data_dir: Path, image_store: Path) -> RuntimeChoice:
-    """Resolve `auto` for a node; the choice is made once per image store.
+    """Resolve `auto` for a node.
 
-    Another runtime would see neither the loaded images nor the node's containers.
+    The first choice is recorded in the image store, and then applies to all nodes that share it:
+    another runtime would see neither the loaded images nor the node's containers. A node that an
+    older release has set up keeps its own choice.
     """
     legacy = _legacy_choice(data_dir)
     if (choice := recorded_runtime(image_store)) is None:

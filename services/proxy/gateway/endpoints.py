@@ -1,4 +1,10 @@
-"""The endpoints of the Services that requests go to, and their connection pools."""
+"""Picks the endpoint for each request through the HTTP gateway, and keeps its connection pool.
+
+A request goes to a port of a Service (`ServicePortRef`) or of an external host (`ExternalRef`).
+Each port that has had requests gets a `_ServicePort`, whose `Route` lists its endpoints. A
+Service's port follows its EndpointSlices, and is dropped with the last of them. An external host's
+follows DNS, and is dropped when it is no longer used.
+"""
 
 import asyncio
 import errno
@@ -44,7 +50,9 @@ log = get_logger("gateway")
 
 
 class _Preferring(NamedTuple):
-    """Chooses the endpoint of a session, unless that is gone or has been tried."""
+    """Chooses the endpoint that session affinity asks for, unless that is gone or has been
+    tried.
+    """
 
     backend: Backend
     balancer: Balancer
@@ -87,7 +95,9 @@ class Endpoints:
         self._resolved_s: dict[ExternalRef, float] = {}
         """When each external name was resolved, the oldest first."""
         self._resolving: WeakValueDictionary[ExternalRef, asyncio.Lock] = WeakValueDictionary()
+        """A lock for each name that is being resolved, so that requests share one lookup."""
         self._by_service: dict[str, list[ServicePortRef]] = {}
+        """The keys of `_ports` that belong to each Service, by namespace/name."""
         slices.add_index(_INDEX, _service_of)
         slices.add_handler(self._slice_changed)
 
@@ -146,7 +156,7 @@ class Endpoints:
         if name not in self._ports:
             self._ports[name] = self._create_port(name)
             self._ports[name].server_name = name.host
-        self._swap(self._ports[name], route)
+        self._replace_endpoints(self._ports[name], route)
         self._resolved_s.pop(name, None)  # so that it moves to the end
         self._resolved_s[name] = monotonic()
         self._forget_names_resolved_before(self._resolved_s[name] - EXTERNAL_IDLE_S)
@@ -157,7 +167,7 @@ class Endpoints:
             if resolved_s >= cutoff_s:
                 return
             del self._resolved_s[oldest]
-            self._swap(self._ports.pop(oldest), _NO_ROUTE)
+            self._replace_endpoints(self._ports.pop(oldest), _NO_ROUTE)
 
     def record_connect_failure(self, backend: Backend, error: OSError, now_s: float) -> None:
         """Eject an endpoint for a while. Raises HttpError if the failure is local."""
@@ -196,13 +206,13 @@ class Endpoints:
         keys = {key for endpoint_slice in slices for key in _service_of(endpoint_slice)}
         for key in keys:
             for service in self._by_service.pop(key, ()):
-                self._swap(self._ports[service], self._route(key, service))
+                self._replace_endpoints(self._ports[service], self._route(key, service))
                 if self._slices.by_index(_INDEX, key):
                     self._by_service.setdefault(key, []).append(service)
                 else:
                     del self._ports[service]
 
-    def _swap(self, port: _ServicePort, route: Route) -> None:
+    def _replace_endpoints(self, port: _ServicePort, route: Route) -> None:
         """Replace the endpoints, and close the pools of those that are gone."""
         removed = set(port.route.backends).difference(route.backends)
         port.route = route

@@ -42,6 +42,7 @@ class Gateway:
         self.sites: dict[tuple[str, int], Site] = {}
         """The sites by the addresses that they are bound to."""
         self.on_forbidden: Callable[[str, str], None] = lambda _owner, _message: None
+        """Reports that an Ingress's external host has resolved to a forbidden address."""
 
     async def resolve(self, name: ExternalRef, owner: str) -> None:
         """Resolve an external host for the Ingress `owner`. Raises HttpError."""

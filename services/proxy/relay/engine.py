@@ -4,11 +4,12 @@ A relayed connection has two *sides*, the client's socket and the backend's. Onc
 connected, `streams` copies the data. All sockets are in one epoll, which the asyncio loop watches;
 the handling of one batch of its events is a *turn*.
 
-Nothing is read from a client before a backend has accepted the connection, so a backend that
-refuses or times out is replaced transparently.
+A listener's *chooser* picks the backend for each client. `Load` counts the open connections of each
+backend, and `Outliers` ejects backends that fail. Nothing is read from a client before a backend
+has accepted the connection, so a backend that refuses or times out is replaced transparently.
 
-Differs: the kernel completes the client's handshake first, so a refusal by every backend reaches
-the client as a reset.
+Differs from kube-proxy: the kernel completes the client's handshake first, so a refusal by every
+backend reaches the client as a reset.
 """
 
 import asyncio
@@ -109,7 +110,7 @@ class Engine:
     def close(self, sock: socket.socket) -> None:
         """Accept pending connections, then stop listening; established ones stay open."""
         if (listener := self._listeners.get(sock.fileno())) is None:
-            return  # a drain has closed it, and the routing table still changes
+            return  # `drain` has closed it already
         self._accept(listener)
         self._close_listener(sock)
         self._streams.close_sockets()
@@ -132,6 +133,8 @@ class Engine:
                 self._next_turn = None
             for fd, events in self._epoll.poll(0, EVENTS_MAX):
                 self._dispatch(fd, events)
+            # Sides that stopped with data left to read get no new event, as epoll is
+            # edge-triggered.
             if self._streams.unfinished:
                 unfinished = self._streams.unfinished
                 self._streams.unfinished = {}
@@ -208,7 +211,7 @@ class Engine:
         backend = None
         if len(client.tried) < TRIES_MAX:
             backend = self.network.pick(client.chooser, client.client_ip, now_s, client.tried)
-            if backend is None:
+            if backend is None:  # as a last resort, retry a backend that was only slow
                 backend = client.timed_out
                 client.timed_out = None
         if backend is None:
@@ -251,7 +254,7 @@ class Engine:
         side.is_connected = True
         self._outliers.record_success(side.backend)
         self._streams.copy(client, side, until_empty=False)
-        if side.peer is not None:
+        if side.peer is not None:  # the copy has not ended the connection
             side.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
             self._epoll.register(client.fd, STREAM_EVENTS)  # fires at once if data is waiting
 
@@ -286,7 +289,7 @@ class Engine:
             if is_still_connecting and now_s < deadline_s:
                 break
             waiting.popleft()
-            if side.peer is None:
+            if side.peer is None:  # the connection has ended
                 continue
             if side.is_connected:
                 # enabled lazily: most connections end before keepalive matters

@@ -6,6 +6,15 @@ no packet has, and an eBPF `sk_lookup` program selects it by destination address
 kernel removes a closed socket from the map, and the program when this process exits. It also
 refuses the connections to a Service without endpoints, which such a server would otherwise get.
 
+The program has two maps, which `Steering` fills. In Python, it would read:
+
+    if family == AF_INET and protocol == TCP:
+        if (address, port) in listener_map:
+            deliver the connection to listener_map[address, port]
+        elif (address, port) in refused_map:
+            refuse the connection
+    # otherwise the kernel looks for a socket as usual
+
 TCP only: a UDP socket would reply from the port that it is bound to.
 Source: linux/bpf.h; Documentation/bpf/prog_sk_lookup.rst (Linux 5.9).
 """
@@ -106,22 +115,17 @@ class Steering:
     def listen(self, address: str, port: int, sock: socket.socket | None = None) -> socket.socket:
         """Return a non-blocking listener for the connections to an address. Raises OSError.
 
-        `sock` is the previous proxy's. Its program and ours then select the same socket.
+        `sock` is a listener that the previous proxy process has handed over, if any. That process's
+        program and ours then select the same socket.
         """
         sock = sock or listening_socket(str(UNROUTED + next(self._numbers)), self._port)
         key = _key(address, port)
         value = ctypes.c_uint64(sock.fileno())
         try:
-            _bpf(
-                MAP_UPDATE,
-                "I4xQQQ",
-                self._listener_map,
-                *map(ctypes.addressof, (key, value)),
-                NOEXIST,
-            )
+            _map_update(self._listener_map, key, value, flags=NOEXIST)
         except OSError as error:
             sock.close()
-            if error.errno == errno.E2BIG:
+            if error.errno == errno.E2BIG:  # the map is full
                 return listening_socket(address, port)
             if error.errno == errno.EEXIST:
                 raise OSError(errno.EADDRINUSE, os.strerror(errno.EADDRINUSE)) from error
@@ -134,9 +138,9 @@ class Steering:
         value = ctypes.c_uint8()
         try:
             if is_refused:
-                _bpf(MAP_UPDATE, "I4xQQ", self._refused_map, *map(ctypes.addressof, (key, value)))
+                _map_update(self._refused_map, key, value)
             else:
-                _bpf(MAP_DELETE, "I4xQ", self._refused_map, ctypes.addressof(key))
+                _map_delete(self._refused_map, key)
         except OSError as error:
             if error.errno != errno.ENOENT:
                 log.warning("cannot refuse connections", address=address, error=str(error))
@@ -157,13 +161,12 @@ def attached(services: IPv4Network) -> Iterator[Steering | None]:
 
         steering = None
         try:
-            # A map has a type, a key size, a value size, a capacity and flags.
-            listener_map = hold(_bpf(MAP_CREATE, "4I", MAP_SOCKHASH, KEY.size, 8, LISTENERS_MAX))
-            fields = MAP_HASH, KEY.size, 1, LISTENERS_MAX, NO_PREALLOC
-            refused_map = hold(_bpf(MAP_CREATE, "5I", *fields))
+            listener_map = hold(_map_create(MAP_SOCKHASH, value_bytes=8))
+            refused_map = hold(_map_create(MAP_HASH, value_bytes=1, flags=NO_PREALLOC))
             program = hold(_load(_program(listener_map, refused_map)))
             namespace = hold(os.open("/proc/thread-self/ns/net", os.O_RDONLY))
             hold(_bpf(LINK_CREATE, "3I", program, namespace, ATTACH_SK_LOOKUP))
+            # The kernel picks a free port for all listeners, and this socket keeps it reserved.
             reserved = cleanup.enter_context(listening_socket(str(UNROUTED), 0))
             _, port = reserved.getsockname()
             steering = Steering(services, listener_map, refused_map, port)
@@ -247,6 +250,25 @@ def _load(code: bytes) -> int:
         ATTACH_SK_LOOKUP,
     )
     return _bpf(PROG_LOAD, "IIQQ44xI", *fields)
+
+
+def _map_create(map_type: int, *, value_bytes: int, flags: int = 0) -> int:
+    """Create a map with the keys of `KEY`, and return its descriptor."""
+    return _bpf(MAP_CREATE, "5I", map_type, KEY.size, value_bytes, LISTENERS_MAX, flags)
+
+
+def _map_update(
+    descriptor: int,
+    key: ctypes.Array[ctypes.c_char],
+    value: ctypes.c_uint64 | ctypes.c_uint8,
+    *,
+    flags: int = 0,
+) -> None:
+    _bpf(MAP_UPDATE, "I4xQQQ", descriptor, ctypes.addressof(key), ctypes.addressof(value), flags)
+
+
+def _map_delete(descriptor: int, key: ctypes.Array[ctypes.c_char]) -> None:
+    _bpf(MAP_DELETE, "I4xQ", descriptor, ctypes.addressof(key))
 
 
 def _bpf(command: int, layout: str, *fields: int) -> int:

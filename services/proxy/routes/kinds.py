@@ -55,6 +55,7 @@ class Kinds:
     def __init__(
         self, proxy: Proxy, lookups: Lookups, writer: Writer, changed: Callable[[Key], None]
     ) -> None:
+        """`changed` is called with the (kind, namespace, name) of each object that changes."""
         self.informers: dict[str, Informer[Object]] = {}
         """The running informers by kind."""
         self._proxy = proxy
@@ -100,6 +101,7 @@ class Kinds:
         if resource is not None and kind not in self.informers:
             self.informers[kind] = self._proxy.informers.of(_object_class(resource))
             self._lookups.follow(self.informers[kind], self._on_object_change)
+        # This key names no object. It wakes the Gateway controller, to say that the kinds changed.
         self._lookups.mark(("CRD", "", ""))
 
 

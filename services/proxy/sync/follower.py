@@ -2,6 +2,16 @@
 
 Level-triggered: a change marks its Service, or the nodes, as dirty. A sync reads only the dirty
 objects from the caches, so its cost does not depend on the size of the cluster.
+
+The work has three stages:
+
+1. The informers' handlers fill `_dirty` and `_are_nodes_dirty`, and set `_changed`.
+2. `run` calls `sync`, which reads those objects into an `Update` (`_observe`) and applies it
+   (`_serve`). An `Entry` is a Service with its EndpointSlices; `_served` has all of them.
+3. `save` writes the entries in `_unsaved` to disk. After a restart, `restore` serves them before
+   the API server has answered.
+
+A node's "claims" are the host ports of its pods, which it lists in an annotation.
 """
 
 import asyncio
@@ -53,6 +63,7 @@ BY_SERVICE = "proxy-service"
 """Index of EndpointSlices by namespace/name of their Service."""
 
 Refused = Callable[[Refusal], None]
+"""Reports something that the routing table refuses to serve."""
 
 log = get_logger("follower")
 
@@ -94,6 +105,7 @@ class Follower:
         self._changed = asyncio.Event()
         self._to_save = asyncio.Event()
         self._syncs = syncs
+        """The metrics of syncs."""
         self._slices.add_index(
             BY_SERVICE, lambda endpoint_slice: map("/".join, _service_of(endpoint_slice))
         )
@@ -226,7 +238,7 @@ class Follower:
                 for name, info in nodes.nodes.items()
             }
             pods = self._compiler.networks.pods
-            if self._compiler.networks.services.is_loopback:
+            if self._compiler.networks.services.is_loopback:  # a rootless cluster
                 infos = {name: _in_pod_network(info, pods) for name, info in infos.items()}
             self._compiler.update_nodes(infos, nodes.host_ports, nodes.machine)
             host = self._host_address_override or host_address.of_nodes(
@@ -307,7 +319,7 @@ def local_claims(nodes: Iterable[Node]) -> Iterator[NodeClaims]:
     """Yield the host ports of this machine's nodes, the oldest node's first."""
     claiming = [node for node in nodes if host_ports.ANNOTATION in node.metadata.annotations]
     addresses = node_addresses(claiming)
-    for node in sorted(claiming, key=_age):
+    for node in sorted(claiming, key=_creation_order):
         address = addresses.get(node.metadata.name)
         if address is not None and is_local_address(address):
             text = node.metadata.annotations[host_ports.ANNOTATION]
@@ -318,6 +330,6 @@ def _routing_fields(node: Node) -> object:
     return _node_info(node), node.metadata.annotations.get(host_ports.ANNOTATION)
 
 
-def _age(node: Node) -> tuple[str, str]:
+def _creation_order(node: Node) -> tuple[str, str]:
     created = node.metadata.creation_timestamp
     return created.isoformat() if created is not None else "", node.metadata.name

@@ -13,7 +13,10 @@ ROUND_S = 0.5
 """Interval of the leader's tasks, which bounds how late a lease expires."""
 
 REST_S = 1.0
-"""The interval while no lease expires that soon; less than the shortest TTL of a new one."""
+"""The longer interval that is used while nothing is due that soon.
+
+It is shorter than the minimum TTL, so a lease that is granted meanwhile cannot expire unnoticed.
+"""
 
 EXPIRE_MAX = 500
 """Maximum leases expired by one command, which deletes all their keys at once."""
@@ -26,6 +29,7 @@ class LeaderTasks:
         self._store = store
         self._compaction = compaction
         self._lease_restart_term = 0
+        """The Raft term in which this member last restarted the leases' TTLs."""
 
     async def run(self) -> None:
         """Run the tasks periodically, until cancelled."""
@@ -34,7 +38,7 @@ class LeaderTasks:
             node = self._store.node
             mvcc = self._store.machine.state.mvcc
             self._compaction.observe(node.now_ms() / 1_000, mvcc.revision)
-            if node.engine.may_read:
+            if node.engine.may_read:  # it is the leader, and has committed an entry of its term
                 try:
                     await self._round()
                 except StoreError:
@@ -47,7 +51,7 @@ class LeaderTasks:
         return (
             isinstance(self._compaction, KeepAll)
             and self._lease_restart_term == node.engine.term
-            and not leases.due(node.now_ms() + int(REST_S * 1_000), 1)
+            and not leases.due(node.now_ms() + int(REST_S * 1_000), limit=1)
         )
 
     async def _round(self) -> None:

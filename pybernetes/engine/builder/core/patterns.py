@@ -18,8 +18,9 @@ TOKEN = re.compile(
     re.DOTALL | re.VERBOSE,
 )
 UP_TO_WILDCARD = re.compile(r"(?:\\.|[^\\])*?[*?[]")
+"""Matches a path up to its first `*`, `?` or `[` that no backslash escapes."""
 LITERAL_IN_CLASS = re.compile(r"\\.|[\[&|~]")
-"""What is a plain character in a class of Go's, but may have a meaning in one of Python's."""
+"""The characters in `[...]` that must be escaped: literal in Go, but special in Python's `re`."""
 
 
 def clean_path(path: str) -> str:
@@ -107,6 +108,7 @@ class IgnoreRules:
         return any(rule.pattern.may_match_below(directory) for rule in exceptions)
 
     def _verdict(self, path: str) -> _Verdict:
+        """Decide about a path, starting from the rules that have applied to its directory."""
         depth = path.count("/")
         latest = self._latest_by_depth.get(depth)
         if latest and latest.path == path:

@@ -1,7 +1,12 @@
 """Applies a container's AppArmor profile, capabilities, no_new_privs and seccomp filter.
 
-Some of that needs privileges, and some must follow the switch to the container's user, so there are
-several calls. `is_nested` says that the switch enters a user namespace; see `switch_user.py`.
+Some of that needs privileges, and some must follow the switch to the container's user. So the
+process that becomes the container does, in this order: `apply_before_user`, the switch,
+`apply_after_user`, `apply_last`, and the exec of the program. `is_nested` says that the switch
+enters a user namespace; see `switch_user.py`.
+
+`spec.mode` says how the container is isolated: by namespaces (`has_namespaces` and `has_mounts`),
+by a tracer that emulates mounts (only `has_mounts`), or by neither, which is called "plain".
 """
 
 import base64
@@ -24,7 +29,8 @@ def apply_before_user(spec: Spec, *, is_nested: bool) -> None:
     """Apply the restrictions that need privileges."""
     if spec.apparmor:
         _request_apparmor_profile(spec.apparmor)
-    if _seccomp_needs_privileges(spec) and not is_nested:  # or it might refuse the namespace
+    # With `is_nested`, the filter has to wait, because it might forbid the user namespace.
+    if _seccomp_needs_privileges(spec) and not is_nested:
         _load_seccomp(spec)
     if spec.capabilities is None or is_nested:
         return
@@ -35,10 +41,11 @@ def apply_before_user(spec: Spec, *, is_nested: bool) -> None:
 
 
 def apply_after_user(spec: Spec, *, is_nested: bool) -> None:
-    """Keep exactly the container's capabilities, for now also as a user who is not root.
+    """Reduce this process's capabilities to the container's, even if its user is not root.
 
-    The exec takes them from such a user, but uses them first: they may allow it to run the program,
-    and under no_new_privs they are the ceiling for the program's file capabilities.
+    Such a user loses them in the exec. They still matter for the exec itself: they may allow it to
+    run the program, and under no_new_privs they are the ceiling for the program's file
+    capabilities.
     """
     if spec.mode.has_namespaces:
         # With equal capabilities, the container's processes could open this one's descriptors.
@@ -54,7 +61,7 @@ def apply_after_user(spec: Spec, *, is_nested: bool) -> None:
 
 def apply_last(spec: Spec) -> None:
     """Apply the restrictions that could hinder the set-up itself."""
-    # Without namespaces or a tracer ("plain"), a filter can be loaded only with no_new_privs.
+    # A plain container can load a filter only with no_new_privs.
     if spec.no_new_privileges or (spec.seccomp and not spec.mode.has_mounts):
         prctl.prctl(prctl.SET_NO_NEW_PRIVS)
     if not _seccomp_needs_privileges(spec):
@@ -68,9 +75,10 @@ def _capabilities_until_exec(spec: Spec) -> Sequence[int]:
         # Gaining capabilities by that would undo `die_with_parent`.
         return capabilities.bounding_set()
     allowed = capabilities.ALL if spec.capabilities is None else spec.capabilities
-    if is_root or spec.layers:
+    has_image = bool(spec.layers)
+    if is_root or has_image:
         return allowed
-    # The host's private programs stay closed to the container's user.
+    # The program is a file of the host, whose permissions must apply to the container's user.
     return [number for number in allowed if number not in OVERRIDING_CAPABILITIES]
 
 
@@ -85,8 +93,12 @@ def _request_apparmor_profile(profile: str) -> None:
 
 
 def _limit_root_without_namespaces(spec: Spec, allowed: Sequence[int]) -> None:
+    """Limit the capabilities of a container that runs as root among the host's processes.
+
+    It may have masks: empty file systems that hide the host's secret directories from it.
+    """
     is_masked = host_secrets.is_masked_only(spec)
-    # Root of an unprivileged container may lack the capability to drop others.
+    # If the node itself runs in an unprivileged container, it may lack CAP_SETPCAP to drop any.
     if is_masked or capabilities.SETPCAP in capabilities.bounding_set():
         capabilities.keep_after_exec(allowed)
     if is_masked and INSPECTING_CAPABILITIES.isdisjoint(allowed):

@@ -21,10 +21,15 @@ _TERMINATORS: Final = " \t\r\n.,[]$@{}"
 _NAME: Final = re.compile(rf"(?:\\.|[^\\{re.escape(_TERMINATORS)}])*", re.DOTALL)
 _NUMBER: Final = re.compile(r"[+-]?[0-9][0-9.]*")
 _QUOTED: Final = re.compile(r"'(?:\\.|[^'\\\n])*'|\"(?:\\.|[^\"\\\n])*\"")
+"""A string in single or double quotes, with backslash escapes."""
 _MEMBER: Final = re.compile(r"\s*'([^']*)'\s*")
+"""The inside of `['name']`; the group is the name."""
 _SLICE: Final = re.compile(r"(-?[0-9]*)(?::(-?[0-9]*))?(?::([0-9]*))?")
+"""The inside of `[start:stop:step]` or of `[index]`, with a group for each number."""
 _FILTER: Final = re.compile(r"""\[\?\(((?:[^'")]|'(?:\\.|[^'\\])*'|"(?:\\.|[^"\\])*")*)\)\]""")
+"""`[?(condition)]`; the group is the condition, which may have a `)` only in quotes."""
 _COMPARED: Final = re.compile(r"([^!<>=]+)([!<>=]+)(.+)", re.DOTALL)
+"""A condition that compares; the groups are the left side, the operator and the right side."""
 _COMPARISONS: Final[dict[str, Callable[[Any, Any], bool]]] = {
     "==": lambda left, right: left == right,
     "!=": lambda left, right: left != right,
@@ -60,12 +65,13 @@ def _parse_steps(text: str) -> Iterator[_Step]:
     position = 0
     while position < len(text):
         char = text[position]
-        if char in " @$":
+        if char in " @$":  # `@` and `$` stand for the current values, so they need no step
             position += 1
         elif text.startswith("..", position):
             yield _descendants
             position += 2
-            if text[position : position + 1].isalnum() or text[position : position + 1] == "_":
+            following = text[position : position + 1]
+            if following.isalnum() or following == "_":
                 position, name = _parse_name(text, position)
                 yield _field_step(name)
         elif char == ".":

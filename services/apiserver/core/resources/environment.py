@@ -68,7 +68,7 @@ def validate_environment(container: Json, field: str) -> Causes:
     for index, variable in enumerate(trees.items(container, "env")):
         name = variable.get("name") or ""
         source = variable.get("valueFrom")
-        if names.env_var_name(name):  # the field path is only built for an invalid name
+        if names.env_var_name(name):  # it returns errors; only they need the field path built
             yield from checks.required_name(f"{field}.env[{index}].name", name, names.env_var_name)
         if source is not None:
             path = f"{field}.env[{index}].valueFrom"
@@ -218,5 +218,8 @@ def _validate_env_from(source: Json, item_field: str, list_field: str) -> Causes
 
 
 def _mask_trailing_hyphen(name: str) -> str:
-    """Mask a trailing hyphen, which is valid in a name prefix."""
+    """Mask a trailing hyphen, which is valid in a name prefix.
+
+    Kubernetes: `maskTrailingDash`, which also replaces the last two characters by one.
+    """
     return f"{name[:-2]}a" if len(name) > 1 and name.endswith("-") else name

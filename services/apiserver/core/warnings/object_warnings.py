@@ -97,6 +97,7 @@ def of_write(resource: Resource, new: Json, old: Json | None) -> list[str]:
     is_same_generation = generation == trees.at(old, "metadata.generation")
     if key == ("apps", "statefulsets"):
         messages = [] if is_same_generation else list(_workload_warnings(new))
+        # Only on an update, Kubernetes' paths of the PVC templates end in ".Spec".
         return [*messages, *_stateful_spec_warnings(new, suffix=".Spec")]
     if key in _ONCE_PER_GENERATION and is_same_generation:
         return []

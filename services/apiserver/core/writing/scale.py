@@ -27,6 +27,7 @@ UNSET_REPLICAS: Final = -(1 << 31)
 """Sentinel for an object whose replicas field is unset."""
 
 _REPLICAS: Final[Fields] = {"f:spec": {"f:replicas": LEAF}}
+"""The field set, in the format of managedFields, that has only a Scale's `spec.replicas`."""
 _COPIED_METADATA = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 
 
@@ -124,9 +125,13 @@ def with_managers(obj: Json, served: ResourceType) -> Json:
 def parent_managers(obj: Json, of_scale: list[Json], served: ResourceType) -> list[Json]:
     """Return a workload's managedFields after a write to its Scale.
 
-    `of_scale` are the Scale's new managedFields, which decide who owns the replicas. As in
-    Kubernetes, a new entry has no time. Differs: if an Update entry keeps the replicas, Kubernetes
-    splits it into two of the same name, and the next write drops one. Kubernetes: `ToParent`.
+    `of_scale` are the Scale's new managedFields, which decide who owns the replicas. For example,
+    if `helm` has applied a Deployment and `kubectl` then scales it, `spec.replicas` leaves the
+    entry of `helm`, and `kubectl` gets a new entry with only that field. As in Kubernetes, a new
+    entry has no time.
+
+    Differs: if an Update entry keeps the replicas, Kubernetes splits it into two of the same name,
+    and the next write drops one. Kubernetes: `ToParent`.
     """
     replicas = _replicas_field(served)
     version = served.resource.api_version
@@ -139,12 +144,13 @@ def parent_managers(obj: Json, of_scale: list[Json], served: ResourceType) -> li
         other_fields = fieldsets.difference(owned.fields, replicas)
         scale_key = replace(key, api_version=version)
         is_apply = key.operation == APPLY
-        owned_replicas = other_fields != owned.fields
+        had_replicas = other_fields != owned.fields
         manages_scale = scale_key in scale_managers and (scale_managers[scale_key] or is_apply)
-        if not manages_scale:
+        if not manages_scale:  # it loses the replicas, if it had them
             managers[key] = Owned(other_fields, owned.time)
-        elif owned_replicas and (other_fields or is_apply):
+        elif had_replicas and (other_fields or is_apply):
             del scale_managers[scale_key]  # its entry stays as it is
+    # The remaining managers of the Scale get an entry with only the replicas.
     added = {key: Owned(replicas, "") for key, fields in scale_managers.items() if fields}
     return entries.write(managers | added)
 

@@ -1,5 +1,9 @@
 """The VPA updater: finds pods whose requests differ from the recommendation, and acts on them.
 
+It resizes such a pod in place, or evicts it so that its replacement gets the new requests. The
+caller performs each yielded action before it resumes the generator, so the `Outcome` of a
+`TryPatch` or `TryEvict` is filled in by the line after the `yield`.
+
 Differs: `minReplicas` applies only to evictions. In-place resizes ignore it, because they remove no
 pod.
 
@@ -42,6 +46,7 @@ class UpdatePriority:
     is_outside: bool
     """Whether a request is outside the recommended bounds."""
     grows: bool
+    """Whether a request is below the recommendation."""
     difference: float
     """The relative difference between requests and recommendation, summed over the resources."""
 
@@ -67,14 +72,14 @@ class UpdateContext:
 
 
 def update(
-    context: UpdateContext, candidates: Sequence[Pod], configured: int, now: datetime
+    context: UpdateContext, candidates: Sequence[Pod], desired_replicas: int, now: datetime
 ) -> Iterator[Action]:
-    """Resize or evict pods according to updateMode; `configured` is the desired replica count."""
+    """Resize or evict pods according to updateMode, the most urgent ones first."""
     mode = vertical_scaling.mode_of(context.tree)
     if mode not in ("Recreate", "InPlaceOrRecreate"):
         return
     live = [pod for pod in candidates if pods.is_active(pod) and controller_of(pod.metadata)]
-    evictions = _Evictions(context, live, configured)
+    evictions = _Evictions(context, live, desired_replicas)
     priorities = [(update_priority(pod, context), pod) for pod in live]
     for priority, pod in sorted(priorities, key=_urgency, reverse=True):
         if mode == "InPlaceOrRecreate" and context.can_resize:
@@ -128,7 +133,7 @@ def should_evict(priority: UpdatePriority, pod: Pod, now: datetime) -> bool:
 
 
 def is_stuck(pod: Pod, now: datetime) -> bool:
-    """Whether a pod can not be resized in place."""
+    """Whether a pod's in-place resize has failed or has taken too long."""
     pending = pods.condition(pod, "PodResizePending")
     if pending is not None and pending.status == "True":
         since = pending.last_transition_time or now
@@ -191,12 +196,12 @@ def _resize(pod: Pod, context: UpdateContext, evictions: "_Evictions") -> Iterat
 class _Evictions:
     """Limits the evictions of one reconcile so that enough pods keep running."""
 
-    def __init__(self, context: UpdateContext, live: Sequence[Pod], configured: int) -> None:
+    def __init__(self, context: UpdateContext, live: Sequence[Pod], desired_replicas: int) -> None:
         policy = context.vpa.spec.update_policy
         min_replicas = policy.min_replicas if policy else None
         self._context = context
         self._running = sum(pod.status.phase != "Pending" for pod in live)
-        self._configured = configured
+        self._desired_replicas = desired_replicas
         self._has_min_replicas = len(live) >= (
             MIN_REPLICAS if min_replicas is None else min_replicas
         )
@@ -225,11 +230,11 @@ class _Evictions:
         """Whether enough other pods are running to evict this one."""
         if pod.status.phase == "Pending":
             return True
-        tolerated = int(self._configured * TOLERANCE)
-        if self._running - self._evicted > self._configured - tolerated:
+        tolerated = int(self._desired_replicas * TOLERANCE)
+        if self._running - self._evicted > self._desired_replicas - tolerated:
             return True
         # If the tolerance rounds down to zero, one pod may still be evicted while all are running.
-        return not tolerated and not self._evicted and self._running == self._configured
+        return not tolerated and not self._evicted and self._running == self._desired_replicas
 
 
 def _meets_eviction_requirements(context: UpdateContext, pod: Pod) -> bool:

@@ -1,4 +1,7 @@
-"""The garbage collector's graph of owner references, and the objects that a change affects."""
+"""The garbage collector's graph of owner references, and the objects that a change affects.
+
+An object "is waiting" during its foreground deletion: it stays until its dependents are gone.
+"""
 
 from collections.abc import Iterator
 
@@ -81,6 +84,7 @@ class Graph:
 
 
 def _is_relevant(item: Object) -> bool:
+    """Whether an object has owners, or its deletion waits for the garbage collector."""
     meta = item.metadata
     if meta.owner_references:
         return True

@@ -116,5 +116,5 @@ def _rank(pod: Pod) -> tuple[bool, float, str, str]:
     """Return a key that sorts evicted pods first, then the oldest."""
     is_evicted = pod.status.phase == "Failed" and pod.status.reason == "Evicted"
     created = pod.metadata.creation_timestamp
-    age = created.timestamp() if created else 0.0
-    return (not is_evicted, age, pod.metadata.namespace, pod.metadata.name)
+    created_s = created.timestamp() if created else 0.0
+    return (not is_evicted, created_s, pod.metadata.namespace, pod.metadata.name)

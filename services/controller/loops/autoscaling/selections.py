@@ -19,13 +19,15 @@ class Selections:
 
     def __init__(self) -> None:
         self._index_keys: dict[Key, str] = {}
+        """The index key of each HPA, such as `default/app=web`."""
         self._selectors: dict[str, dict[Key, Selector]] = {}
+        """The selectors, by index key and then by HPA."""
 
     def put(self, key: Key, selector: Selector) -> None:
         """Record an HPA's selector."""
         self.remove(key)
         namespace, _ = key
-        index_key = key_for(namespace, _pairs(selector))
+        index_key = key_for(namespace, _required_labels(selector))
         self._index_keys[key] = index_key
         self._selectors.setdefault(index_key, {})[key] = selector
 
@@ -41,6 +43,7 @@ class Selections:
 
         Kubernetes: `hpasControllingPodsUnderSelector`.
         """
+        # Pods with equal labels match the same selectors, so one of them is enough.
         by_labels = {frozenset(pod.metadata.labels.items()): pod for pod in pods}
         keys = set()
         for pod in by_labels.values():
@@ -61,11 +64,11 @@ def selector_of(text: str) -> Selector:
 
 def pods_of(pods: Informer[Pod], namespace: str, selector: Selector) -> list[Pod]:
     """Return the selected pods, using the label index."""
-    candidates = pods.by_index("label", key_for(namespace, _pairs(selector)))
+    candidates = pods.by_index("label", key_for(namespace, _required_labels(selector)))
     return [pod for pod in candidates if selector.matches(pod.metadata.labels)]
 
 
-def _pairs(selector: Selector) -> dict[str, str]:
+def _required_labels(selector: Selector) -> dict[str, str]:
     """Return the selector's equality requirements as labels."""
     return {
         requirement.key: requirement.values[0]

@@ -26,8 +26,9 @@ def daemonsets(context: ControllerContext, _: Config) -> Loop:
     owners = caches.of(DaemonSet)
     owners.add_index("selector", lambda ds: (selector_key(ds, ds.spec.selector),))
     revisions = caches.revisions
+    # This wraps the reconciler, to roll a failed rollout back automatically.
     rollbacks = Rollbacks(context, owners, daemonset.reconcile)
-    failures: dict[Key, Failures] = {}
+    failures: dict[Key, Failures] = {}  # each DaemonSet's back-off for replacing failed pods
 
     async def observe(key: Key) -> daemonset.Observed | None:
         owner = owners.get(*key)

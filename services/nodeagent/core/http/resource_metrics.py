@@ -15,14 +15,19 @@ LABELS: Final = {
     "container": ("container", "pod", "namespace"),
     "pod": ("pod", "namespace"),
 }
-"""Label names for each metric scope."""
+"""The label names of each scope, which is what a metric measures."""
 
 Stats = NodeStats | PodStats | ContainerStats
+LabeledStats = tuple[Sequence[str], Stats]
+"""The values of a scope's `LABELS`, and the stats of the node, pod or container that they name."""
 
 
 def resource_metrics(summary: Summary) -> Iterator[Family]:
-    """Yield CPU, memory and swap usage of the node, its pods and their containers."""
-    stats_by_scope: dict[str, list[tuple[Sequence[str], Stats]]] = {"node": [((), summary.node)]}
+    """Yield CPU, memory and swap usage of the node, its pods and their containers.
+
+    A `Family` is a metric with its samples. A sample is (label values, value, timestamp or None).
+    """
+    stats_by_scope: dict[str, list[LabeledStats]] = {"node": [((), summary.node)]}
     stats_by_scope["pod"] = [
         ((pod.pod_ref.name, pod.pod_ref.namespace), pod) for pod in summary.pods
     ]
@@ -77,8 +82,8 @@ def resource_metrics(summary: Summary) -> Iterator[Family]:
         ],
     )
     yield Family(
-        "resource_scrape_error",
-        "1 if some metrics could not be collected.",
-        (),
-        [((), 0, None)],
+        name="resource_scrape_error",
+        help="1 if some metrics could not be collected.",
+        labels=(),
+        values=[((), 0, None)],
     )

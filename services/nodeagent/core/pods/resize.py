@@ -1,8 +1,10 @@
 """In-place pod resize: feasibility on the node, actions and status. Pure.
 
-The spec holds a pod's desired resources, and the status its allocated ones. While the node lacks
-capacity, the pod keeps its allocation. If the runtime enforces no limits, requests may still
-change, since only the scheduler uses them; a changed limit is infeasible.
+A container has three sets of resources. The desired ones are in the pod's spec. The allocated ones
+are what the node has granted, and are kept in the status. The actual ones are in force for its run
+(its current execution). A resize is deferred, and the pod keeps its allocation, while the node
+lacks capacity. If the runtime enforces no limits, requests may still change, since only the
+scheduler uses them; a changed limit is infeasible.
 
 Source: KEP-1287, and kubelet, pkg/kubelet/allocation.
 """
@@ -178,15 +180,17 @@ def resize(
     for container, run in running:
         name = container.name
         desired = limits_of(pod, container)
-        resources[name] = container.resources
         needs_restart = _needs_restart(pod, container, run, actual[name])
         cgroup_differs = run.limits and container_values(run.limits) != container_values(desired)
-        if run.limits is None and actual[name].limits != container.resources.limits:
+        enforces_limits = run.limits is not None
+        if not enforces_limits and actual[name].limits != container.resources.limits:
             resources[name] = actual[name]
             infeasible.append(name)
         elif needs_restart or cgroup_differs:
             resources[name] = actual[name]
             changes.append(Change(name, desired, needs_restart))
+        else:  # there is nothing to apply, so the desired resources are the actual ones
+            resources[name] = container.resources
     if infeasible:
         message = (
             f"this node does not enforce cpu or memory limits (containers: {', '.join(infeasible)})"

@@ -28,10 +28,18 @@ Secrets = Callable[[str, str], Mapping[str, bytes] | None]
 Raises Unread.
 """
 
-_URL: Final = re.compile(r"([^:]+)://([\w.${}-]+?)(?::([0-9]{1,5}))?((?:[/?]|\$request_uri)[^#]*)?")
-"""Splits an auth-url into scheme, host, port and path."""
+_URL: Final = re.compile(
+    r"([^:]+)://"  # scheme
+    r"([\w.${}-]+?)"  # host
+    r"(?::([0-9]{1,5}))?"  # port
+    r"((?:[/?]|\$request_uri)[^#]*)?"  # path and query
+)
+"""Splits an auth-url, which may have nginx variables, into scheme, host, port and path."""
 _SET_HEADER: Final = re.compile(
-    r"""\s*(?:#.*|proxy_set_header\s+([\w-]+)\s+(?:"([^"\\]*)"|'([^'\\]*)'|([^\s;"'\\]+))\s*;)"""
+    r"\s*(?:#.*"  # a comment
+    r"|proxy_set_header\s+([\w-]+)\s+"  # NAME
+    r"""(?:"([^"\\]*)"|'([^'\\]*)'|([^\s;"'\\]+))"""  # "VALUE", 'VALUE' or VALUE
+    r"\s*;)"
 )
 """Matches a comment, or `proxy_set_header NAME VALUE;` with the value in any kind of quotes."""
 _REQUEST_HEADERS: Final = {
@@ -89,6 +97,14 @@ def _parse_basic_auth(read: Reader, namespace: str, secrets: Secrets) -> BasicAu
     subject = diagnosed_messages.secret_subject(namespace, name)
     if data is None:
         raise Invalid(f"{subject} of auth-secret not found", "InvalidSecret")
+    return BasicAuth(realm, _parse_users(data, secret_type, subject))
+
+
+def _parse_users(data: Mapping[str, bytes], secret_type: str, subject: str) -> dict[bytes, bytes]:
+    """Return the password hashes in a Secret, by user. `subject` names the Secret in errors.
+
+    An `auth-map` has a key for each user. An `auth-file` has an htpasswd file in the key `auth`.
+    """
     if secret_type == "auth-map":
         lines = [b"%b:%b" % (user.encode(), hashed) for user, hashed in data.items()]
     else:
@@ -106,7 +122,7 @@ def _parse_basic_auth(read: Reader, namespace: str, secrets: Secrets) -> BasicAu
     if not users:
         where = ' in the key "auth"' if secret_type == "auth-file" else ""
         raise Invalid(f"{subject} of auth-secret has no users{where}", "InvalidSecret")
-    return BasicAuth(realm, users)
+    return users
 
 
 def _parse_external_auth(read: Reader, destinations: Destinations) -> ExternalAuth | None:

@@ -3,6 +3,10 @@
 A domain is a value of the constraint's topology key, such as one zone. It is eligible if one of its
 nodes passes the constraint's nodeAffinityPolicy and nodeTaintsPolicy. Arrays name domains by
 integer codes, in which 0 means that a node lacks the label.
+
+A `Table` has the nodes as columns: arrays with one element per node. For four nodes in the zones
+a, a, b and none, `table.domains(key)` gives the column [1, 1, 2, 0]. If they have 3, 1, 2 and 5
+matching pods, the pods per domain are [0, 4, 2], indexed by code.
 """
 
 import numpy as np
@@ -51,8 +55,8 @@ class DomainCounter:
     ) -> tuple[Ints, Flags]:
         """Return the matching pods per domain, and which domains are eligible for the pod.
 
-        `tally` counts the pods by node or by domain. A node that lacks any label in `keys` is not
-        eligible.
+        Both arrays are indexed by domain code. `tally` counts the pods by node if `is_by_node`,
+        and otherwise by domain. A node that lacks any label in `keys` is not eligible.
         """
         domains, codes = table.domains(spec.topology_key)
         is_counted: Flags = domains > 0
@@ -64,7 +68,8 @@ class DomainCounter:
         if spec.node_taints_policy == "Honor":
             filtered = FilterResults(len(table))
             self._taints.reject(pod, table, filtered)
-            is_counted = is_counted & (filtered.codes == 0)
+            is_tolerated = filtered.codes == 0  # these codes are reasons for a rejection
+            is_counted = is_counted & is_tolerated
         is_eligible = np.bincount(domains[is_counted], minlength=len(codes)) > 0
         if not is_by_node:
             return counts_by_domain(tally, codes), is_eligible

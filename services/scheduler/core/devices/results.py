@@ -1,4 +1,4 @@
-"""Builds a claim's allocation result, and tells when its devices are ready."""
+"""Builds a ResourceClaim's allocation result, and tells when its devices are ready."""
 
 from collections.abc import Iterator, Sequence
 from uuid import UUID, uuid5
@@ -27,7 +27,7 @@ def allocation(
 ) -> AllocationResult:
     """Build the AllocationResult for devices allocated on a node."""
     configs = (*_class_configs(allocated), *_claim_configs(claim, allocated))
-    if not release.disables("1.37"):
+    if not release.disables("1.37"):  # the emulated release is 1.37 or later
         configs = tuple(_omit_requests_if_all(config, allocated) for config in configs)
     return AllocationResult(
         devices=DeviceAllocationResult(
@@ -54,9 +54,9 @@ def _result(
 ) -> DeviceRequestAllocationResult:
     driver, pool, name = allocated.candidate.id
     device = allocated.candidate.device
-    share = None
+    share_id = None
     if allocated.share is not None:
-        share = str(uuid5(_SHARES, f"{claim.metadata.uid}/{number}/{driver}/{pool}/{name}"))
+        share_id = str(uuid5(_SHARES, f"{claim.metadata.uid}/{number}/{driver}/{pool}/{name}"))
     return DeviceRequestAllocationResult(
         request=allocated.request.name,
         driver=driver,
@@ -66,16 +66,17 @@ def _result(
         tolerations=allocated.request.tolerations,
         binding_conditions=device.binding_conditions,
         binding_failure_conditions=device.binding_failure_conditions,
-        share_id=share,
+        share_id=share_id,
         consumed_capacity=dict(allocated.share or {}),
     )
 
 
 def _class_configs(allocated: Sequence[AllocatedDevice]) -> Iterator[DeviceAllocationConfiguration]:
     """Yield each DeviceClass's configuration, once for all requests that use the class."""
-    classes = {device.request.name: device.request.device_class for device in allocated}
-    for used_class in {entry.metadata.name: entry for entry in classes.values()}.values():
-        names = tuple(name for name, device_class in classes.items() if device_class is used_class)
+    by_request = {device.request.name: device.request.device_class for device in allocated}
+    distinct_classes = {cls.metadata.name: cls for cls in by_request.values()}
+    for used_class in distinct_classes.values():
+        names = tuple(request for request, cls in by_request.items() if cls is used_class)
         for config in used_class.spec.config:
             yield DeviceAllocationConfiguration(
                 source="FromClass", requests=names, opaque=config.opaque
@@ -101,8 +102,8 @@ def _selector(allocated: Sequence[AllocatedDevice], node: str) -> NodeSelector |
     fields: list[NodeSelectorRequirement] = []
     expressions: list[NodeSelectorRequirement] = []
     for device in allocated:
-        name, _, selector = device.candidate.node_selection
-        if name or device.candidate.device.binds_to_node:
+        node_name, _, selector = device.candidate.node_selection
+        if node_name or device.candidate.device.binds_to_node:
             on_node = NodeSelectorRequirement(key="metadata.name", operator="In", values=(node,))
             return NodeSelector(node_selector_terms=(NodeSelectorTerm(match_fields=(on_node,)),))
         if selector is None:
@@ -123,7 +124,7 @@ def _selector(allocated: Sequence[AllocatedDevice], node: str) -> NodeSelector |
 
 
 def readiness(claim: ResourceClaim) -> str | None:
-    """Return "" if a ResourceClaim's devices are ready, the failure, or None while pending.
+    """Return "" if a claim's devices are ready, a message if one has failed, or None to wait.
 
     Kubernetes: `isClaimReadyForBinding`.
     """

@@ -39,7 +39,8 @@ class NodeAffinity:
         Kubernetes: `NodeAffinity.PreFilter`.
         """
         names = _pinned_node_names(pod.pod)
-        return None if names is None or names else _CONFLICT
+        has_conflict = names is not None and not names
+        return _CONFLICT if has_conflict else None
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         """Check the profile's addedAffinity, then the pod's own rules.
@@ -100,6 +101,9 @@ def _pinned_node_names(pod: Pod) -> set[str] | None:
 
 
 def named_nodes(pod: PodInfo, profile: Profile) -> set[str] | None:
-    """Return the PreFilter result: the only nodes to filter, as for a DaemonSet's pod, or None."""
+    """Return the only nodes that need filtering, if the pod names them as a DaemonSet's pod does.
+
+    None means all nodes, also if the profile disables this plugin's PreFilter.
+    """
     names = _pinned_node_names(pod.pod)
     return names if names and any(plugin.name == NAME for plugin in profile.prefilters) else None

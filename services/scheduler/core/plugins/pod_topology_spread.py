@@ -4,6 +4,15 @@ A domain is one value of a constraint's topology key. Its skew is its number of 
 that of the emptiest eligible domain. Hard constraints (DoNotSchedule) filter by skew, and soft ones
 (ScheduleAnyway) score.
 
+For example, zones with 2, 2 and 1 matching pods have the skews 1, 1 and 0. With a hard maxSkew of
+1, another matching pod fits only into the third.
+
+A domain is eligible if one of its nodes passes the constraint's nodeAffinityPolicy and
+nodeTaintsPolicy, and has all `keys`: the topology keys of the pod's hard, or soft, constraints.
+
+The plugin keeps the state of one pod at a time. `filter` computes that of the hard constraints on
+first use. `prescore` computes that of the soft ones, for `score` and `normalise`.
+
 Source: kube-scheduler plugin of the same name.
 """
 
@@ -137,9 +146,11 @@ class PodTopologySpread:
 
     def __init__(self, cluster: Cluster, args: PodTopologySpreadArgs | None = None) -> None:
         self._cluster = cluster
-        is_list = args is not None and args.defaulting_type == "List"
-        self._defaults = args.default_constraints if args is not None and is_list else DEFAULTS
-        self._needs_labels = is_list
+        self._defaults: Sequence[TopologySpreadConstraint] = DEFAULTS
+        self._has_configured_defaults = False
+        if args is not None and args.defaulting_type == "List":
+            self._defaults = args.default_constraints
+            self._has_configured_defaults = True
         if any(spec.when_unsatisfiable == "DoNotSchedule" for spec in self._defaults):
             self.wakes_on = self.wakes_on | {Change.OWNERS}
         self._affinity = NodeAffinity()
@@ -149,6 +160,7 @@ class PodTopologySpread:
         self._cached_constraints: tuple[_HardConstraint, ...] = ()
         self._soft_constraints: tuple[_SoftConstraint, ...] = ()
         self._unscored: frozenset[str] = frozenset()
+        """The names of the nodes that lack a topology label, and so score 0."""
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         """Reject a node that lacks a topology label, or would exceed maxSkew.
@@ -166,7 +178,10 @@ class PodTopologySpread:
         return None
 
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
-        """Yield how many matching pods must be evicted from the node's domains to meet maxSkew."""
+        """Yield how many matching pods preemption must evict from the node's domains, for maxSkew.
+
+        An excess with `holds_nothing` is one that no eviction on this node can reduce.
+        """
         if not self.needs_labels(pod):
             return
         for hard in self._hard_constraints(pod):
@@ -192,12 +207,12 @@ class PodTopologySpread:
         soft_constraints = []
         for constraint in constraints:
             if constraint.key == HOSTNAME:
-                size = len(scored)
+                domain_count = len(scored)
                 pods: DomainCounts = self.count(pod, constraint.selector, NODE)
             else:
-                size = len({node.labels.get(constraint.key) for node in scored})
+                domain_count = len({node.labels.get(constraint.key) for node in scored})
                 pods = self._eligible_domains(pod, constraint, keys).pods
-            soft_constraints.append(_SoftConstraint(constraint, pods, math.log(size + 2)))
+            soft_constraints.append(_SoftConstraint(constraint, pods, math.log(domain_count + 2)))
         self._soft_constraints = tuple(soft_constraints)
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
@@ -244,7 +259,7 @@ class PodTopologySpread:
 
     def needs_labels(self, pod: PodInfo) -> bool:
         """Whether nodes must have the topology labels; they need not for the system defaults."""
-        return self._needs_labels or bool(pod.pod.spec.topology_spread_constraints)
+        return self._has_configured_defaults or bool(pod.pod.spec.topology_spread_constraints)
 
     def _hard_constraints(self, pod: PodInfo) -> tuple[_HardConstraint, ...]:
         """Return the state of the DoNotSchedule constraints; cached, since all nodes share it.
@@ -277,11 +292,12 @@ class PodTopologySpread:
     ) -> EligibleDomains:
         """Count the matching pods per eligible domain; nodes must have all labels in `keys`."""
         spec = constraint.spec
-        if not self.is_limited(pod, constraint, keys):
+        if not self.is_limited(pod, constraint, keys):  # every domain is eligible
             tally = self.count(pod, constraint.selector, constraint.key)
             count = len(self._cluster.counts.domains(constraint.key))
-            empty = min(count - len(tally), 2)  # how many of the two lowest counts are zero
-            fewest = (*[0] * empty, *nsmallest(2 - empty, tally.values()))
+            # The tally omits empty domains, so up to two of the lowest counts are implied zeros.
+            zeros = [0] * min(count - len(tally), 2)
+            fewest = (*zeros, *nsmallest(2 - len(zeros), tally.values()))
             return EligibleDomains(tally, count, fewest)
         on_nodes = self.count(pod, constraint.selector, NODE)
         if self._cluster.is_large:
@@ -349,13 +365,17 @@ class PodTopologySpread:
 def _selector_of(spec: TopologySpreadConstraint, pod: Pod) -> Selector:
     """Return a constraint's selector with its matchLabelKeys, which older releases do not merge."""
     selector = labels.from_label_selector(spec.label_selector)
-    own = pod.metadata.labels
+    pod_labels = pod.metadata.labels
     if not spec.match_label_keys:
         return selector
-    keys = [
-        labels.Requirement(key, "in", (own[key],)) for key in spec.match_label_keys if key in own
+    same_values = [
+        labels.Requirement(key, "in", (pod_labels[key],))
+        for key in spec.match_label_keys
+        if key in pod_labels
     ]
-    return Selector(tuple(dict.fromkeys((*selector.requirements, *keys))), selector.is_nothing)
+    return Selector(
+        tuple(dict.fromkeys((*selector.requirements, *same_values))), selector.is_nothing
+    )
 
 
 def _is_counted(selector: Selector, namespace: str, other: Pod) -> bool:

@@ -1,4 +1,4 @@
-"""Finds the file that a call's arguments name.
+"""Finds the file that the arguments of a container's system call name.
 
 The tracer emulates a container with ptrace where the host forbids namespaces. It replaces the
 container's paths in system calls with the host's.
@@ -58,7 +58,7 @@ def path_at(*, flags_index: int) -> FileArgument:
 def find_file(
     root: Root, thread: Thread, where: FileArgument, *, follow: bool = True, is_entry: bool = False
 ) -> tuple[ResolvedFile, NewArguments]:
-    """Return the file that a call names, and the arguments that lead the kernel there.
+    """Return the file that a call names, and the arguments to replace, by index, to reach it.
 
     `is_entry` is for a call that adds the name to its directory or removes it. Such a call follows
     no symlink at the end, not even before a slash. Raises OSError.
@@ -75,6 +75,7 @@ def find_file(
             return file_of_descriptor(thread, directory), {}
         raise failure(errno.ENOENT)
 
+    # `untranslated_path` is the host's path to which the kernel would follow the unchanged call.
     if given_path.startswith(b"/"):
         start = None
         untranslated_path = given_path
@@ -95,7 +96,7 @@ def find_file(
         host_path += b"/."
     elif trimmed_path != given_path:
         host_path += b"/"
-    if host_path == untranslated_path:  # an unchanged call saves the thread a second stop
+    if host_path == untranslated_path:  # an unchanged call needs no ptrace stop at its return
         return file, {}
     return file, {path_index: host_path}
 
@@ -110,9 +111,10 @@ def file_of_descriptor(thread: Thread, descriptor: int) -> ResolvedFile:
 
 
 def copy_up_and_redirect(root: Root, file: ResolvedFile, where: FileArgument) -> NewArguments:
-    """Make a file safe to change, and return the arguments that must change because of that.
+    """Give the container its own copy of a file that it is about to change, if it is shared.
 
-    A path leads to the private copy by itself, but a descriptor still leads to the layer's file.
+    Files may be shared with the image's layers. Returns the arguments to replace because of the
+    copy: a path leads to it by itself, but a descriptor still leads to the layer's file.
     """
     private_file = root.shared_files.copy_up(file)
     if private_file.host_path == file.host_path:

@@ -1,4 +1,10 @@
-"""Binds a VolumeSnapshot of a local PV to its content, reports its status, and deletes it."""
+"""Binds a VolumeSnapshot of a local PV to its content, reports its status, and deletes it.
+
+The "content" is the VolumeSnapshotContent. Its own reconciler has the data copied into a new PV,
+and then "lists" the snapshot in an annotation of that PV. PVCs can be restored only from a listed
+snapshot, so a snapshot is reported as ready only once it is listed, and is not deleted before it
+has left the list.
+"""
 
 from collections.abc import Iterator
 from datetime import UTC, datetime
@@ -17,8 +23,11 @@ from . import objects
 from .objects import VolumeSnapshot, VolumeSnapshotClass, VolumeSnapshotContent
 
 FINALIZER: Final = "pybernetes.io/local-snapshot"
-"""Also marks a snapshot as ours after its content, class and source have been deleted."""
-DEFAULT: Final = "snapshot.storage.kubernetes.io/is-default-class"
+"""The finalizer of our snapshots.
+
+It also marks a snapshot as ours after its content, class and source have been deleted.
+"""
+IS_DEFAULT_CLASS: Final = "snapshot.storage.kubernetes.io/is-default-class"
 FALLBACK_CLASS: Final = "pybernetes-local-path"
 """The VolumeSnapshotClass that is created for the first snapshot that has no other."""
 _ERROR_PREFIX: Final = "cannot take the snapshot: "
@@ -58,7 +67,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         yield objects.add_finalizer(snapshot, FINALIZER)
     elif not content.spec.volume_snapshot_ref.uid:
         yield Patch(content, {"spec": {"volumeSnapshotRef": {"uid": snapshot.metadata.uid}}})
-    elif observed.is_listed or not content.status.ready_to_use:  # ready means restorable
+    elif observed.is_listed or not content.status.ready_to_use:  # never ready before it is listed
         yield from _write_status(observed, content)
 
 
@@ -83,6 +92,7 @@ def _is_ours(observed: Observed) -> bool:
 
 
 def _create_content(observed: Observed) -> Iterator[Action]:
+    """Create the snapshot's content, take the next step that this needs, or report why not."""
     snapshot = observed.snapshot
     source = observed.source
     claim = snapshot.spec.source.persistent_volume_claim_name
@@ -131,12 +141,15 @@ def _content(snapshot: VolumeSnapshot, snapshot_class: VolumeSnapshotClass, volu
 
 
 def _set_default_class(observed: Observed) -> Iterator[Action]:
-    """Set the driver's default class. Differs: without one, a class is created."""
+    """Give the snapshot the driver's default class.
+
+    Differs from the external snapshotter: if there is no default, FALLBACK_CLASS is created.
+    """
     defaults = sorted(
         snapshot_class.metadata.name
         for snapshot_class in observed.classes
         if snapshot_class.driver == local_volumes.PROVISIONER
-        and snapshot_class.metadata.annotations.get(DEFAULT) == "true"
+        and snapshot_class.metadata.annotations.get(IS_DEFAULT_CLASS) == "true"
     )
     if len(defaults) > 1:
         yield from _fail(observed, f"several classes are the default: {', '.join(defaults)}")

@@ -13,7 +13,7 @@ from pybernetes.services.controller.core.storage.snapshots.objects import (
     VolumeSnapshotClass,
     VolumeSnapshotContent,
 )
-from pybernetes.services.controller.core.storage.snapshots.snapshots import DEFAULT
+from pybernetes.services.controller.core.storage.snapshots.snapshots import IS_DEFAULT_CLASS
 from tests.support.simulated_cluster.manifests import Crd, claim, ready
 
 KINDS = (VolumeSnapshot, VolumeSnapshotContent, VolumeSnapshotClass)
@@ -107,7 +107,7 @@ def test_nothing_is_restored_from_a_snapshot_whose_crd_is_deleted(cluster):
     ],
 )
 def test_a_snapshot_that_cannot_be_taken_says_why(cluster, spec, text):
-    default = {"annotations": {DEFAULT: "true"}, "driver": PROVISIONER}
+    default = {"annotations": {IS_DEFAULT_CLASS: "true"}, "driver": PROVISIONER}
     cluster.put(VolumeSnapshotClass, "a", parameters={"speed": "high"}, **default)
     cluster.put(VolumeSnapshotClass, "b", **default)
     cluster.put(Pvc, "data", **claim(storageClassName="now"))

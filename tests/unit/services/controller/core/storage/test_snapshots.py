@@ -82,7 +82,7 @@ def snapshot(class_name: str = "", **status: Any) -> VolumeSnapshot:
 
 
 def snapshot_class(name: str, driver: str) -> VolumeSnapshotClass:
-    meta = {"name": name, "annotations": {snapshots.DEFAULT: "true"}}
+    meta = {"name": name, "annotations": {snapshots.IS_DEFAULT_CLASS: "true"}}
     return msgspec.convert({"metadata": meta, "driver": driver}, VolumeSnapshotClass)
 
 
