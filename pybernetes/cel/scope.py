@@ -1,4 +1,4 @@
-"""The variables, constants, types and functions that are in scope for an expression."""
+"""The variables, constants, types and functions that are in scope for a CEL expression."""
 
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
@@ -32,7 +32,9 @@ class Functions:
         self.constants: dict[str, tuple[CelType, Any]] = {
             name: (types.type_of(kind), kind) for name, kind in _BASIC.items()
         }
+        """The type and the value of each constant. The name of a type is a constant too."""
         self.finders: list[Callable[[str], CelType | None]] = []
+        """The libraries' functions that find an object type by name."""
         self.macros: set[str] = set()
         for library in libraries:
             for overload in library.overloads:

@@ -30,7 +30,7 @@ GROUPS = {
 }
 """The commands as `--help` lists them.
 
-Each but kind is a module of this package with an `add_command` function.
+Each command except `kind` is a module of this package with an `add_command` function.
 """
 COMMANDS = tuple(name for names in GROUPS.values() for name in names)
 EXAMPLES = (
@@ -85,7 +85,8 @@ def main(argv: Sequence[str] | None = None) -> int:
             build_parser(_commands_for(words)).parse_args(words, arguments)
         if "operator" in arguments:  # `explore` takes the words after -- as they are
             arguments.words = words
-        # Progress messages would get in the way of a question to the user.
+        # A command that has the flag --yes asks a question without it. Progress messages would get
+        # in the way.
         may_prompt = not getattr(arguments, "yes", True)
         with activity.reporting("" if may_prompt else ACTIVITIES.get(words[0], "")):
             code = _run(words, arguments)
@@ -202,6 +203,7 @@ def build_parser(names: Sequence[str] = COMMANDS) -> Parser:
 
             commands.add(name, _run_kind, "", parents=[kind.build_parser()], add_help=False)
     if names == COMMANDS:
+        # `--help` shows a second parser, which exists only to list the commands in groups.
         parser.overview = _root_parser()
         parser.examples = EXAMPLES
         for title, members in GROUPS.items():

@@ -7,6 +7,14 @@ distinct keys.
 Pending work is what the client's `settle` waits for: every key that is queued, held or due for a
 retry, but not one that is only due for a recheck.
 
+A key moves through these fields:
+
+    add     puts it into `_waiting`, and into `_ready` unless it is in `_working` or `_held_back`
+    get     moves it from `_ready` and `_waiting` to `_working`
+    done    takes it out of `_working`, and makes it ready again if it is in `_waiting`
+
+`add_after`, `recheck_after` and `retry` set a timer that calls `add`.
+
 Source: client-go util/workqueue.
 """
 
@@ -51,13 +59,16 @@ class WorkQueue(Generic[K]):
         self._rng = rng or random.Random()
         self._ready: deque[K] = deque()
         self._waiting: dict[K, float] = {}
-        """When each key was added that is queued, or will be once its worker is done."""
+        """The keys that were added and not yet taken, each with the time of that addition."""
         self._working: dict[K, float] = {}
         """When a worker took each key that it holds."""
         self._attempts: dict[K, int] = {}
         self._failures: dict[K, Exception] = {}
         self._timers: dict[K, tuple[float, timers.Timer]] = {}
-        """Each due time and its timer. Under 1 ms, uvloop returns a handle that has no `when`."""
+        """Each delayed key's due time and timer.
+
+        The timer cannot tell the time: for a delay under 1 ms, uvloop's handle has no `when`.
+        """
         self._delayed_work: set[K] = set()
         """The keys whose timer counts as pending work, unlike a recheck."""
         self._held_back: dict[K, asyncio.TimerHandle] = {}

@@ -78,7 +78,7 @@ async def with_logs(rest: Rest, findings: Sequence[Finding]) -> tuple[list[Findi
 
 
 def with_log(finding: Finding, log: Sequence[str]) -> Finding:
-    """Return a finding with its log, and with any tracer limit or port conflict that it shows."""
+    """Return a finding with its log, and with a hint if the log shows a known cause."""
     return shared_ports.with_hint(tracer.with_log(finding, log))
 
 
@@ -90,7 +90,7 @@ async def log_tail(rest: Rest, request: LogRequest) -> tuple[str, ...]:
         "tailLines": str(LOG_LINES),
         "limitBytes": str(LOG_BYTES_MAX),
     }
-    if request.sealed:
+    if request.sealed:  # the encrypted log of a deleted pod, which the API server decrypts
         query = {"sealed": request.sealed}
     path = path_of(Pod.resource, request.namespace, request.pod, "log")
     body = (await rest.request("GET", path, query, timeout_s=TIMEOUT_S)).body

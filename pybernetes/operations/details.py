@@ -127,4 +127,5 @@ def _problem(route: Json) -> str:
     if not unhealthy:
         return ""
     more = f" and {unhealthy - 1} more" if unhealthy > 1 else ""
-    return f"cannot connect to {route['backends'][0]['address']}{more}"
+    first_unhealthy = route["backends"][0]  # the proxy lists the unhealthy ones first
+    return f"cannot connect to {first_unhealthy['address']}{more}"

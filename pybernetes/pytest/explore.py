@@ -1,4 +1,4 @@
-"""`pyb.explore`: runs a scenario function once for each single fault.
+"""`pyb.explore`: tests an operator by running a scenario many times, each with another fault.
 
 `testbed/explore` does the exploring. This module adapts the user's blocking function to it. pyb.py
 turns `explore` into a method, which is why its first parameter is `self`.
@@ -147,6 +147,7 @@ async def _run_steps(
                 yield Step(str(name or f"up to line {line}"), "next(steps)")
         yield last
 
+    # A `Cluster` accepts calls only while its `life` task runs.
     is_over = asyncio.Event()
 
     async def live() -> None:
@@ -166,6 +167,8 @@ async def _run_steps(
         try:
             while True:
                 step = asyncio.wrap_future(thread.submit(next, steps, None))
+                # `wait` does not raise the step's error, which may be a BaseException, as pytest's
+                # are.
                 try:
                     await asyncio.wait((step,))
                 finally:

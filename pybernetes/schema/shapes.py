@@ -5,6 +5,9 @@ the fields of a struct, the entries of a map, or the items of an associative lis
 identified by key fields or by their value. A step is the path element of such a part in
 managedFields, such as `f:name` or `k:{"port":80}`.
 
+For example, a PodSpec is a struct. Its `nodeSelector` is atomic. Its `containers` are an
+associative list with steps such as `k:{"name":"web"}`, and each item is a struct again.
+
 Source: structured-merge-diff typed/{tofieldset,compare,merge,remove}.go.
 """
 
@@ -79,12 +82,16 @@ def of_type(type_: Type) -> Shape:
 
 @cache
 def _of_message(type_: Type) -> Shape:
-    return ATOMIC if type_.json or type_.atomic else Shape(type=type_)
+    has_special_json_form = bool(type_.json)  # such as a Quantity, which is a string in JSON
+    return ATOMIC if has_special_json_form or type_.atomic else Shape(type=type_)
 
 
 @cache
 def shape_of(field: Field) -> Shape:
-    """Return the shape of a field's value."""
+    """Return the shape of a field's value.
+
+    `field.list` is its merge type, also for a map or struct.
+    """
     if field.list == "atomic":
         return ATOMIC
     if field.map:
@@ -109,7 +116,11 @@ def _key_default(field: Field) -> Any:
 
 
 def resolved(shape: Shape, *values: Any) -> Shape:
-    """Return ATOMIC for a schemaless shape, unless all these values are objects or null."""
+    """Return the shape that applies to these values.
+
+    That is `shape` itself, except that a schemaless one becomes ATOMIC if any value is a list or a
+    scalar.
+    """
     is_tree = all(value is None or value.__class__ is dict for value in values)
     return shape if is_tree or not shape.is_open else ATOMIC
 
@@ -171,17 +182,18 @@ def steps(shape: Shape, value: Any) -> list[tuple[str, Any]]:
 
 def empty(type_: Type) -> dict[str, Any]:
     """Return a type's zero value as Go serializes it. The result must not be modified."""
-    return _empty_message(type_) if type_.handling is None else {}
+    is_built_in = type_.handling is None
+    return _empty_message(type_) if is_built_in else {}
 
 
 @cache
 def _empty_message(type_: Type) -> dict[str, Any]:
     result: dict[str, Any] = {}
     for field in type_.fields.values():
-        if field.value and field.single and field.type is not None:
+        if field.value and field.single and field.type is not None:  # a non-pointer struct
             form = field.type.json
             result[field.json] = scalars.ZERO.get(form) if form else empty(field.type)
-        elif field.keep:
-            is_plain = field.single and not field.presence
-            result[field.json] = ZERO[field.scalar] if is_plain else None
+        elif field.keep:  # no `omitempty`
+            can_be_nil = field.presence or not field.single
+            result[field.json] = None if can_be_nil else ZERO[field.scalar]
     return result

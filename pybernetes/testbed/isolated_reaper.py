@@ -5,9 +5,10 @@ runs the command and cleans up its descendants.
 
     isolated_reaper.py DIRECTORY CHANNEL PORTS [COMMAND...]
 
-The command sees the files of DIRECTORY/files laid over the host's. With PORTS, which commas
-separate, it has only a loopback interface. The Unix socket CHANNEL then gets a listener for each
-port, and a new TCP socket of that network for each byte that it sends.
+The command sees the files of DIRECTORY/files laid over the host's. If PORTS, a comma-separated
+list, is not empty, the command has only a loopback interface. The parent process stays outside that
+network, and gets sockets in it through the Unix socket with the descriptor CHANNEL: first a
+listener for each port, and then a new TCP socket for each byte that the parent sends.
 
 Like the reaper, it imports little, and nothing of Pybernetes.
 """
@@ -75,6 +76,8 @@ def _lay_over(files: str, view: str, directory: str) -> None:
     `files` is the root of our files, and `view` that of the bind-mounted copy of the host's tree.
     `directory` is a path within both, and ends with a slash.
     """
+    # Each of our entries is a directory that the host has too (merged), a file that the host has
+    # too (replaced), or else new.
     ours = {directory + name for name in os.listdir(files + directory)}
     merged = {path for path in ours if os.path.isdir(path) and os.path.isdir(files + path)}
     replaced = {path for path in ours if os.path.isfile(path) and os.path.isfile(files + path)}

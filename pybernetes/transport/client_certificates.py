@@ -4,9 +4,14 @@ OpenSSL aborts a handshake with an invalid client certificate, and Python's `ssl
 override that. Kubernetes accepts such a client, which then gets a 401 or authenticates by token.
 
 So a connection's context is switched when the client's certificate is read, before OpenSSL verifies
-it. A valid certificate gets the context with our CAs; any other gets a context that trusts only
-that certificate and records the verification error. Each certificate is verified once, by replaying
-it to a strict context in a synthetic handshake, so OpenSSL is the only verifier.
+it:
+
+1. A connection starts with `initial_context`, whose callback sees each handshake message.
+2. At the Certificate message, `refusal` verifies the chain. It replays it to `_strict` in a
+   handshake in memory, so OpenSSL is the only verifier. The result is cached.
+3. With a valid chain, the connection continues with `_valid`, which has our CAs. With any other,
+   it gets a new context that trusts only that certificate, and that records the error.
+4. After the handshake, `client_certificate_of` reads that error from the connection's context.
 
 One kind of client is still disconnected: its certificate has no authority key identifier, and its
 chain includes a certificate with the issuer's name but a different key.
@@ -50,6 +55,7 @@ class _InitialContext(ReloadingContext):
     verifier: "ClientCertVerifier"
 
     def successor(self, ca: bytes) -> ReloadingContext:
+        """Return the context that replaces this one when the client CAs have changed."""
         return ClientCertVerifier(ca, self.pair).initial_context
 
 
@@ -67,6 +73,7 @@ class ClientCertVerifier:
         self._valid: ssl.SSLContext = self._context(_VerifiedContext, ca)
         self._hello = b""
         self._verdicts: BoundedCache[tuple[bytes, ...], tuple[str, float]] = BoundedCache()
+        """By chain, its verification error ("" if it is valid) and when that result expires."""
         self.initial_context: ReloadingContext = self._new_initial_context(ca)
         """The server context that requests client certificates and accepts any client."""
 
@@ -106,7 +113,8 @@ class ClientCertVerifier:
         context.num_tickets = 0  # a resumed session does not present its chain
         # Without renegotiation, the client's certificate cannot change later.
         context.options |= ssl.OP_NO_TICKET | ssl.OP_NO_RENEGOTIATION
-        base: Any = ssl.SSLContext.__mro__[1]  # bypass the setter that converts arguments to enums
+        # Use the setter of the C base class: that of `ssl` converts every argument to an enum.
+        base: Any = ssl.SSLContext.__mro__[1]
         base._msg_callback.__set__(context, self._on_handshake_message)
         return context
 

@@ -1,4 +1,8 @@
-"""HTTP/2 stream behaviour shared by client and server: send queue, flow control, reset."""
+"""HTTP/2 stream behaviour shared by client and server: send queue, flow control, reset.
+
+A stream's "carrier" is its connection. The "engine" is that connection's protocol state, from the
+library ngh2. It only queues frames; they reach the socket when the connection is flushed.
+"""
 
 from typing import Final
 
@@ -118,7 +122,10 @@ class Stream:
         return True
 
     def release(self, code: int | None) -> None:
-        """Close and release the connection window; `code` is None if the connection was lost."""
+        """Mark the stream as closed, and return its unconsumed bytes to the connection's window.
+
+        `code` is the stream's HTTP/2 error code, or None if the connection was lost.
+        """
         self.is_open = False
         if self.unconsumed and code is not None:
             try:
@@ -143,8 +150,7 @@ class MultiplexedConnection(Http2Connection):
     def flushed(self) -> None:
         """Wake the streams whose send queue has drained."""
         if self._waiting:
-            for stream in [
-                stream for stream in self._waiting.values() if stream.unblock_if_drained()
-            ]:
+            unblocked = [stream for stream in self._waiting.values() if stream.unblock_if_drained()]
+            for stream in unblocked:
                 del self._waiting[stream.stream_id]
                 stream.drained()

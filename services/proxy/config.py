@@ -136,7 +136,10 @@ def has_host_bridge(config: Config) -> bool:
 
 
 def serves_ingress(config: Config) -> bool:
-    """Return whether this proxy serves Ingresses; a joined machine's may not read Secrets."""
+    """Return whether this proxy serves Ingresses.
+
+    That of a joined machine does not, because it may not read their Secrets.
+    """
     return config.ingress != "off" and config.kubeconfig is None
 
 

@@ -37,18 +37,18 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
     directory = resources.enter_context(locked_directory(config.data_dir))
     rng = random.SystemRandom()
-    disk_reserve = Reserve(directory)
+    disk_reserve = Reserve(directory)  # spare space, to keep serving when the disk is full
     resources.callback(disk_reserve.close)
     disk = NoFsyncDisk(disk_reserve) if config.unsafe_no_fsync else SystemDisk(disk_reserve)
     replica = await open_replica(
         config, directory, disk, tls, SystemClock(), rng, space=disk_reserve
     )
     store = replica.store
-    hub = replica.hub
+    hub = replica.hub  # the watches
 
     rpc = RpcServer(config.listen, tls, send_max=RESPONSE_BYTES_MAX)
     tokens = Tokens(store, rng, config.auth_token_ttl)
-    candidates = Candidates(store, hub, rng)
+    candidates = Candidates(store, hub, rng)  # the clients that wait for a lock or an election
     register(
         rpc,
         store,

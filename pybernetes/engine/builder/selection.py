@@ -8,7 +8,7 @@ from .core.patterns import IgnoreRules, Pattern, clean_path, has_wildcard
 
 
 def context_tree(context: Path, rules: IgnoreRules, hidden: Sequence[Path]) -> FileTree:
-    """Return the files of a context that a build may read. `hidden` has directories of the host."""
+    """Return the files of a build context, without ignored ones and the `hidden` directories."""
     return without(directory_tree(context, hidden), rules)
 
 
@@ -18,7 +18,8 @@ def require(tree: FileTree, path: str) -> tuple[str, TreeNode]:
     if node := tree.get(resolved):
         return resolved, node
     name = path.removeprefix("/")
-    if tree.owners is None:
+    is_build_context = tree.owners is None  # only images keep the owners of their files
+    if is_build_context:
         raise ValueError(f"{name} is not in the context, or .dockerignore excludes it")
     raise ValueError(f"{name} is not in the stage or image")
 

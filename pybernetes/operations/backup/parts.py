@@ -156,8 +156,9 @@ def pack(program: str, data_dir: Path) -> Frames:
     with _run_program(program, f"cannot save the {program}", "pack", data_dir) as child:
         assert child.stdout is not None
         while header := child.stdout.readline().split():
-            part, size = header[:2]
-            yield part.decode(), child.stdout.read(int(size))
+            part = header[0].decode()
+            frame_bytes = int(header[1])
+            yield part, child.stdout.read(frame_bytes)
 
 
 def unpack(programs: Iterable[str], data_dir: Path, file: IO[bytes], places: Places) -> list[str]:

@@ -102,7 +102,7 @@ def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bo
         async with nullcontext(0) if is_down else freeze_volumes(spec) as paused:
             started_s = time.monotonic()  # it may have waited for another save
             await _copy_keys(spec, content, state)
-            _require_directories(spec, content.records_for_outside)
+            _require_directories(spec, content.kept_records)
             with closing(parts.pack("volumes", spec.data_dir)) as frames:
                 # Read in a thread, so that the event loop keeps the Freeze calls alive.
                 while frame := await in_thread(next, frames, None):
@@ -116,7 +116,7 @@ def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bo
         paused, paused_s = asyncio.run(copy(content))
         if is_down and run_dir.locked_by(spec.run) is not None:
             raise ClusterError("the cluster was started while it was being saved; try again")
-        unsaved = outside.volumes(content.records_for_outside, spec)
+        unsaved = outside.volumes(content.kept_records, spec)
         if runtime == "process":
             content.add_images(parts.pack("images", spec.data_dir))
         elif runtime in ("docker", "cri"):
@@ -191,7 +191,7 @@ class _Content:
         self._cleanup = ExitStack()
         self._key_count = 0
         self.leases: set[int] = set()
-        self.records_for_outside: list[KeyValue] = []
+        self.kept_records: list[KeyValue] = []
         """For `save_whole`: the records of pods, Services and PVs, which `outside` reads."""
         self.images: set[str] = set()
         """For a saved cluster, the images that its objects name."""
@@ -221,7 +221,7 @@ class _Content:
         self._key_count += len(keys)
         self.writer.add_page(keys)
         if self._format == archive.FORMAT_WITH_PARTS:
-            self.records_for_outside += (
+            self.kept_records += (
                 record for record in keys if record.key.startswith(outside.PREFIXES)
             )
             self.images.update(*(engine_images.named_in(record.value) for record in keys))

@@ -19,14 +19,18 @@ _PYBERNETES: Final = re.compile(r"(^|`|[:;&] |--scope )pybernetes(?= [a-z])")
 _COMMAND: Final = re.compile(r"(?:^|(?<=: ))(?:kubectl|sh -exc|echo) .*")
 """An advised command that may call kubectl, up to the end of the line."""
 _KUBECTL: Final = re.compile(
-    r"""(?<=^sh -exc )'(?P<script>[^']*)'$|'[^']*'|"[^"]*"|(?:^|(?<=[&;|] ))kubectl"""
+    r"(?<=^sh -exc )'(?P<script>[^']*)'$"  # a script, which has commands of its own
+    r"|'[^']*'"  # other quoted text, matched only so that it is skipped
+    r'|"[^"]*"'
+    r"|(?:^|(?<=[&;|] ))kubectl"  # the word at the start, or after `&&`, `;` or `|`
 )
 """A script, quoted text to skip, or the word kubectl at the start of a command."""
 
 
 def with_program(advice: str) -> str:
     """Return advice that runs `pybernetes` as the user has: with sudo, or by its path."""
-    path = own_process.script()  # another installation on the PATH lacks its AppArmor profile
+    # It must be this installation: an AppArmor profile for it would not cover another on the PATH.
+    path = own_process.script()
     if not path:
         return advice
     is_on_path = os.path.realpath(shutil.which("pybernetes") or "") == path
@@ -35,11 +39,15 @@ def with_program(advice: str) -> str:
     advice = _PYBERNETES.sub(
         lambda match: match[1] + shlex.join(_with_sudo_if_needed(path)), advice
     )
-    return advice.replace(FULL_PATH, shlex.quote(path))
+    return advice.replace(FULL_PATH, shlex.quote(path))  # a placeholder in some advice
 
 
 def with_kubectl(advice: str, kubectl: Sequence[str]) -> str:
-    """Return advice whose kubectl commands start with these words."""
+    """Return advice in which the command `kubectl` is replaced by these words.
+
+    For example, `Check it: kubectl get pods` becomes `Check it: sudo kubectl --kubeconfig FILE get
+    pods`.
+    """
 
     def extend(match: re.Match[str]) -> str:
         if match["script"]:

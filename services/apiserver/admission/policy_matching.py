@@ -56,6 +56,7 @@ class Cases(Generic[P]):
     """Policy matching shared by validating and mutating policies."""
 
     _compile_policy: Callable[[Json], P]
+    """Compiles one policy; each subclass sets it."""
 
     def __init__(
         self, settings: PolicySettings, policies: Summary[list[Json]], bindings: Summary[list[Json]]
@@ -67,6 +68,7 @@ class Cases(Generic[P]):
         self._generation = (-1, -1)
         """The change counters of the policies and bindings from which `_hooks` was built."""
         self._hooks: Hooks[P] | None = None
+        # The listener is called when a CRD changes.
         settings.resources.custom.listeners.append(lambda before, after: self._invalidate())
 
     def _invalidate(self) -> None:
@@ -100,8 +102,8 @@ class Cases(Generic[P]):
                 yield Case(hook, None, invocation.resource, fault=reason)
                 continue
             for binding in hook.bindings:
-                if binding.matcher is not None:
-                    equivalents = self.views.equivalents(target)
+                if binding.matcher is not None:  # its matchResources narrow the policy's
+                    equivalents = self.views.equivalents(target)  # the other API versions
                     if not binding.matcher.matched(target, equivalents, _name(attributes)):
                         continue
                     if not await self._matches(binding.matcher, target, attributes):
@@ -109,7 +111,7 @@ class Cases(Generic[P]):
                 namespace = _namespace(attributes)
                 find = partial(params_of, kind, binding.param_ref, namespace, self._param_objects)
                 try:
-                    params = await run_decision(find)
+                    params = await run_decision(find)  # it may have to convert custom resources
                 except ParamFault as error:
                     yield Case(hook, binding, invocation.resource, fault=str(error))
                     continue
@@ -132,6 +134,9 @@ class Cases(Generic[P]):
         return matcher.selects(attributes.new, attributes.old)
 
     def _param_kind(self, kind: Json | None) -> Resource | None:
+        """Return the resource of a policy's paramKind; None if it has none, or that is not
+        served.
+        """
         if kind is None:
             return None
         group, _, version = (kind.get("apiVersion") or "").rpartition("/")

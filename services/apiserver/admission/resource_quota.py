@@ -58,6 +58,8 @@ class ResourceQuota:
         namespace = attributes.namespace or trees.namespace_of(attributes.new)
         if attributes.new is None or not self._has_quotas(namespace):
             return
+        # Writes in one namespace charge its quotas one at a time. `charge` holds the lock until the
+        # transaction has ended, and then passes each quota's new state to `_record_write`.
         lock = self._locks.setdefault(namespace, asyncio.Lock())
         await attributes.charge.begin(lock, self._record_write)
         try:
@@ -101,13 +103,13 @@ class ResourceQuota:
         claim = attributes.new or {}
         now = self._clock.now()
         classes = self._caches.of(DEVICE_CLASSES).select(paths.prefix(DEVICE_CLASSES), Selection())
-        names = {
+        extended_resource_by_class = {
             entry.name: trees.text(entry.tree(), "spec.extendedResourceName") for entry in classes
         }
         pod = self._charged_pod(namespace, attributes.resource, claim)
         charged = {} if pod is None else quota.usage(quota.PODS, pod, now)
         claim_usage = quota.usage(quota.DEVICE_CLAIMS, claim, now)
-        return device_quota.with_extended(claim_usage, names, charged)
+        return device_quota.with_extended(claim_usage, extended_resource_by_class, charged)
 
     def _charged_pod(self, namespace: str, claims: Resource, claim: Json) -> Json | None:
         """Return the pod that was already charged for a ResourceClaim's extended resources.
@@ -128,7 +130,9 @@ class ResourceQuota:
         return None if any(_pod_of(other.tree()) == owner for other in others) else pod
 
     def cache_key(self, attributes: Attributes) -> str | None:
-        """Cacheable only in namespaces without quotas."""
+        """Return "" if the result may be cached, which needs a namespace without quotas; else
+        None.
+        """
         return None if self._has_quotas(attributes.namespace) else ""
 
     def _has_quotas(self, namespace: str) -> bool:

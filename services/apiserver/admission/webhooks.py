@@ -57,6 +57,7 @@ class _Webhooks:
         self._stage = stage
         self._configurations = settings.objects.of(configurations)
         self._hooks = Summary(settings.objects, configurations, self._read, settings.manifests)
+        # When a CRD changes, the webhooks may match other versions of its resource.
         settings.resources.custom.listeners.append(lambda before, after: self._hooks.forget())
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
@@ -99,7 +100,11 @@ class MutatingWebhooks(_Webhooks):
         super().__init__(settings, MUTATING, "admit")
 
     async def admit(self, attributes: Attributes) -> None:
-        """Raise the ApiError of the first webhook that rejects the request or fails."""
+        """Call the webhooks, and raise the ApiError of the first that rejects the request or fails.
+
+        If any of them changes the object, admission runs a second round. That calls only the
+        webhooks with `reinvocationPolicy: IfNeeded` after whose call the object has changed.
+        """
         rounds = attributes.rounds
         state = rounds.of(self.name)
         state.begin(attributes.new, is_second=rounds.is_second)
@@ -110,7 +115,7 @@ class MutatingWebhooks(_Webhooks):
                 continue
             if not await self._calls.matches_request(invocation, attributes):
                 continue
-            with request_notes.waiting(monotonic):
+            with request_notes.waiting(monotonic):  # this time is not the API server's latency
                 verdict = await self._calls.invoke(invocation, attributes, hook.index)
             has_changed = False
             if verdict is not None:
@@ -146,6 +151,7 @@ class MutatingWebhooks(_Webhooks):
                 "which is not supported for this operation"
             )
         calls = self._calls
+        # The patch refers to the object as the webhook got it: in its API version, and with nulls.
         before = await calls.convert_object(new, attributes, attributes.resource, target)
         before = calls.views.with_nulls(before, attributes.subresource, target)
         try:

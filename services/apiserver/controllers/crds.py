@@ -105,9 +105,9 @@ class Definitions:
     def _on_crd_change(self, before: Definition | None, after: Definition | None) -> None:
         """Update the names in use, and queue the CRDs that the change may affect."""
         if before is not None:
-            self._names.change(before.group, before.accepted, -1)
+            self._names.change(before.group, before.accepted, by=-1)
         if after is not None:
-            self._names.change(after.group, after.accepted, 1)
+            self._names.change(after.group, after.accepted, by=1)
             self._use_versions(after)
             is_settled = naming.is_settled(after)
             self._names.settle(after, is_refused=not is_settled)
@@ -119,15 +119,20 @@ class Definitions:
             # Names were released, which CRDs that were refused may now get.
             for name in self._names.refused(before.group):
                 self.queue.add(name)
-        objects = self._caches.of(stored_by(before).resource)
-        is_respecified = after is None or after.changed_at != before.changed_at
-        objects.forget_encodings(of_objects=is_respecified)
-        if is_respecified:
-            objects.finish_all()  # its watches would keep using the old spec
-        if after is None:
+        self._invalidate_objects(before, after)
+        if after is None:  # forget the deleted CRD
             self._names.settle(before, is_refused=False)
             self._caches.leave(stored_by(before).resource)
             self._caches.forget_versions(stored_by(before).resource)
+
+    def _invalidate_objects(self, before: Definition, after: Definition | None) -> None:
+        """Drop what the cache of a CRD's custom resources has derived from its old revision."""
+        resource = stored_by(before).resource
+        objects = self._caches.of(resource)
+        has_spec_changed = after is None or after.changed_at != before.changed_at
+        objects.forget_encodings(of_objects=has_spec_changed)
+        if has_spec_changed:
+            objects.finish_all()  # ends its watches, which would keep using the old spec
 
     def _use_versions(self, definition: Definition) -> None:
         """Tell the caches in which versions a CRD's stored objects can be read."""
@@ -158,12 +163,12 @@ class Definitions:
         if status == tree.get("status"):
             return
         reserved = Names.of(status["acceptedNames"])
-        # reserve the CRD's names during the write
-        self._names.change(definition.group, reserved, 1)
+        # Reserve the names during the write, so that no other worker accepts them for its CRD.
+        self._names.change(definition.group, reserved, by=1)
         try:
             await self._write_status({**tree, "status": status})
         finally:
-            self._names.change(definition.group, reserved, -1)
+            self._names.change(definition.group, reserved, by=-1)
 
     async def _finalize(self, definition: Definition) -> None:
         """Delete a CRD's custom resources, then remove its finalizer.
@@ -184,6 +189,7 @@ class Definitions:
             definition,
             crd_finalizer.blocked(unreadable) if unreadable else crd_finalizer.IN_PROGRESS,
         )
+        # The CRD is queued again when its last object is gone, and then loses its finalizer.
         self._caches.listen(
             stored.resource, _EmptyListener(objects, partial(self.queue.add, definition.name))
         )

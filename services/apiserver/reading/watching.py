@@ -66,7 +66,8 @@ class EventCounter:
 class Watch:
     """One watch: the initial state, then change events until its deadline.
 
-    The caller that opened it must close it.
+    A caller either iterates over `batches`, or drives the watch itself with `initial_batches`,
+    `listen`, `take` and `bookmark`, and then must close it.
     """
 
     def __init__(
@@ -83,7 +84,8 @@ class Watch:
     ) -> None:
         """Start watching for events after the revision `after`. Raises Gone if it is too old.
 
-        With `wants_state`, the current objects are first sent as ADDED events.
+        With `wants_state`, the current objects are first sent as ADDED events. The watch ends after
+        `length_s`, and counts its events in `tally`.
         """
         stored = versions.stored_as(served)
         self.resource = served.resource
@@ -125,7 +127,7 @@ class Watch:
         """Return the events since the last call."""
         events = self._watcher.take()
         self._counter.count += len(events)
-        if self._watcher.needs_progress:
+        if self._watcher.needs_progress:  # a bookmark has been requested
             self._watcher.needs_progress = False
             if self._caches.revision > self._bookmarked:
                 return [*events, *self._next_bookmark()]

@@ -1,5 +1,9 @@
 """Deletes one object: normal deletion, and unsafe deletion of an unreadable object.
 
+A normal deletion is a `Decide` function for `transact`. It gets the stored object, and answers
+`Remove`, `Store` (here: with a deletionTimestamp) or `Leave`. An object is unreadable if it cannot
+be decrypted, decoded or converted.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/registry/generic/registry/store.go and
 corrupt_obj_deleter.go.
 """
@@ -44,7 +48,7 @@ def delete_decision(
     def decide(old: Json | None) -> Decision:
         if old is None:
             raise errors.not_found(resource, name)
-        review.record(versions.from_storage(old, served), None)
+        review.record(old=versions.from_storage(old, served), new=None)  # for validating admission
         match deletion.decide(old, options, strategy, resource, clock.now()):
             case deletion.Remove(last):
                 return Remove(last)

@@ -1,7 +1,9 @@
 """Where a node may create cgroups: anywhere as root, or rootless in a delegated systemd scope.
 
-`pybernetes up` creates that scope (`pybernetes.operations.systemd.scope`), and so imports this
-module before anything slow. Source: systemd's CGROUP_DELEGATION.md.
+A scope is a cgroup that systemd manages for a group of processes. If it is delegated, its user may
+create cgroups below it. `pybernetes up` creates that scope (`pybernetes.operations.systemd.scope`)
+first of all, so this module must be quick to import. A `Restriction` tells the user what the host
+forbids, and how to lift that. Source: systemd's CGROUP_DELEGATION.md.
 """
 
 import os
@@ -17,7 +19,10 @@ from pybernetes.machinery.host_restrictions import Restriction
 
 MOUNT: Final = Path("/sys/fs/cgroup")
 LEAF: Final = "init"
-"""The child that takes a v2 cgroup's processes, so that the cgroup can delegate controllers."""
+"""The name of the child cgroup to which the processes of a v2 cgroup are moved.
+
+Only a cgroup without processes of its own can pass controllers on to its children.
+"""
 _SCOPE: Final = re.compile(rf"(?P<scope>.*/pybernetes-[0-9a-f]+-\d+\.scope)(/{LEAF})?")
 
 

@@ -54,8 +54,9 @@ def stop(
 ) -> Threads:
     """Stop the containers that have these first processes; return their threads. Raises OSError.
 
-    `others` are further processes to stop with their descendants. `record` gets all processes
-    before they are stopped, except those that were stopped already.
+    `others` are further processes to stop with their descendants. Before it signals a new process,
+    this calls `record` with all that it has signalled or is about to, for a later `resume`.
+    Processes that something else had stopped are left out.
     """
     namespaces = {namespace for pid in first_pids for namespace in _own_namespaces(pid)}
     deadline_s = time.monotonic() + SETTLE_S
@@ -72,8 +73,10 @@ def stop(
             what = _describe(running) or "new processes"
             raise TimeoutError(f"{what} did not stop within {SETTLE_S:g} s")
         # A thread is signalled only once its parent process has stopped.
-        pids = {thread.pid for thread in running.values()}
-        due = {tid: thread.pid for tid, thread in running.items() if thread.parent not in pids}
+        running_pids = {thread.pid for thread in running.values()}
+        due = {
+            tid: thread.pid for tid, thread in running.items() if thread.parent not in running_pids
+        }
         if new_pids := set(due.values()) - stopped.keys():
             stopped = stopped | {pid: start_time(pid) or "" for pid in new_pids}
             record(stopped)
@@ -89,6 +92,7 @@ def confirm(threads: Threads) -> None:
         now = _read_thread(before.pid, tid)
         if now is None or now.state == "X":
             continue
+        # One more context switch is the stop itself, which may have been counted late.
         if now.state != before.state or now.sleeps > before.sleeps + 1:
             resumed[tid] = now
     if resumed:
@@ -96,7 +100,7 @@ def confirm(threads: Threads) -> None:
 
 
 def resume(stopped: Mapping[int, str]) -> None:
-    """Continue those of the stopped processes that still exist."""
+    """Continue those of the stopped processes that still exist; a reused pid has another start."""
     for pid in reversed([*stopped]):
         if (start_time(pid) or "") == stopped[pid]:
             with suppress(ProcessLookupError, PermissionError):  # then it was not stopped either

@@ -6,6 +6,16 @@ deletion or an eviction interrupts a sync, so that it need not wait for a slow i
 
 Level-triggered: `update` and `poke` only request a sync. Each sync decides from the current state,
 so a lost or duplicated wake-up is harmless.
+
+The calls nest like this:
+
+    run                     loops until the pod is gone, and waits between syncs
+      _try_sync             counts errors for the backoff, and records metrics
+        _sync_interruptibly can be cancelled by `_interrupt`
+          _sync             observes, decides, reports and performs
+
+`left` and `is_blocked` do not affect the pod. They tell clients that wait for a quiet cluster
+whether this worker still has something to do.
 """
 
 import asyncio
@@ -99,14 +109,14 @@ class PodWorker:
         self._is_starting = pod.status.phase == "Pending"
         self._is_removed = False
         """Whether the Pod object no longer exists in the API."""
-        self._pending = "begins"
+        self._pending_work = "begins"
         """The text that `left` returns."""
         self._is_waiting = False
 
     def left(self) -> str:
         """Describe the pending work; empty once the pod is running or has terminated."""
-        if self._pending:
-            return self._pending
+        if self._pending_work:
+            return self._pending_work
         return "changed" if self._poked.is_set() else ""
 
     @property
@@ -210,13 +220,13 @@ class PodWorker:
 
     async def _wait(self, plan: Plan) -> None:
         """Wait for a wake-up or for the next scheduled sync."""
-        self._pending = self._pending_reason(plan)
+        self._pending_work = self._pending_reason(plan)
         self._is_waiting = True
         self._progress.moved()
         with suppress(TimeoutError):
             async with timers.timeout(self._wait_s(plan)):
                 await self._poked.wait()
-        self._pending = "syncing"
+        self._pending_work = "syncing"
         self._is_waiting = False
 
     def _pending_reason(self, plan: Plan) -> str:
@@ -255,7 +265,10 @@ class PodWorker:
         return max(0.001, min(VOLUMES_REFRESH_S, remaining_s))
 
     async def _try_sync(self) -> Plan | None:
-        """Sync once; count errors so that the next sync backs off."""
+        """Sync once, and return the plan; None to sync again at once.
+
+        After an error, the plan is empty, so that `run` waits for the backoff.
+        """
         started_s = self._clock.monotonic_s()
         kind = "sync" if self._has_synced else "create"
         if _is_deleted(self._pod):
@@ -274,7 +287,7 @@ class PodWorker:
         finally:
             self._has_synced = True
             self._counts.record_sync(kind, self._clock.monotonic_s() - started_s)
-        self._errors += 1
+        self._errors += 1  # also reached if `contain_errors` has logged and suppressed an error
         return Plan()
 
     async def _sync_interruptibly(self) -> Plan | None:

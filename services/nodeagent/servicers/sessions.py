@@ -2,6 +2,9 @@
 
 A session is *detached* once its client has left. An attach session then ends. An exec'd command
 keeps running, and its output is discarded.
+
+That is why a session has its own task (`_Session.run`), which reads the runtime's output into a
+queue of one message. The gRPC call (`Sessions.serve`) empties the queue, and forwards the input.
 """
 
 import asyncio
@@ -46,9 +49,8 @@ class Sessions:
     ) -> AsyncGenerator[pb.ExecOutput, None]:
         """Yield `started`, relay input and output, then yield the exit code."""
         try:
-            with contain_errors(
-                "session", raise_as(partial(StartError, "")), passing=(StartError,)
-            ):
+            raise_start_error = raise_as(partial(StartError, ""))  # for any other kind of error
+            with contain_errors("session", raise_start_error, passing=(StartError,)):
                 session = _Session(await starting, start)
         except StartError as error:
             is_absent = error.reason == "ContainerNotRunning"  # clients look for a kubelet's words
@@ -141,6 +143,7 @@ class _Session:
             self._outputs.get_nowait()
 
     async def _relay(self) -> None:
+        """Read the output; when the client leaves, end an attach, or give an exec its EOF."""
         async with TaskGroup() as tasks:
             reading = tasks.create_task(self._read_output(), name="exec-output")
             await self._is_detached.wait()

@@ -1,5 +1,10 @@
 """Watches the pods of all simulated nodes, and reports their status.
 
+A simulated node runs no containers. The user's `Rule`s give each pod a "behaviour": when it starts,
+becomes ready and exits, and what it uses. The `Feed` lists and watches pods, and passes them to
+`Pods.on_pod`. A worker then writes the status that the pod should have by now (`_sync`), and sets a
+timer for its next transition. Each node has a "block" of pod IPs.
+
 Little state is kept per pod, since there may be hundreds of thousands. A pod with a scheduled
 transition is fetched again when that is due.
 """
@@ -250,7 +255,7 @@ class Pods:
                 await self._client.delete(
                     Pod, tracked.name, tracked.namespace, uid=uid, grace_period_s=0
                 )
-        elif state.changes_at not in (None, tracked.changes_at):
+        elif state.changes_at not in (None, tracked.changes_at):  # a transition without a timer
             self._delayed.add(uid, (state.changes_at - now).total_seconds())
         tracked.changes_at = state.changes_at
 

@@ -22,13 +22,14 @@ def in_hosts_file(text: str) -> str:
 def of_nodes(nodes: Iterable[NodeInfo], machine: Collection[str], pods: IPv4Network) -> str:
     """Return the address of one of this machine's nodes, or "" if it has none.
 
-    `machine` are this machine's IPs. An address in the pod network has priority, and then a
-    loopback address, as in a rootless cluster, because others may belong to Node objects without an
-    agent.
+    `machine` has this machine's IPs. An address in the pod network is preferred, and then a
+    loopback address, as in a rootless cluster. Any other may belong to a Node object that no agent
+    runs.
     """
 
     def preference(address: IPv4Address) -> tuple[bool, bool, IPv4Address]:
         return address not in pods, not address.is_loopback, address
 
-    addresses = [IPv4Address(node.address) for node in nodes if node.external_ip in ("", *machine)]
+    local_nodes = (node for node in nodes if node.external_ip in ("", *machine))
+    addresses = [IPv4Address(node.address) for node in local_nodes]
     return str(min(addresses, key=preference, default=""))

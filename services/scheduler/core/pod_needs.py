@@ -1,4 +1,8 @@
-"""A pod's resource requests and label identity, computed once and shared by equal pods."""
+"""What the scheduler derives from a pod, computed once and shared by equal pods.
+
+`PodNeeds` is what the pod takes from a node. Its `Likeness` is what other pods' affinity terms and
+spread constraints can see of it.
+"""
 
 from typing import Final, NamedTuple
 
@@ -45,31 +49,29 @@ class PodNeeds:
 
 def needs_of(spec: PodSpec) -> PodNeeds:
     """Return a pod's requests and hostPorts; cached. Kubernetes: `computePodResourceRequest`."""
+    # The cache key has every field on which the result depends.
     parts = [
         (container.resources, container.restart_policy, container.ports)
         for container in (*spec.init_containers, *spec.containers)
     ]
     key = _encode((len(spec.containers), parts, spec.resources, spec.overhead))
-    needs = _cache.get(key)
-    if needs is None:
-        sidecars = [
-            container for container in spec.init_containers if resources.is_sidecar(container)
-        ]
-        requests = resources.requested(spec)
-        defaults = resources.DEFAULT_REQUESTS
-        of_containers = resources.requested(replace(spec, resources=None), defaults)
-        if spec.resources is not None and spec.resources.requests:
-            defaults = {name: amount for name, amount in defaults.items() if name not in requests}
-        needs = PodNeeds(
-            capped(requests),
-            capped(resources.requested(spec, defaults)),
-            capped(of_containers),
-            occupied_by(
-                port for container in (*spec.containers, *sidecars) for port in container.ports
-            ),
-        )
-        _cache.put(key, needs)
-    return needs
+    return _cache.get(key) or _cache.put(key, _compute_needs(spec))
+
+
+def _compute_needs(spec: PodSpec) -> PodNeeds:
+    requests = resources.requested(spec)
+    defaults = resources.DEFAULT_REQUESTS
+    of_containers = resources.requested(replace(spec, resources=None), defaults)
+    if spec.resources is not None and spec.resources.requests:
+        # With pod-level requests, only a resource that nothing requests gets a default.
+        defaults = {name: amount for name, amount in defaults.items() if name not in requests}
+    long_running = (*spec.containers, *filter(resources.is_sidecar, spec.init_containers))
+    return PodNeeds(
+        requests=capped(requests),
+        counted=capped(resources.requested(spec, defaults)),
+        of_containers=capped(of_containers),
+        host_ports=occupied_by(port for container in long_running for port in container.ports),
+    )
 
 
 def held_spec(pod: Pod) -> PodSpec:

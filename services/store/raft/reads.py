@@ -9,6 +9,9 @@ A read must see every write that was committed before it began, so it first wait
 
 All reads that arrive during a round share the next one. A round is restarted if its responses are
 lost or the term changes.
+
+A read moves from `_waiting` into `_round`, and then to `_awaiting_apply`. The Raft node's main loop
+drives this: `wake` asks it to run, and it then calls `start_round`.
 """
 
 import asyncio
@@ -114,20 +117,24 @@ class Reads:
             return
         engine = self._engine
         now_s = self._clock.monotonic_s()
-        if engine.may_read:
+        if engine.may_read:  # this is the leader, and it has committed an entry of its term
             self._round = _Round(
-                0, engine.commit_index, now_s, self._waiting, self._follower_requests
+                number=0,
+                index=engine.commit_index,
+                started_s=now_s,
+                waiters=self._waiting,
+                follower_requests=self._follower_requests,
             )
             self._waiting = []
             self._follower_requests = []
-            if engine.is_alone:
+            if engine.is_alone:  # it is its own quorum
                 self.on_round(0)
             else:
                 self._round.number = engine.start_round()
         elif not engine.is_leader and engine.leader is not None and self._waiting:
             number = next(self._sequences)
             if self._send(engine.leader, ReadIndexRequest(number)):
-                self._round = _Round(number, 0, now_s, self._waiting)
+                self._round = _Round(number=number, index=0, started_s=now_s, waiters=self._waiting)
                 self._waiting = []
 
     def on_index_request(self, peer: str, request: ReadIndexRequest) -> None:

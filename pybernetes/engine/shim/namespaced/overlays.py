@@ -1,6 +1,8 @@
 """Mounts overlays, whose upper layer keeps a container's writes from the files below.
 
 An overlay has a directory of its own, with `upper` and `work`, and is mounted on `root` there.
+For a container's image, that directory is `spec.scratch`. `spec.builder` is set for a step of an
+image build, and `spec.userns` for a pod with a user namespace of its own.
 """
 
 import os
@@ -16,7 +18,8 @@ from .mount_points import DIRECTORY_MODE
 def mount_image(spec: Spec) -> None:
     """Mount the image's layers on `root` in the scratch directory. Raises OSError."""
     store = os.path.commonpath([os.path.dirname(layer) for layer in spec.layers])
-    # The store is held open, because a tmpfs on the scratch directory covers an ID-mapped mount.
+    # An ID-mapped mount of the store is inside the scratch directory, which a tmpfs may cover
+    # below. So the layers are named through an open descriptor.
     with opened(mount_id_mapped(store, spec.scratch, spec)) as held_store:
         layers = [f"{held_store}/{os.path.relpath(layer, store)}" for layer in spec.layers]
         _create_scratch_directories(spec)

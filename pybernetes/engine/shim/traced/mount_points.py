@@ -1,8 +1,12 @@
-"""Builds a traced container's root: the tracer's way of carrying out `setup/layout.py`.
+"""Sets up the files and mounts that a traced container sees.
 
-The tracer emulates a container with ptrace where the host forbids namespaces.
+The tracer emulates a container with ptrace where the host forbids namespaces. Nothing is really
+mounted: `Root` has a table of mounts, by which it translates the paths in system calls. This module
+fills that table as `setup/layout.py` directs, and creates the mount points. New files go into
+`scratch`, the container's writable directory, and their owners are only recorded.
 
-Each command that enters the container repeats these steps, and finds the files of the first run.
+Each command that enters the container (`kubectl exec`) repeats these steps, and finds the files
+that the container's start has created.
 """
 
 import errno
@@ -47,7 +51,7 @@ class _TracedRoot:
         self._root = root
 
     def write_file(self, path: str, text: str) -> None:
-        if path in self._spec.etc:  # a shared file will cover it
+        if path in self._spec.etc:  # a file that the pod's containers share will be mounted there
             return
         source = f"{self._spec.scratch}/{os.path.basename(path)}"
         if not os.path.exists(source):
@@ -70,14 +74,14 @@ class _TracedRoot:
         _create_path(self._root, path, is_directory=True)
 
     def make_read_only(self) -> None:
-        self._root.set_read_only(b"", read_only=True)
+        self._root.set_read_only(b"", read_only=True)  # the empty path is the root directory
 
     def _pin(self, mount: Mount) -> str:
         """Return a path of a subPath's file that outlasts the next update of its ConfigMap.
 
         A real mount would keep that file alive, and here a hard link does.
         """
-        # The name must be the one that the container's start has used, in any release.
+        # An exec must compute the same name as the container's start did, even after an upgrade.
         index = sorted(self._spec.mounts, key=lambda other: depth_of(other.target)).index(mount)
         pinned = f"{self._spec.scratch}/mount-{index}"
         if os.path.isfile(mount.source) and not os.path.exists(pinned):
@@ -86,6 +90,7 @@ class _TracedRoot:
 
 
 def _mount_shared_memory(root: Root, spec: Spec) -> None:
+    """Mount /dev/shm. Its default is beside `spec.ports`, which the pod's containers share too."""
     directory = spec.shm or f"{os.path.dirname(spec.ports)}/shm"
     if not os.path.exists(directory):
         os.makedirs(directory, exist_ok=True)
@@ -105,7 +110,8 @@ def _create_path(root: Root, name: str, *, is_directory: bool) -> bytes:
     if file.exists:
         return file.path
     parent = _create_path(root, os.fsdecode(os.path.dirname(file.path)), is_directory=True)
-    # A later command must not fail because a mount point has vanished, which real mounts prevent.
+    # Only the container's start fails here. For an exec, the mount point may just have been
+    # deleted, which a real mount would have prevented.
     if root.is_new and root.is_read_only(parent):
         raise OSError(errno.EROFS, os.strerror(errno.EROFS), name)
     if root.on_host(file.path) == file.path:  # nothing may be created among the host's own files

@@ -174,9 +174,7 @@ def _new_compiler(spec: Json, *, composes: bool) -> "Compiler":
 
 
 def _validate_policy(obj: Json, compiler: "Compiler", *, is_mutating: bool = False) -> Causes:
-    """Validate the fields that both kinds of policy have, and define the variables in
-    `compiler`.
-    """
+    """Validate the fields that both kinds of policy have; define its variables in `compiler`."""
     spec = trees.members(obj, "spec")
     policies = admission_rules.FAILURE_POLICIES
     yield from checks.unset_or_one_of("spec.failurePolicy", spec.get("failurePolicy"), policies)

@@ -87,6 +87,7 @@ def decide(
     marked: Json = {**obj, "metadata": {**trees.members(obj, "metadata")}}
     metadata = marked["metadata"]
     is_terminating = bool(metadata.get("deletionTimestamp"))
+    # None means that this is the first DELETE, and 0 that no grace period is running.
     stored_grace_s = metadata.get("deletionGracePeriodSeconds", 0) if is_terminating else None
     if stored_grace_s and options.get("gracePeriodSeconds", stored_grace_s) >= stored_grace_s:
         return Keep()  # the request does not shorten the running grace period
@@ -127,7 +128,7 @@ def _mark_for_controller(obj: Json, strategy: Strategy, now: datetime) -> Mark:
 def _check_preconditions(preconditions: Json, obj: Json, resource: Resource) -> None:
     """Raise Conflict unless the object has the UID and resourceVersion that are required."""
     if resource != DEFINITIONS and (resource.group, resource.plural) != _NAMESPACES:
-        # Kubernetes names the internal kind.
+        # Kubernetes' message names the kind instead of the resource, and Events' core group.
         group = "" if resource.group == "events.k8s.io" else resource.group
         resource = replace(resource, group=group, plural=resource.kind)
     for key, (name, likely_cause) in _PRECONDITIONS.items():
@@ -163,7 +164,9 @@ def _set_deadline(metadata: Json, grace_s: int, now: datetime) -> None:
         stored_grace = timedelta(seconds=metadata["deletionGracePeriodSeconds"])
         requested_at = timestamps.parse(metadata["deletionTimestamp"]) - stored_grace
         deadline = requested_at + timedelta(seconds=grace_s)
-        if deadline < now:  # the shorter period is already over; only 0 skips the kubelet
+        # If the shorter period is over already, it becomes 1 s. It must not become 0, which would
+        # remove a pod without waiting for its kubelet.
+        if deadline < now:
             deadline = now
             grace_s = min(grace_s, 1)
         metadata["deletionTimestamp"] = timestamps.format(deadline)

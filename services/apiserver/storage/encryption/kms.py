@@ -1,7 +1,10 @@
 """The KMS v2 provider: envelope encryption with keys that an external service protects.
 
 The plugin encrypts one random seed, from which a key is derived for each object. So it is called
-once per seed, not once per object.
+once per seed, not once per object. A stored object has the encrypted seed (the protocol's "DEK
+source"), the random `info` from which its own key was derived, and the ciphertext.
+
+Only `prepare_writing` and `prepare_reading` call the plugin. `seal` and `open` then do no I/O.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/value/encrypt/envelope/kmsv2, and
 encrypt/aes/aes_extended_nonce.go.
@@ -71,8 +74,8 @@ class Kms:
         self._healthy_s = float("-inf")
         """When the plugin last reported that it is healthy."""
         self._failures: dict[Source | None, tuple[float, str]] = {}
-        """The time and reason of the last failure, by seed; under None, of the plugin as a
-        whole.
+        """The time and reason of the last failure of each seed, and under None, of the whole
+        plugin.
         """
         self._lock = asyncio.Lock()
 
@@ -151,9 +154,8 @@ class Kms:
         info = os.urandom(INFO_BYTES)
         sealed = pb.EncryptedObject()
         sealed.CopyFrom(self._current.head)
-        sealed.encrypted_data = info + AesGcm(_derive_key(self._current.seed, info)).seal(
-            value, path
-        )
+        cipher = AesGcm(_derive_key(self._current.seed, info))
+        sealed.encrypted_data = info + cipher.seal(value, path)
         return sealed.SerializeToString()
 
     def open(self, data: bytes, path: str) -> bytes:
@@ -161,7 +163,7 @@ class Kms:
         encrypted = _parse(data)
         seed = self._seeds[_source(encrypted)]
         text = encrypted.encrypted_data
-        if encrypted.encrypted_dek_source_type == pb.AES_GCM_KEY:
+        if encrypted.encrypted_dek_source_type == pb.AES_GCM_KEY:  # it is the key itself
             return AesGcm(seed).open(text, path)
         info = text[:INFO_BYTES]
         text = text[INFO_BYTES:]

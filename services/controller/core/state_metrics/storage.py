@@ -1,4 +1,8 @@
-"""The metric families of PVs and PVCs."""
+"""The metrics of PVs and PVCs, as kube-state-metrics names them.
+
+A `Table` has the metrics of one kind. A metric's `samples` function maps one object to its values,
+each under the tuple of its label values.
+"""
 
 from typing import Final
 

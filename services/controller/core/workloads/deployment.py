@@ -4,6 +4,9 @@ Each reconcile claims the ReplicaSets, finds or creates the one for the current 
 replicas from old to new within the strategy's limits, deletes old revisions and updates the status.
 Each ReplicaSet is written at most once per reconcile; the next reconcile continues from there.
 
+The functions here do no I/O: they yield the writes as `Action`s, and some also return a value to
+their `yield from`. A ReplicaSet is "active" if its spec.replicas is above zero.
+
 Source: Kubernetes pkg/controller/deployment (sync.go, rolling.go, recreate.go).
 """
 
@@ -71,7 +74,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     has_patched_new = yield from _sync_new(deployment, sets)
     if has_patched_new:
         return  # the write triggers another reconcile with the updated ReplicaSet
-    update = None
+    update = None  # what the Progressing condition should report, if anything
     if sets.new is not None and not progress.has_progressing_condition(deployment):
         update = progress.found(sets.new)
     if deployment.metadata.deletion_timestamp is not None:
@@ -170,6 +173,7 @@ def _create_new(
     )
     tree = tree_of(new_set)
     tree["metadata"]["ownerReferences"] = [controller_reference(deployment)]
+    # `{name}` and `{error}` are filled in after the write. An empty reason records no Event.
     events = _scaling_events(deployment, "up", "{name}", before=0, size=size)
     events = replace(
         events,

@@ -1,4 +1,4 @@
-"""The pod garbage collector (PodGC) controller."""
+"""Wires up the pod garbage collector (PodGC), whose decisions are in `core/nodes/pod_gc.py`."""
 
 from datetime import datetime, timedelta
 
@@ -24,7 +24,7 @@ def pod_garbage(context: ControllerContext, _: Config) -> Loop:
     """Delete the pods of deleted nodes, and the oldest terminated pods above the threshold."""
     caches = context.caches
     clock = context.clock
-    missing_nodes: dict[str, datetime] = {}
+    missing_nodes: dict[str, datetime] = {}  # when each was first missed, while pods name it
 
     async def observe(key: Key) -> pod_gc.Observation | None:
         if key == SWEEP:
@@ -44,6 +44,7 @@ def pod_garbage(context: ControllerContext, _: Config) -> Loop:
         if not node or caches.nodes.get("", node) is not None:
             return None
         since = missing_nodes.setdefault(node, clock.now())
+        # The margin is needed because the reconciler gets a slightly later time than this one.
         if clock.now() - since >= pod_gc.QUARANTINE - timedelta(seconds=1):
             try:
                 await context.client.get(Node, node)

@@ -10,6 +10,7 @@ from ..parts import ControllerContext, Loop
 def aggregated_roles(context: ControllerContext, _: Config) -> Loop:
     """Sync aggregated ClusterRoles; there are few, so each reconcile scans every ClusterRole."""
     roles = context.caches.of(ClusterRole)
+    # An index with the single key "" is the set of the roles that have an aggregationRule.
     roles.add_index("aggregated", lambda role: ("",) if role.aggregation_rule else ())
 
     async def observe(name: str) -> clusterroles.Observed | None:

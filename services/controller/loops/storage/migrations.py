@@ -41,6 +41,7 @@ class Migrator:
         migrations.add_index("resource", lambda obj: ("/".join(_key(obj)),))
         self._running: dict[GroupResource, _Running] = {}
         self._undiscovered: set[GroupResource] = set()
+        """The keys whose resource discovery did not know; they are retried when it changes."""
         self._tasks = TaskGroup()
         self._controller = context.controller(
             self.name,

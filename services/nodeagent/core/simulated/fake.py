@@ -28,7 +28,10 @@ _HELM_HOOK: Final = "helm.sh/hook"
 
 @dataclass(frozen=True, slots=True)
 class Outlook:
-    """When a fake pod changes next, and whether `settle`, which awaits a quiet cluster, waits."""
+    """When a fake pod changes next, and what that means for `settle`.
+
+    `settle` is the client call that waits until the cluster is quiet.
+    """
 
     changes_at: datetime | None
     is_changing: bool

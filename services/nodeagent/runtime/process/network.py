@@ -30,6 +30,7 @@ BRIDGE_MAC = b"\x02"
 POD_MAC = b"\x0a\x58"
 LOOPBACK = IPv4Interface("127.0.0.1/8")
 NARROW_LOOPBACK = IPv4Interface("127.0.0.1/16")
+"""The address of `lo` in a rootless cluster, which leaves the rest of 127/8 to other links."""
 
 
 GID_MAP = Path("/proc/self/gid_map")
@@ -64,7 +65,8 @@ def ensure_bridge(name: str, node: IPv4Interface, *, is_on_host: bool = True) ->
     with suppress(OSError):  # without IPv6 there is no such file
         # otherwise a pod could advertise itself as the host's IPv6 router
         Path(f"/proc/sys/net/ipv6/conf/{name}/accept_ra").write_text("0")
-    if is_on_host and BRIDGE_FILTER.exists():  # no engine filters in a rootless cluster's network
+    # A rootless cluster's bridge is in a namespace of its own, where Docker sets no firewall rules.
+    if is_on_host and BRIDGE_FILTER.exists():
         _allow_forwarding(name)
 
 
@@ -157,7 +159,7 @@ def remove_namespace(path: Path, interface: str) -> None:
             # Keep the namespace alive, or the kernel would remove its link at the same time.
             stack.enter_context(path.open())
         with suppress(OSError):  # it is no longer mounted
-            while True:
+            while True:  # it may be mounted several times
                 mounting.unmount(path)
         if interface:
             leave_namespace(interface)
@@ -217,10 +219,11 @@ def _connect(
 ) -> None:
     """Attach this thread's namespace to the bridge; `outside` is in the bridge's namespace.
 
-    If a `machine` address is given, the pod's routes reserve the VXLAN overhead from the start. The
-    interface keeps its MTU, because a bridge silently drops frames that a port cannot receive.
+    Packets to other machines may be wrapped in VXLAN, and must still fit the underlay: the network
+    between the machines. So with a `machine` address, the pod's routes get a smaller MTU. The
+    interface keeps its own, because a bridge silently drops frames that a port cannot receive.
     """
-    mtu_bytes = underlay_of(outside, IPv4Address(machine)).mtu_bytes if machine else 0
+    underlay_mtu = underlay_of(outside, IPv4Address(machine)).mtu_bytes if machine else 0
     with path.open() as namespace:
         mac = POD_MAC + pod.ip.packed
         outside.add_pair(interface, _index_of(outside, bridge), "eth0", mac, namespace.fileno())
@@ -235,9 +238,10 @@ def _connect(
         if gateway not in pod.network:  # rootless: nodes are in 127/8, where the host has them too
             inside.add_link_route(index, IPv4Network(gateway))
             outside.add_link_route(_index_of(outside, bridge), pod.network)
-        if 0 < mtu_bytes < ETHERNET_MTU_BYTES + VXLAN_OVERHEAD_BYTES:
-            inside.limit_network_mtu(index, pod.network, mtu_bytes - VXLAN_OVERHEAD_BYTES)
-        inside.add_default_route(gateway, mtu_bytes if mtu_bytes < ETHERNET_MTU_BYTES else 0)
+        if 0 < underlay_mtu < ETHERNET_MTU_BYTES + VXLAN_OVERHEAD_BYTES:
+            inside.limit_network_mtu(index, pod.network, underlay_mtu - VXLAN_OVERHEAD_BYTES)
+        route_mtu = underlay_mtu if underlay_mtu < ETHERNET_MTU_BYTES else 0  # 0 sets no limit
+        inside.add_default_route(gateway, route_mtu)
     outside.set_up(_index_of(outside, interface))
 
 

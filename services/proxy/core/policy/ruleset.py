@@ -16,12 +16,19 @@ For a connection to a pod, the client's egress and then the server's ingress are
 3. A match sets the cursor to ALLOWED. With any other value at the end, the packet is dropped. So an
    address of the pod network that has no list is closed.
 
+For example, the pod 10.244.0.5 has the ingress groups 3 and 7. The map `ingress` then leads from
+(10.244.0.5, START) to 3, and from (10.244.0.5, 3) to 7. If group 7 admits 10.244.1.0/24 to port 80,
+the set `ingress_24_16` has (7, 10.244.1.0, tcp, 80), and the second step allows such a connection.
+
 For a connection to a *frontend*, a port of the proxy, the proxy would complete any handshake. So
 the packet passes only if the client may reach one of the backends. These are a linked list too; the
 packet's mark and the connection's mark hold the address and port that are being checked. A frontend
 with too many backends is left to the proxy.
 
 The table runs before those that usually set marks, and resets the three fields that it borrows.
+
+Here a rule is bytes: its matches and actions, joined with `+`. The kernel runs them in order, and
+goes on to the next rule at the first match that fails.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -200,7 +207,8 @@ def _definitions(table: str, pods: IPv4Network, layout: Layout) -> Iterator[nft.
     """Yield the sets and chains; sets that exist are kept, and chains are rewritten."""
     sets = dict(_SETS)
     for shape in sorted(layout.shapes):
-        ports = () if shape.port_bits < 0 else (_PROTOCOL, _PORT)
+        has_port_in_key = shape.port_bits >= 0
+        ports = (_PROTOCOL, _PORT) if has_port_in_key else ()
         sets[_set_name(shape)] = ((_CURSOR, _ADDRESS, *ports), None)
     for set_id, (name, (field_types, value_type)) in enumerate(sets.items()):
         key_type = 0

@@ -20,6 +20,7 @@ _KINDS: Final[Mapping[str, tuple[str, ...]]] = {
     "HTTPS": ("HTTPRoute", "GRPCRoute"),
     "TLS": ("TLSRoute",),
 }
+"""The kinds of route that a listener of each protocol can serve."""
 
 
 @dataclass(slots=True)
@@ -28,7 +29,9 @@ class ListenerState:
 
     spec: ListenerSpec
     kinds: tuple[str, ...] = ()
+    """The kinds of route that may attach."""
     certificates: tuple[tuple[str, Certificate], ...] = ()
+    """Each certificate after its SNI name; "" names the default."""
     refused: Problem | None = None
     """Why the condition Accepted is false."""
     conflict: Problem | None = None
@@ -119,7 +122,7 @@ def _certificates(
             raise Invalid(f"{ref.kind} {ref.name} is not a core Secret", "InvalidCertificateRef")
         require_grant(cluster, gateway, "Secret", namespace, ref.name)
         secret = cluster.tls_secret(namespace, ref.name)
-        if isinstance(secret, str):
+        if isinstance(secret, str):  # an error message
             raise Invalid(secret, "InvalidCertificateRef")
         by_name.setdefault("", secret.certificate)
         if len(refs) > 1:

@@ -1,11 +1,15 @@
 """Decides which nodes the autoscaler adds: first-fit packing of the pending pods, largest first.
 
-Pods are packed into the cluster as it will soon be, without the nodes and the pods that are about
-to go. A pod that only waits for those gets no node, and a node that is being drained is taken back
-before another is added.
+Pods are packed into a `Simulation` of the cluster as it will soon be, without the nodes and the
+pods that are about to go. So a pod that only waits for those gets no node. Each pod takes the first
+of these that fits:
 
-Pods are of one "kind" if the scheduler's filters treat them alike, such as a workload's replicas.
-The nodes of a node group are numbered.
+1. a node that exists, or that an earlier pod has added;
+2. a node that is being drained for a scale-down, which is then "taken back";
+3. a new node of a node group. The nodes of a group are numbered.
+
+Each attempt is made in the simulation, after a `mark` to which `undo` returns if it fails. Pods are
+of one "kind" if the scheduler's filters treat them alike, such as a workload's replicas.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -72,18 +76,19 @@ def plan(
     kinds = group_by_kind(pending)
     if not kinds:
         return ScaleUp()
-    ending = [
+    left_out_pods = [
         pod
         for uid, end in terminating.items()
         if abs(end - now) <= ENDS_SOON and (pod := cluster.pod(uid))
     ]
-    for pod in ending:
+    for pod in left_out_pods:
         simulation.remove_pod(pod)
     draining: _Draining = {}
     for info in cluster.snapshot():
         if info.node and drain_taint(info.node):
             draining[info.name] = info.node, list(info.pods.values())
-            if not workload_pods(info):  # until then, its pods still repel or attract others
+            # A node stays while it has pods, because they still repel or attract others.
+            if not workload_pods(info):
                 simulation.remove_node(info)
     packing = _Packing(simulation, groups, daemon_pods, draining)
     for kind in kinds:
@@ -91,8 +96,8 @@ def plan(
     # Restore the nodes and pods that were left out: scale-down uses the same simulation.
     for node, pods in draining.values():
         simulation.set_node(node)
-        ending += pods
-    for pod in ending:
+        left_out_pods += pods
+    for pod in left_out_pods:
         simulation.put(pod, pod.pod.spec.node_name)
     return packing.result
 
@@ -104,9 +109,10 @@ def competing_pod(
     daemon_pods: DaemonPods,
     removed: str,
 ) -> Pod | None:
-    """Return a refused pod that gets room or a node, now that the simulation has drained a node.
+    """Return a stuck pod that would fit, or get a node, after the simulated removal of a node.
 
-    It would compete with the replacements of that node's pods, or bring the node back.
+    `removed` names that node. Such a pod would compete with the replacements of the node's pods, or
+    bring the node back. None means that there is no such pod.
     """
     # The removed node still counts as a member of its group, so make room for one more.
     groups = [
@@ -115,7 +121,7 @@ def competing_pod(
     ]
     result = ScaleUp({group: set(numbers) for group, numbers in up.added.items()})
     mark = simulation.mark()
-    packing = _Packing(simulation, groups, daemon_pods, {}, result)
+    packing = _Packing(simulation, groups, daemon_pods, draining={}, result=result)
     for stuck_pod in up.stuck:
         packing.place([stuck_pod])
     simulation.undo(mark)
@@ -141,30 +147,30 @@ class _Packing:
         """
         simulation = self.simulation
         result = self.result
-        may_add = any(is_unschedulable(info.pod) for info in kind)
-        names = [node.name for node in simulation.cluster.snapshot()]
-        reason = ""  # once set, it holds for the remaining pods of the kind too
+        may_add_node = any(is_unschedulable(info.pod) for info in kind)
+        candidates = [node.name for node in simulation.cluster.snapshot()]
+        refusal = ""  # once set, it holds for the remaining pods of the kind too
         for pod in kind:
             if nominated := pod.pod.status.nominated_node_name:
                 simulation.put(pod, nominated)
                 result.awaited.add(nominated)
                 continue
-            if not reason:
-                name = simulation.place(pod, names) or self._take_back(pod, names)
+            if not refusal:
+                name = simulation.place(pod, candidates) or self._take_back(pod, candidates)
                 if name:
                     result.awaited.add(name)
                     result.placed.append(pod.pod)
-                elif may_add:
-                    reason = self._add_node(pod, names)
-                    if reason:
+                elif may_add_node:
+                    refusal = self._add_node(pod, candidates)
+                    if refusal:
                         result.stuck.append(pod)
                 else:
                     break
-            if reason and is_unschedulable(pod.pod):
-                result.refused.append((pod.pod, reason))
+            if refusal and is_unschedulable(pod.pod):
+                result.refused.append((pod.pod, refusal))
 
-    def _take_back(self, pod: PodInfo, names: list[str]) -> str:
-        """Put a pod on a draining node, which joins `names`; return its name, or ""."""
+    def _take_back(self, pod: PodInfo, candidates: list[str]) -> str:
+        """Put a pod on a draining node, which joins `candidates`; return its name, or ""."""
         simulation = self.simulation
         for name, (node, pods) in self.draining.items():
             if name in self.result.awaited or not any(group.has(name) for group in self.groups):
@@ -172,15 +178,19 @@ class _Packing:
             mark = simulation.mark()
             for resident in pods:
                 simulation.put(resident, name)
-            simulation.add_node(with_taints(node), self.daemon_pods)
+            untainted = with_taints(node)  # without the taint that drains it
+            simulation.add_node(untainted, self.daemon_pods)
             if simulation.place(pod, [name]):
-                names.append(name)
+                candidates.append(name)
                 return name
             simulation.undo(mark)
         return ""
 
-    def _add_node(self, pod: PodInfo, names: list[str]) -> str:
-        """Put a pod on a new node of the first group that fits it; or return why there is none."""
+    def _add_node(self, pod: PodInfo, candidates: list[str]) -> str:
+        """Put a pod on a new node of the first group that fits it, and return "".
+
+        If no group can add such a node, return why.
+        """
         simulation = self.simulation
         result = self.result
         reasons = []
@@ -195,7 +205,7 @@ class _Packing:
                     simulation.put(pod, node.name)
                     result.added.setdefault(group.name, added).add(number)
                     result.triggers.append((pod.pod, group.name))
-                    names.append(node.name)
+                    candidates.append(node.name)
                     return ""
                 simulation.undo(mark)
                 if rejected is None:

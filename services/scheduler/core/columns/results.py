@@ -31,7 +31,11 @@ class FilterResults:
             self.codes[rows & (self.codes == 0)] = len(self.reasons) - 1
 
     def reject_each(self, codes: Ints, reasons: Sequence[Rejection | None]) -> None:
-        """Reject nodes with a non-zero code, each with the reason at that index."""
+        """Reject nodes with a non-zero code, each with the reason at that index.
+
+        `codes` and `reasons` are one filter's own, and `reasons[0]` is unused. The codes are
+        shifted to follow those of the earlier filters.
+        """
         if len(reasons) > 1 and codes.any():
             new = (codes > 0) & (self.codes == 0)
             self.codes[new] = codes[new] + (len(self.reasons) - 1)

@@ -1,7 +1,9 @@
 """Handles the calls that pass socket addresses, or the credentials of a socket's peer.
 
 The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
-call's result, a `Rewrite` of the call, or None to let it run.
+call's result, a `Rewrite` of the call, or None to let it run. A `Rewrite` has new arguments by
+index, where bytes and lists are passed through a pointer. It may have a function that gets the
+kernel's result, and returns the program's, or None to repeat the original call.
 
 A program names a *given* address, and the kernel gets a *real* one. Calls that return an address
 translate it back. This file knows where each call keeps its address; `ip_addresses.py` and
@@ -129,8 +131,13 @@ class SocketCalls:
             thread.write(thread.arguments[1] + MSGHDR.size, LENGTH.pack(result))
             return 1
 
+        # sendmmsg(fd, messages, count, flags) becomes sendmsg(fd, message, flags).
         flags = thread.arguments[3]
-        return Rewrite({1: real_header, 2: flags}, report_one_message, CPU.numbers["sendmsg"])
+        return Rewrite(
+            {1: real_header, 2: flags},
+            on_return=report_one_message,
+            call_number=CPU.numbers["sendmsg"],
+        )
 
     def _translate_header(self, thread: Thread, header: _MessageHeader) -> list[int | bytes]:
         """Return the fields of a struct msghdr with the real address and the real credentials."""
@@ -160,6 +167,9 @@ class SocketCalls:
     def _receive_address(
         self, thread: Thread, *, address_index: int, is_peer: bool = True
     ) -> Action:
+        """Handle a call that returns an address: let it run, and then translate the address
+        back.
+        """
         pointer = thread.arguments[address_index]
         size_pointer = thread.arguments[address_index + 1]
         if not (pointer and size_pointer):
@@ -174,6 +184,7 @@ class SocketCalls:
         return Rewrite({}, patch_result)
 
     def _receive_messages(self, thread: Thread, *, is_batch: bool) -> Action:
+        """Handle recvmsg and recvmmsg: translate the senders' addresses and credentials back."""
         headers = _read_message_headers(thread, is_batch=is_batch)
         if not any(header.address_pointer or header.control_size for header in headers):
             return None
