@@ -9,7 +9,7 @@ import tomllib
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from pybernetes.cli import kind, main
 from pybernetes.component import config
@@ -47,6 +47,14 @@ SHARED_MIN = 4
 """A flag that this many commands describe alike is described once."""
 
 
+class _Section(NamedTuple):
+    """The part of the page that describes one program or subcommand."""
+
+    parser: argparse.ArgumentParser
+    heading_marker: str
+    description: str
+
+
 class _PytestOptions(argparse.ArgumentParser):
     """Collects the options that a plugin declares to pytest."""
 
@@ -75,66 +83,101 @@ def parsers() -> Iterator[argparse.ArgumentParser]:
 
 def render() -> str:
     """Return the whole page."""
-    sections = [section for each in parsers() for section in _sections(each, "##", "")]
-    counts = Counter(_row(each) for parser, *_ in sections for each in _listed(parser._actions))
-    shared = [row for row, count in counts.items() if count >= SHARED_MIN and "--json" not in row]
-    head = HEAD.format(read_only=", ".join(f"`{each}`" for each in main.READ_ONLY))
-    blocks = (block for each in sections for block in _blocks(*each, shared))
-    return "\n\n".join(("\n".join((head, *shared)), *blocks)) + "\n"
+    sections = [section for parser in parsers() for section in _sections(parser, "##", help="")]
+    shared_rows = _shared_rows(sections)
+    head = HEAD.format(read_only=", ".join(f"`{command}`" for command in main.READ_ONLY))
+    blocks = ["\n".join((head, *shared_rows))]
+    for section in sections:
+        blocks.extend(_blocks(section, shared_rows))
+    return "\n\n".join(blocks) + "\n"
+
+
+def _shared_rows(sections: list[_Section]) -> list[str]:
+    """Return the list items that are printed once, under "Shared flags"."""
+    counts = Counter[str]()
+    for section in sections:
+        counts.update(_row(action) for action in _documented_actions(section.parser._actions))
+    return [row for row, count in counts.items() if count >= SHARED_MIN and "--json" not in row]
 
 
 def _sections(
-    parser: argparse.ArgumentParser, level: str, help: str
-) -> Iterator[tuple[argparse.ArgumentParser, str, str]]:
-    """Yield a program and its commands, each with its heading level and description."""
+    parser: argparse.ArgumentParser, heading_marker: str, help: str
+) -> Iterator[_Section]:
+    """Yield the sections of a program and its commands. `help` replaces a missing description."""
     if parser.prog == "pybernetes kind":  # its parser is loaded on demand
         parser = kind.build_parser()
-    nested = [each for each in parser._actions if isinstance(each, argparse._SubParsersAction)]
-    if parser.description or not nested:  # otherwise a mere prefix, such as `kind get`
-        yield parser, level, parser.description or help
-    for action in nested:
-        for each in action._choices_actions:  # without aliases and hidden commands
-            yield from _sections(action.choices[each.dest], "###", each.help or "")
+    subparsers = [
+        action for action in parser._actions if isinstance(action, argparse._SubParsersAction)
+    ]
+    if parser.description or not subparsers:  # otherwise a mere prefix, such as `kind get`
+        yield _Section(parser, heading_marker, parser.description or help)
+    for action in subparsers:
+        for command in action._choices_actions:  # without aliases and hidden commands
+            yield from _sections(action.choices[command.dest], "###", help=command.help or "")
 
 
-def _blocks(
-    parser: argparse.ArgumentParser, level: str, description: str, shared: list[str]
-) -> Iterator[str]:
-    yield f"{level} {parser.prog}"
-    actions = _listed(parser._actions)
-    flags = ", ".join(f"`{each.option_strings[0]}`" for each in actions if _row(each) in shared)
-    yield _markdown(description) + (f" [Shared](#shared-flags): {flags}." if flags else "")
+def _blocks(section: _Section, shared_rows: list[str]) -> Iterator[str]:
+    """Yield a section's Markdown blocks: heading, description, examples, arguments and epilog."""
+    parser = section.parser
+    yield f"{section.heading_marker} {parser.prog}"
+
+    description = _markdown(section.description)
+    actions = _documented_actions(parser._actions)
+    shared_flags = [
+        f"`{action.option_strings[0]}`" for action in actions if _row(action) in shared_rows
+    ]
+    if shared_flags:
+        description += f" [Shared](#shared-flags): {', '.join(shared_flags)}."
+    yield description
+
     if examples := getattr(parser, "examples", ()):
         yield "\n".join(("```sh", *examples, "```"))
-    positional, optional, *titled = parser._action_groups
-    groups = {"": [*positional._group_actions, *optional._group_actions]}
-    groups |= {f"#### {str(each.title).capitalize()}\n\n": each._group_actions for each in titled}
-    for heading, members in groups.items():
-        if rows := [row for row in map(_row, _listed(members)) if row not in shared]:
-            yield heading + "\n".join(rows)
+
+    positional, optional, *titled_groups = parser._action_groups
+    actions_by_heading = {"": [*positional._group_actions, *optional._group_actions]}
+    for group in titled_groups:
+        actions_by_heading[f"#### {str(group.title).capitalize()}\n\n"] = group._group_actions
+    for heading, group_actions in actions_by_heading.items():
+        rows = map(_row, _documented_actions(group_actions))
+        own_rows = [row for row in rows if row not in shared_rows]
+        if own_rows:
+            yield heading + "\n".join(own_rows)
+
     if parser.epilog and "environment variable" not in parser.epilog:  # HEAD has that one
         yield _markdown(parser.epilog)
 
 
-def _listed(actions: Iterable[argparse.Action]) -> list[argparse.Action]:
+def _documented_actions(actions: Iterable[argparse.Action]) -> list[argparse.Action]:
+    """Return the arguments other than --help, --version, subcommands and hidden flags."""
     built_in = (argparse._HelpAction, argparse._VersionAction, argparse._SubParsersAction)
     return [
-        each
-        for each in actions
-        if not isinstance(each, built_in) and each.help != argparse.SUPPRESS
+        action
+        for action in actions
+        if not isinstance(action, built_in) and action.help != argparse.SUPPRESS
     ]
 
 
 def _row(action: argparse.Action) -> str:
+    """Return the Markdown list item that describes a flag or a positional argument."""
+    help_text = (action.help or "") % vars(action)  # fills in placeholders such as %(default)s
+    return f"- `{_usage(action)}`: {_markdown(help_text)}"
+
+
+def _usage(action: argparse.Action) -> str:
+    """Return how an argument is typed, such as `--name NAME` or `FILE ...`."""
     value = str(action.metavar or action.dest.upper())
-    suffix = "" if action.nargs == 0 else f"[={value}]" if action.nargs == "?" else f" {value}"
-    names = ", ".join(action.option_strings) + suffix
     if not action.option_strings:
-        names = value + (" ..." if action.nargs in ("+", "*") else "")
-    return f"- `{names}`: {_markdown((action.help or '') % vars(action))}"
+        return f"{value} ..." if action.nargs in ("+", "*") else value
+    flags = ", ".join(action.option_strings)
+    if action.nargs == 0:
+        return flags
+    if action.nargs == "?":
+        return f"{flags}[={value}]"
+    return f"{flags} {value}"
 
 
 def _markdown(text: str) -> str:
+    """Return plain text as one line of Markdown."""
     return " ".join(text.split()).replace("*", "\\*").replace("<", "&lt;")
 
 

@@ -6,6 +6,9 @@
 - Discovery comes from the package lightkube-models, which describes one release.
 - Feature gates come from upstream_gates.txt, which --record writes from Kubernetes' own list.
 
+Both sides are reduced to "facts": a dictionary from a subject, such as `resource v1/pods`, to the
+properties that are compared. "Theirs" are the facts of Kubernetes.
+
 It exits 1 if a difference has no reason in release_differences.toml. --all also prints the others.
 """
 
@@ -34,7 +37,7 @@ from pybernetes.services.apiserver.core.served_resources import STREAMED, Served
 GATES = Path(__file__).with_name("upstream_gates.txt")
 REASONS = Path(__file__).with_name("release_differences.toml")
 KINDS = "x-kubernetes-group-version-kind"
-COMPARED = (
+COMPARED_KEYWORDS = (
     "type",
     "format",
     "items",
@@ -45,8 +48,11 @@ COMPARED = (
     "x-kubernetes-patch-strategy",
     "x-kubernetes-map-type",
 )
+"""The keywords of a field's schema that must agree."""
 VERBS = {"post": "create", "put": "update", "global_list": "list", "global_watch": "watch"}
+"""The Kubernetes verb for each verb that lightkube names differently."""
 STATES = {"": "unknown", "-": "off", "+": "on", "!": "locked"}
+"""The symbols of `release_table` for the state of a feature gate."""
 
 
 def main(arguments: list[str]) -> int:
@@ -60,25 +66,25 @@ def main(arguments: list[str]) -> int:
         GATES.write_text(gate_record(yaml_values.load(options.record.read_bytes())))
     try:  # a release that is not yet supported gets all that the code has
         release = Release(int(options.version.removeprefix("1.")))
-        found = {text: reason_of(text) for text in differences(release)}
+        reason_by_difference = {text: reason_of(text) for text in differences(release)}
     except ValueError as error:
         parser.error(str(error))
-    for text, reason in found.items():
+    for text, reason in reason_by_difference.items():
         if options.all or not reason:
             print(f"{text}  # {reason}" if reason else text)
-    return 0 if all(found.values()) else 1
+    return 0 if all(reason_by_difference.values()) else 1
 
 
 def differences(release: Release) -> list[str]:
     """Return each difference as `RELEASE SUBJECT: WHAT`. Raises ValueError without schemas."""
-    full = scheme.without(frozenset(release.without("fields")))
-    served = ServedResources(full, release, addons=False)
-    found = [*compared(*schemas(served)), *gates(release)]
+    release_scheme = scheme.without(frozenset(release.without("fields")))
+    served = ServedResources(release_scheme, release, addons=False)
+    texts = [*compare_facts(*schemas(served)), *compare_gates(release)]
     if metadata.version("lightkube-models").startswith(f"{release.name}."):
-        found += compared(*discovery(served))
+        texts += compare_facts(*discovery(served))
     elif release.minor >= releases.LATEST:
-        found.append("discovery: lightkube-models describes another release")
-    return [f"{release.name} {text}" for text in found]
+        texts.append("discovery: lightkube-models describes another release")
+    return [f"{release.name} {text}" for text in texts]
 
 
 def reasons() -> dict[str, list[str]]:
@@ -94,8 +100,8 @@ def reason_of(difference: str) -> str:
     return ""
 
 
-def compared(ours: Mapping[str, Any], theirs: Mapping[str, Any]) -> Iterator[str]:
-    """Compare facts by their subjects. Nothing is said about the parts of a missing subject."""
+def compare_facts(ours: Mapping[str, Any], theirs: Mapping[str, Any]) -> Iterator[str]:
+    """Yield how two sets of facts differ, leaving out the parts of a missing or extra subject."""
     absent: tuple[str, ...] = ()
     for subject in sorted({*ours, *theirs}):
         if subject.startswith(absent):
@@ -116,16 +122,16 @@ def schemas(served: ServedResources) -> tuple[Json, Json]:
     if not file.is_file():
         raise ValueError(f"kubernetes-validate has no schemas of {version}; upgrade it")
     ours: Json = {}
-    for make in openapi.documents(served.scheme).values():
-        ours |= revised(make(), served.release).get("components", {}).get("schemas", {})
+    for build_document in openapi.documents(served.scheme).values():
+        ours |= revised(build_document(), served.release).get("components", {}).get("schemas", {})
     return schema_facts(ours), schema_facts(json.loads(file.read_text())["$defs"])
 
 
 def schema_facts(definitions: Json) -> Json:
     """Return the shape of each type and field that a stable kind refers to."""
     facts: Json = {}
-    names = [name for name, each in definitions.items() if KINDS in each and is_stable(name)]
-    for name in names:
+    names = [name for name, schema in definitions.items() if KINDS in schema and is_stable(name)]
+    for name in names:  # the list grows as references to other types are found
         schema = definitions[name]
         subject = f"type {name.removeprefix('io.k8s.')}"
         if subject in facts:
@@ -136,23 +142,25 @@ def schema_facts(definitions: Json) -> Json:
             "map-type": schema.get("x-kubernetes-map-type"),
             "kinds": [sorted(kind.items()) for kind in own_kinds],
         }
-        for field, member in schema.get("properties", {}).items():
-            facts[f"{subject}.{field}"] = member = shape(member)
-            names += re.findall(r'"ref": "([^"]+)"', json.dumps(member))
+        for field, field_schema in schema.get("properties", {}).items():
+            field_shape = shape(field_schema)
+            facts[f"{subject}.{field}"] = field_shape
+            names += re.findall(r'"ref": "([^"]+)"', json.dumps(field_shape))
     return facts
 
 
 def shape(schema: Json) -> Json:
     """Return the compared keywords of a field's schema, in one form for both sides."""
     schema = {**schema, **schema.get("allOf", [{}])[0]}
-    kept = {key: schema[key] for key in COMPARED if key in schema}
+    kept = {key: schema[key] for key in COMPARED_KEYWORDS if key in schema}
     if "$ref" in schema:
         kept["ref"] = schema["$ref"].rpartition("/")[2]
     if isinstance(kept.get("type"), list):
         kept["type"] = next(name for name in kept["type"] if name != "null")
-    return kept | {
-        key: shape(kept[key]) for key in ("items", "additionalProperties") if key in kept
-    }
+    for key in ("items", "additionalProperties"):
+        if key in kept:
+            kept[key] = shape(kept[key])
+    return kept
 
 
 def discovery(served: ServedResources) -> tuple[Json, Json]:
@@ -161,18 +169,19 @@ def discovery(served: ServedResources) -> tuple[Json, Json]:
     from lightkube.core.resource import NamespacedResource, api_info
 
     ours: Json = {}
-    for each in served.all():
-        name = f"resource {each.resource.api_version}/{each.resource.plural}"
-        ours[name] = each.resource.kind, each.resource.namespaced, sorted(each.verbs)
-        for part, subresource in each.subresources.items():
+    for endpoint in served.all():
+        name = f"resource {endpoint.resource.api_version}/{endpoint.resource.plural}"
+        ours[name] = endpoint.resource.kind, endpoint.resource.namespaced, sorted(endpoint.verbs)
+        for part, subresource in endpoint.subresources.items():
             ours[f"{name}/{part}"] = () if part in STREAMED else sorted(subresource.verbs)
     theirs: Json = {}
     for module in pkgutil.iter_modules(published.__path__):
-        classes = vars(importlib.import_module(f"{published.__name__}.{module.name}")).values()
-        for class_ in (each for each in classes if hasattr(each, "_api_info")):
+        members = vars(importlib.import_module(f"{published.__name__}.{module.name}")).values()
+        resource_classes = [member for member in members if hasattr(member, "_api_info")]
+        for class_ in resource_classes:
             info = api_info(class_)
             owner = info.parent or info.resource
-            verbs = {VERBS.get(v, v) for v in info.verbs}
+            verbs = {VERBS.get(verb, verb) for verb in info.verbs}
             name = f"resource {owner.api_version}/{info.plural}"
             if info.action:
                 theirs[f"{name}/{info.action}"] = () if info.action in STREAMED else sorted(verbs)
@@ -186,7 +195,7 @@ def is_stable(name: str) -> bool:
     return not re.search(r"\bv\d+(alpha|beta)\d+\b", name)
 
 
-def gates(release: Release) -> Iterator[str]:
+def compare_gates(release: Release) -> Iterator[str]:
     """Yield the gates that we lack, or that have another default."""
     table = release_table.load()
     text = re.sub(r"#.*\n", "", GATES.read_text())
@@ -195,15 +204,29 @@ def gates(release: Release) -> Iterator[str]:
     for entry in text.split("\n\n"):
         history, _, names = entry.partition(":")
         theirs = release_table.Feature("", history, {}).state(release.minor)
-        for name in names.split() if theirs else ():
+        if not theirs:  # these gates do not exist in this release
+            continue
+        for name in names.split():
             feature = table.gates.get(name) or table.fixed.get(name)
             ours = feature.state(release.minor) if feature else ""
-            if name in table.fixed:  # locked or not, it cannot be switched
-                ours = theirs if (ours == "+") == (theirs != "-") else ours or "-"
+            if name in table.fixed:  # we cannot switch it, so "on" and "locked" are the same
+                is_on_here = ours == "+"
+                is_on_in_kubernetes = theirs != "-"
+                if is_on_here == is_on_in_kubernetes:
+                    ours = theirs
+                elif not ours:
+                    ours = "-"
             if ours != theirs:
                 yield f"gate {name}: {STATES[ours]}, but {STATES[theirs]} in Kubernetes"
             elif theirs != "-" and name in table.unimplemented:
                 yield f"gate {name}: not implemented"
+
+
+def gate_state(spec: Json) -> str:
+    """Return the symbol in STATES for an entry of a feature's `versionedSpecs`."""
+    if not spec["default"]:
+        return "-"
+    return "!" if spec["lockToDefault"] else "+"
 
 
 def gate_record(features: list[Json]) -> str:
@@ -213,8 +236,9 @@ def gate_record(features: list[Json]) -> str:
         states: dict[int, str] = {}
         # Of two entries for one release, the second needs --min-compatibility-version.
         for spec in reversed(feature["versionedSpecs"]):
-            state = "-" if not spec["default"] else "!" if spec["lockToDefault"] else "+"
-            states[int(spec["version"].split(".")[1])] = state
+            minor = int(spec["version"].split(".")[1])
+            states[minor] = gate_state(spec)
+        # The history starts with the state in the oldest release that we emulate.
         steps = {max(minor, releases.OLDEST): states[minor] for minor in sorted(states)}
         history = " ".join(f"{minor}{state}" for minor, state in steps.items())
         by_history[history].append(feature["name"])

@@ -15,11 +15,17 @@ COMMAND = re.compile(
     (?P<comment>\ {2,}\#\ .*)?$""",
     re.MULTILINE | re.VERBOSE,
 )
+"""A command in a `console` block. Its prompt is `$ `, `# `, or a host's name and `# `."""
+
+# Pygments' CSS classes.
+OUTPUT_STYLE = "go"
+PROMPT_STYLE = "gp"
+COMMENT_STYLE = "c1"
 
 
 def commands(block: str) -> str:
     """Return the text to copy. It has no comments, which an interactive zsh takes for arguments."""
-    return "\n".join(each["command"] for each in COMMAND.finditer(block))
+    return "\n".join(match["command"] for match in COMMAND.finditer(block))
 
 
 def span(style: str, text: str) -> str:
@@ -27,19 +33,24 @@ def span(style: str, text: str) -> str:
 
 
 def render(block: str, *_: object, **__: object) -> str:
-    """Return HTML with Pygments' classes; its own lexer knows no `one# ` and no here-documents."""
+    """Return a `console` block as highlighted HTML.
+
+    Pygments' lexer for shell sessions knows neither prompts such as `one# ` nor here-documents.
+    """
     code = ""
     end = 0
-    for each in COMMAND.finditer(block):
-        code += span("go", block[end : each.start()]) + span("gp", each["prompt"])
-        code += highlight(each["command"], BashLexer(), HtmlFormatter(nowrap=True)).rstrip("\n")
-        code += span("c1", each["comment"])
-        end = each.end()
-    code += span("go", block[end:])
+    for match in COMMAND.finditer(block):
+        code += span(OUTPUT_STYLE, block[end : match.start()])
+        code += span(PROMPT_STYLE, match["prompt"])
+        code += highlight(match["command"], BashLexer(), HtmlFormatter(nowrap=True)).rstrip("\n")
+        code += span(COMMENT_STYLE, match["comment"])
+        end = match.end()
+    code += span(OUTPUT_STYLE, block[end:])
     copied = html.escape(commands(block) or block)
     return f'<div class="highlight" data-copy="{copied}"><pre><code>{code}</code></pre></div>'
 
 
 def on_config(config: dict) -> None:
+    """Register `render` for `console` blocks. MkDocs calls this hook."""
     fence = {"name": "console", "class": "highlight", "format": render}
     config["mdx_configs"]["pymdownx.superfences"] = {"custom_fences": [fence]}

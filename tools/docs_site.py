@@ -26,12 +26,14 @@ def target(source: File, link: str) -> Path:
 
 
 def site_path(path: Path) -> str:
+    """Return where a file of the repository is published, relative to the site's root."""
     if path.is_relative_to(DOCS):
         return path.relative_to(DOCS).as_posix()
     return f"repository/{path.relative_to(ROOT).as_posix()}"
 
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
+    """Add the logo to the site, and every file that a page links to."""
     files.append(File.generated(config, LOGO.name, abs_src_path=str(LOGO)))
     pages = list(files.documentation_pages())
     for page in pages:  # the list grows as linked pages are discovered
@@ -47,11 +49,15 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
 
 
 def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
+    """Return a page's Markdown with its relative links pointing to the published files."""
     if page.is_top_level:  # its sidebar would list only itself
         page.meta["hide"] = ["navigation"]
     # In a table, GitHub needs a pipe in code to be escaped; MkDocs would show the backslash.
     markdown = CODE.sub(lambda code: code[0].replace("\\|", "|"), markdown)
     directory = os.path.dirname(page.file.src_uri) or "."
-    return LINK.sub(
-        lambda link: os.path.relpath(site_path(target(page.file, link[0])), directory), markdown
-    )
+
+    def rewrite_link(link: re.Match[str]) -> str:
+        linked_file = target(page.file, link[0])
+        return os.path.relpath(site_path(linked_file), directory)
+
+    return LINK.sub(rewrite_link, markdown)

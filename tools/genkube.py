@@ -90,7 +90,9 @@ def compile_descriptors(protos: Path, tree: str = "kube") -> bytes:
     files = [name for name in names if name != REQUESTS and not name.endswith(SUFFIX)]
     descriptors = run_protoc(f"-I{protos}", "--include_imports", "--include_source_info", *files)
     for file in descriptors.file:
-        commented = [x for x in file.source_code_info.location if x.leading_comments]
+        commented = [
+            location for location in file.source_code_info.location if location.leading_comments
+        ]
         locations = [
             descriptor_pb2.SourceCodeInfo.Location(
                 path=location.path, leading_comments=location.leading_comments

@@ -1,4 +1,8 @@
-"""Write pybernetes/api: one module of frozen msgspec Structs per group and version."""
+"""Render pybernetes/api for genkube.py: a module of msgspec Structs per group and version.
+
+A type's `json` attribute names its special JSON form, such as "quantity" or "time". Such a type
+gets no class. A field's `json` attribute is its name in JSON.
+"""
 
 import keyword
 import re
@@ -11,7 +15,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 from pybernetes.schema.types import Field, Scalar, Type, Types
 
 HEADER = '# Generated from protos/kube by tools/genkube.py. Do not edit.\n"""%s"""\n\n'
-PYTHON = {
+SCALAR_HINTS = {
     Scalar.STRING: "str",
     Scalar.BOOL: "bool",
     Scalar.INT32: "int",
@@ -19,8 +23,8 @@ PYTHON = {
     Scalar.DOUBLE: "float",
     Scalar.BYTES: "str",
 }
-ZERO = {"str": '""', "bool": "False", "int": "0", "float": "0.0"}
-SPECIAL = {
+ZERO_VALUES = {"str": '""', "bool": "False", "int": "0", "float": "0.0"}
+SPECIAL_HINTS = {
     "quantity": "str",
     "time": "datetime",
     "microtime": "datetime",
@@ -32,6 +36,7 @@ SPECIAL = {
     "schema_or_array": "Any",
     "schema_or_strings": "Any",
 }
+"""The type hint for each special JSON form."""
 STRUCT_OPTIONS = "frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name"
 
 
@@ -60,9 +65,10 @@ def modules(descriptors: bytes) -> dict[str, str]:
 def irregular_names(packages: dict[str, list[Type]]) -> dict[str, str]:
     """Map attributes to their JSON name where it is unique and not plain camel case."""
     spellings: dict[str, set[str]] = {}
-    for type_ in (type_ for members in packages.values() for type_ in members):
-        for name in type_.fields:
-            spellings.setdefault(snake(name), set()).add(name)
+    for types in packages.values():
+        for type_ in types:
+            for name in type_.fields:
+                spellings.setdefault(snake(name), set()).add(name)
     return {
         attribute: name
         for attribute, (name, *others) in spellings.items()
@@ -77,12 +83,14 @@ class Module:
         self.package = package
         self.types = types
         self.irregular = irregular
+        # Rendering the classes collects what must be imported: in `imports`, the classes of other
+        # generated modules; in `uses`, names such as `Any` and `field`.
         self.imports: dict[str, set[str]] = {}
         self.uses: set[str] = set()
 
     def text(self) -> str:
         """Render the module, with each class after its dependencies."""
-        classes = "".join(self.render(type_) for type_ in in_order(self.types))
+        classes = "".join(self.render(type_) for type_ in in_dependency_order(self.types))
         first = next(iter(self.types))
         lines = [HEADER % f"The kinds of {first.api_version}."]
         if "datetime" in self.uses:
@@ -90,11 +98,10 @@ class Module:
         typing = sorted({"Any", "ClassVar"} & self.uses)
         if typing:
             lines.append(f"from typing import {', '.join(typing)}\n")
-        lines.append(
-            "\nfrom msgspec import Struct, field\n\n"
-            if "field" in self.uses
-            else "\nfrom msgspec import Struct\n\n"
-        )
+        if "field" in self.uses:
+            lines.append("\nfrom msgspec import Struct, field\n\n")
+        else:
+            lines.append("\nfrom msgspec import Struct\n\n")
         if "ClassVar" in self.uses:
             lines.append("from pybernetes.machinery.resource import Resource\n\n")
         lines.append("from ._names import json_name\n")
@@ -122,27 +129,30 @@ class Module:
             lines.append(f'    kind: str = field(default_factory=lambda: "{type_.short_name}")\n')
         for field in type_.fields.values():
             if type_.kind is None or field.json not in ("apiVersion", "kind"):
-                hint, default = self.annotation(field)
-                if field.type is type_:
-                    hint = f'"{hint}"'  # forward reference
-                if self.irregular.get(snake(field.json), camel(snake(field.json))) != field.json:
-                    self.uses.add("field")
-                    default = f'field(default={default}, name="{field.json}")'
-                lines.append(f"    {self.attribute(field)}: {hint} = {default}\n")
+                lines.append(self.render_field(field, owner=type_))
         return "".join(lines)
 
-    def attribute(self, field: Field) -> str:
-        return snake(field.json)
+    def render_field(self, field: Field, owner: Type) -> str:
+        """Render one attribute, with its JSON name if `json_name` would derive another."""
+        hint, default = self.annotation(field)
+        if field.type is owner:
+            hint = f'"{hint}"'  # forward reference
+        attribute = snake(field.json)
+        derived_name = self.irregular.get(attribute, camel(attribute))
+        if derived_name != field.json:
+            self.uses.add("field")
+            default = f'field(default={default}, name="{field.json}")'
+        return f"    {attribute}: {hint} = {default}\n"
 
     def annotation(self, field: Field) -> tuple[str, str]:
-        """Type hint and default of a field."""
-        item = PYTHON.get(field.scalar) or self.reference(field)
+        """Return the source of a field's type hint and of its default."""
+        item = SCALAR_HINTS.get(field.scalar) or self.reference(field)
         if field.repeated:
             return f"tuple[{item}, ...]", "()"
         if field.map:
             return f"dict[str, {item}]", "{}"
         if field.type is None:
-            return (f"{item} | None", "None") if field.presence else (item, ZERO[item])
+            return (f"{item} | None", "None") if field.presence else (item, ZERO_VALUES[item])
         if field.type.json == "raw":
             return "Any", "None"
         if field.type.json == "strings":
@@ -157,20 +167,25 @@ class Module:
         """Return the Python type of a message field, adding an import if necessary."""
         assert field.type is not None
         if field.type.json:
-            hint = SPECIAL[field.type.json]
+            hint = SPECIAL_HINTS[field.type.json]
             self.uses.add(hint)
             return hint
         name = field.type.short_name
         if field.type.package == self.package:
             return name
         module = module_name(field.type.package)
-        clash = any(type_.short_name == name for type_ in self.types)
-        alias = f"{name} as {camel(module.split('_')[0]).capitalize()}{name}" if clash else name
-        self.imports.setdefault(module, set()).add(alias)
-        return alias.rsplit(" ", 1)[-1]
+        imports = self.imports.setdefault(module, set())
+        is_name_taken = any(type_.short_name == name for type_ in self.types)
+        if not is_name_taken:
+            imports.add(name)
+            return name
+        group = module.split("_")[0]
+        alias = f"{group.capitalize()}{name}"
+        imports.add(f"{name} as {alias}")
+        return alias
 
 
-def in_order(types: list[Type]) -> Iterator[Type]:
+def in_dependency_order(types: list[Type]) -> Iterator[Type]:
     """Yield the types in dependency order within their package."""
     visited: set[str] = set()
     local_names = {type_.name for type_ in types}
@@ -215,7 +230,7 @@ def snake(name: str) -> str:
     name = re.sub(r"([a-z0-9])([A-Z])", r"\1_\2", name)
     name = re.sub(r"([A-Z]+)([A-Z][a-rt-z]|[A-Z]s[a-z])", r"\1_\2", name)
     name = name.lower()
-    return name + "_" if keyword.iskeyword(name) or name in PYTHON.values() else name
+    return name + "_" if keyword.iskeyword(name) or name in SCALAR_HINTS.values() else name
 
 
 def camel(name: str) -> str:

@@ -17,6 +17,7 @@ from typing import Any
 
 ROOT = Path(__file__).parents[1]
 DESCRIBE = ROOT / "tests" / "support" / "interpreter.py"
+"""A script that prints a JSON description of the interpreter that runs it."""
 NAME = re.compile(r"python3(\.\d+)?")
 PROBE_TIMEOUT_S = 30.0
 GLIBC_MIN = {(3, 15): (2, 39)}
@@ -28,10 +29,13 @@ def main() -> int:
     """Print the interpreter's path; if there is none, fail with the command that installs one."""
     oldest = oldest_version()
     path = os.environ.get("PATH", "")
-    chosen = best(each for each in supported(path, oldest) if not obstacle(each))
+    chosen = choose_best(
+        candidate for candidate in find_supported(path, oldest) if not obstacle(candidate)
+    )
     if chosen is None:
         too_old = f"No Python {oldest[0]}.{oldest[1]} or newer is on the PATH. {ANOTHER_PYTHON}"
-        print(next(map(obstacle, supported(path, oldest)), too_old), file=sys.stderr)
+        rejected = next(find_supported(path, oldest), None)
+        print(too_old if rejected is None else obstacle(rejected), file=sys.stderr)
         return 1
     print(chosen["executable"])
     return 0
@@ -63,34 +67,34 @@ def oldest_version() -> list[int]:
     return [int(part) for part in match[1].split(".")]
 
 
-def best(interpreters: Iterator[dict[str, Any]]) -> dict[str, Any] | None:
-    """Return the best interpreter, preferring an optimised build, then the first candidate's
-    version.
+def choose_best(interpreters: Iterator[dict[str, Any]]) -> dict[str, Any] | None:
+    """Return the preferred interpreter, or None if there is none.
+
+    An optimised build counts most, and then having the same version as the first candidate.
     """
     best_interpreter = None
-    chosen_rank = (0, 0)
+    best_rank = None
     default_version = None
-    for each in interpreters:
-        default_version = default_version or each["version"]
-        rank = (1 + each["is_optimised"], each["version"] == default_version)
-        if rank > chosen_rank:
-            best_interpreter = each
-            chosen_rank = rank
-        if rank == (2, True):
-            break  # probing the others is slow
+    for interpreter in interpreters:
+        default_version = default_version or interpreter["version"]
+        rank = (interpreter["is_optimised"], interpreter["version"] == default_version)
+        if best_rank is None or rank > best_rank:
+            best_interpreter = interpreter
+            best_rank = rank
+        if all(rank):
+            break  # none can be better, and probing the others is slow
     return best_interpreter
 
 
-def supported(path: str, oldest: list[int]) -> Iterator[dict[str, Any]]:
+def find_supported(path: str, oldest: list[int]) -> Iterator[dict[str, Any]]:
     """Yield the descriptions of recent interpreters, `python3` before versioned names."""
     by_path: dict[str, str] = {}
     for directory in filter(os.path.isdir, path.split(os.pathsep)):
         for name in filter(NAME.fullmatch, sorted(os.listdir(directory))):
             executable = os.path.join(directory, name)
             by_path.setdefault(os.path.realpath(executable), executable)
-    for executable in sorted(
-        by_path.values(), key=lambda executable: not executable.endswith("python3")
-    ):
+    executables = sorted(by_path.values(), key=lambda file: not file.endswith("python3"))
+    for executable in executables:
         info = probe(executable)
         if info is not None and info["version"] >= oldest:
             yield info

@@ -23,14 +23,20 @@ from pybernetes.testing.ports import free_port
 from tests.support.local_cluster import LocalCluster
 
 LOAD_S = 60
-"""The load duration, which allows several evaluations of each recording rule, since some depend on
-others.
-"""
+"""How long the load lasts. Recording rules depend on others, so they need several evaluations."""
 THIRD_PARTY = re.compile(r"^(alertmanager|grafana|node|prometheus)|windows")
+"""The names of the dashboards that are skipped."""
 VARIABLES = {
-    **{"cluster": "", "instance": ".*", "__rate_interval": "5m", "node": "node-1"},
-    **{"namespace": "default", "type": "deployment", "workload": "web", "volume": "data"},
+    "cluster": "",
+    "instance": ".*",
+    "__rate_interval": "5m",
+    "node": "node-1",
+    "namespace": "default",
+    "type": "deployment",
+    "workload": "web",
+    "volume": "data",
 }
+"""The values that replace Grafana's variables in the queries."""
 WORKLOAD = """
 {apiVersion: v1, kind: ResourceQuota, metadata: {name: quota}, spec: {hard: {
   requests.cpu: 8, requests.memory: 8Gi, limits.cpu: 8, limits.memory: 8Gi}}}
@@ -69,11 +75,14 @@ def scrape_configs(spec: ClusterSpec) -> Iterator[dict[str, Any]]:
         ("apiserver", f"127.0.0.1:{spec.api_port}", "/metrics"),
         *((job, target, "/metrics") for job, target in local.items()),
         ("kube-state-metrics", local["kube-controller-manager"], "/metrics/state"),
-        *(("kubelet", kubelet, path) for path in ("/metrics", "/metrics/cadvisor")),
+        ("kubelet", kubelet, "/metrics"),
+        ("kubelet", kubelet, "/metrics/cadvisor"),
     ):
         labels = {"metrics_path": path, "node": "node-1"} if job == "kubelet" else {}
         yield {
-            **{"job_name": job + path, "scheme": "https", "metrics_path": path},
+            "job_name": job + path,
+            "scheme": "https",
+            "metrics_path": path,
             "honor_labels": True,
             "tls_config": {key: str(spec.pki / file) for key, file in files.items()},
             "static_configs": [{"targets": [target], "labels": {"job": job, **labels}}],
@@ -83,7 +92,7 @@ def scrape_configs(spec: ClusterSpec) -> Iterator[dict[str, Any]]:
 def configure(manifests: Path, spec: ClusterSpec, directory: Path) -> Path:
     """Write a configuration with the mixin's rules, all evaluated every few seconds."""
     rules = yaml.safe_load((manifests / "kubernetesControlPlane-prometheusRule.yaml").read_text())
-    groups = [{"name": each["name"], "rules": each["rules"]} for each in rules["spec"]["groups"]]
+    groups = [{"name": group["name"], "rules": group["rules"]} for group in rules["spec"]["groups"]]
     (directory / "rules.yaml").write_text(yaml.safe_dump({"groups": groups}))
     config = {
         "global": {"scrape_interval": "3s", "evaluation_interval": "5s"},
@@ -97,8 +106,8 @@ def configure(manifests: Path, spec: ClusterSpec, directory: Path) -> Path:
 def queries(panel: dict[str, Any]) -> Iterator[str]:
     """Yield the queries of a dashboard, a row or a panel."""
     yield from (target["expr"] for target in panel.get("targets", ()) if "expr" in target)
-    for each in panel.get("panels", ()):
-        yield from queries(each)
+    for child in panel.get("panels", ()):
+        yield from queries(child)
 
 
 def report(manifests: Path, address: str, variables: dict[str, str]) -> None:
@@ -113,12 +122,15 @@ def report(manifests: Path, address: str, variables: dict[str, str]) -> None:
             return not json.load(response)["data"]["result"]
 
     definitions = yaml.safe_load((manifests / "grafana-dashboardDefinitions.yaml").read_text())
-    for name, text in (pair for each in definitions["items"] for pair in each["data"].items()):
-        if not THIRD_PARTY.search(name):
+    for config_map in definitions["items"]:
+        for name, text in config_map["data"].items():
+            if THIRD_PARTY.search(name):
+                continue
             exprs = list(queries(json.loads(text)))
             empty = list(filter(is_empty, exprs))
             print(f"{name.removesuffix('.json')}: {len(empty)} of {len(exprs)} queries are empty")
-            print(*(f"    {' '.join(query.split())}\n" for query in empty), sep="", end="")
+            for query in empty:
+                print(f"    {' '.join(query.split())}")
 
 
 def measure(manifests: Path, cluster: LocalCluster, directory: Path) -> None:
@@ -158,4 +170,6 @@ def main(checkout: str) -> None:
 
 
 if __name__ == "__main__":
-    main(sys.argv[1]) if len(sys.argv) == 2 else sys.exit(__doc__)
+    if len(sys.argv) != 2:
+        sys.exit(__doc__)
+    main(sys.argv[1])

@@ -44,32 +44,46 @@ pattern.
 NAMES_ONLY = ("pybernetes.transport", "pybernetes.transport.engine", "pybernetes.schema.wire")
 """Modules that have an `__all__`, but no documented signatures."""
 PROGRAMS = ("api_fuzz", "dra_driver", "pod_signer", "robustness", "simulated_store")
+"""The modules of `pybernetes.testing` that users run with `python -m`."""
 VARIABLE = r"PYBERNETES_(?:DATA_DIR|TRANSPORT|IMAGE_STORE|ENVTEST_CONTROLLERS|KIND_\w+|GRPC_)"
+"""The pattern of the public environment variables."""
+ASSIGNED_ATTRIBUTE = re.compile(r"self\.(\w+)(?=(?:, self\.\w+)*(?::[^=\n]+)? = )")
+"""Finds `a` in `self.a = `, `self.a: int = ` and `self.a, self.b = `."""
 
 Api = dict[str, list[str]]
+"""The members of each name. An "entry" is one name with its members: a line of the baseline."""
 Entries = Iterator[tuple[str, Iterable[str]]]
 
 
 def parameters(function: Any) -> Iterator[str]:
-    signature_parameters = inspect.signature(function).parameters.values()
-    for index, each in enumerate(
-        each for each in signature_parameters if each.name not in ("self", "cls")
-    ):
-        if each.kind in (each.VAR_POSITIONAL, each.VAR_KEYWORD):
-            yield "*" if each.kind is each.VAR_POSITIONAL else "**"
+    """Yield a function's parameters in the baseline's notation."""
+    declared = inspect.signature(function).parameters.values()
+    explicit = [parameter for parameter in declared if parameter.name not in ("self", "cls")]
+    for index, parameter in enumerate(explicit):
+        if parameter.kind is parameter.VAR_POSITIONAL:
+            yield "*"
+        elif parameter.kind is parameter.VAR_KEYWORD:
+            yield "**"
         else:
-            position = "" if each.kind is each.KEYWORD_ONLY else f"{index}:"
-            yield position + each.name + "!" * (each.default is each.empty)
+            position = "" if parameter.kind is parameter.KEYWORD_ONLY else f"{index}:"
+            required_mark = "!" if parameter.default is parameter.empty else ""
+            yield position + parameter.name + required_mark
+
+
+def instance_attributes(cls: type) -> list[str]:
+    """Return the attributes that a class's own `__init__` assigns, if that has a source file."""
+    code = getattr(vars(cls).get("__init__"), "__code__", None)
+    if code is None or not Path(code.co_filename).is_file():
+        return []
+    return ASSIGNED_ATTRIBUTE.findall(inspect.getsource(code))
 
 
 def class_entries(path: str, cls: type) -> Entries:
+    """Yield the entries of a class and its methods, with what it inherits from our classes."""
     names: set[str] = set()
     for base in cls.__mro__:
         if base.__module__.startswith("pybernetes."):
-            names |= {*vars(base), *inspect.get_annotations(base)}
-            if code := getattr(vars(base).get("__init__"), "__code__", None):
-                source = inspect.getsource(code) if Path(code.co_filename).is_file() else ""
-                names.update(re.findall(r"self\.(\w+)(?=(?:, self\.\w+)*(?::[^=\n]+)? = )", source))
+            names |= {*vars(base), *inspect.get_annotations(base), *instance_attributes(base)}
     public = sorted(name for name in names if not name.startswith("_"))
     yield f"class {path}", public
     for name in (*sorted(names & {"__init__", "__call__"}), *public):
@@ -81,13 +95,16 @@ def class_entries(path: str, cls: type) -> Entries:
 
 
 def module_entries(path: str, pattern: str) -> Entries:
+    """Yield the entries of a module and its public names. MODULES explains `pattern`."""
     module = importlib.import_module(path)
-    defined = (
-        name for name, member in vars(module).items() if getattr(member, "__module__", "") == path
-    )
-    names = (
-        module.__all__ if pattern == "__all__" else [x for x in defined if re.fullmatch(pattern, x)]
-    )
+    if pattern == "__all__":
+        names = module.__all__
+    else:
+        names = [
+            name
+            for name, member in vars(module).items()
+            if getattr(member, "__module__", "") == path and re.fullmatch(pattern, name)
+        ]
     yield f"module {path}", sorted(names)
     for name in names:
         value = getattr(module, name)
@@ -102,8 +119,8 @@ def python_entries() -> Entries:
         yield from module_entries(path, pattern)
     for path in NAMES_ONLY:
         yield f"module {path}", sorted(importlib.import_module(path).__all__)
-    for each in pkgutil.iter_modules([str(ROOT / "pybernetes" / "api")], "pybernetes.api."):
-        yield from module_entries(each.name, r"[A-Z]\w*")
+    for module in pkgutil.iter_modules([str(ROOT / "pybernetes" / "api")], "pybernetes.api."):
+        yield from module_entries(module.name, r"[A-Z]\w*")
 
 
 def pytest_entries() -> Entries:
@@ -114,6 +131,7 @@ def pytest_entries() -> Entries:
 
 
 def flag_entries(name: str, parser: argparse.ArgumentParser) -> Entries:
+    """Yield the entries of a command and of its subcommands."""
     members = []
     position = 0
     for action in parser._actions:
@@ -122,20 +140,24 @@ def flag_entries(name: str, parser: argparse.ArgumentParser) -> Entries:
                 yield from flag_entries(f"{name} {command}", subparser)
         elif action.help != argparse.SUPPRESS and not isinstance(action, argparse._HelpAction):
             flags = action.option_strings or [f"{position}:"]
-            position += not action.option_strings
-            members += [flag + "!" * action.required for flag in flags]
-            members += [f"{flags[-1]}:{text(choice)}" for choice in action.choices or ()]
+            if not action.option_strings:
+                position += 1
+            required_mark = "!" if action.required else ""
+            members += [flag + required_mark for flag in flags]
+            members += [f"{flags[-1]}:{format_value(choice)}" for choice in action.choices or ()]
             if action.default not in (None, "", [], (), argparse.SUPPRESS) and action.nargs != 0:
-                members.append(f"{flags[-1]}={text(action.default)}")
+                members.append(f"{flags[-1]}={format_value(action.default)}")
     yield f"command {name}", members
 
 
-def text(value: object) -> str:
+def format_value(value: object) -> str:
+    """Return a flag's default or choice as one percent-encoded word."""
     joined = ",".join(map(str, value)) if isinstance(value, tuple | list) else str(value)
     return quote(joined, safe="/:,*=<%")
 
 
 def command_entries(parsers: Iterable[argparse.ArgumentParser]) -> Entries:
+    """Yield the entries of all commands, the installed scripts, and the services' defaults."""
     for parser in parsers:
         yield from flag_entries(parser.prog, parser)
     scripts = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["scripts"]
@@ -144,26 +166,28 @@ def command_entries(parsers: Iterable[argparse.ArgumentParser]) -> Entries:
         if "services." in entry_point:
             config = importlib.import_module(entry_point.replace("__main__:main", "config")).Config
             defaults = [
-                f"--{each.name.replace('_', '-')}={text(each.default)}"
-                for each in fields(config)
-                if each.default not in (MISSING, None, "", ())
+                f"--{field.name.replace('_', '-')}={format_value(field.default)}"
+                for field in fields(config)
+                if field.default not in (MISSING, None, "", ())
             ]
             yield f"command {program}", defaults
 
 
 def file_entries() -> Entries:
+    """Yield the make targets, environment variables, test programs and GitHub actions' inputs."""
     makefile = (ROOT / "Makefile").read_text()
     yield "make targets", re.findall(r"^([a-z-]+):.*## ", makefile, re.MULTILINE)
     sources = (path.read_text() for path in (ROOT / "pybernetes").rglob("*.py"))
-    yield "variables", sorted({name for each in sources for name in re.findall(VARIABLE, each)})
-    programs = {each.stem for each in (ROOT / "pybernetes" / "testing").iterdir()}
-    yield "python -m", [f"pybernetes.testing.{each}" for each in PROGRAMS if each in programs]
+    yield "variables", sorted({name for source in sources for name in re.findall(VARIABLE, source)})
+    programs = {path.stem for path in (ROOT / "pybernetes" / "testing").iterdir()}
+    yield "python -m", [f"pybernetes.testing.{name}" for name in PROGRAMS if name in programs]
     yield "action inputs", yaml.safe_load((ROOT / "action.yml").read_text())["inputs"]
     kind_action = yaml.safe_load((ROOT / "kind-action/action.yml").read_text())
     yield "kind-action inputs", kind_action["inputs"]
 
 
-def merged(*groups: Iterable[tuple[str, Iterable[str]]]) -> Api:
+def merge_entries(*groups: Iterable[tuple[str, Iterable[str]]]) -> Api:
+    """Collect entries into an API. Entries of the same name are joined, without duplicates."""
     api: Api = {}
     for group in groups:
         for name, members in group:
@@ -172,10 +196,11 @@ def merged(*groups: Iterable[tuple[str, Iterable[str]]]) -> Api:
 
 
 def current() -> Api:
+    """Return the public API of this checkout."""
     parsers = runpy.run_path(str(ROOT / "tools" / "cli_reference.py"))["parsers"]()
     kind = importlib.import_module("pybernetes.cli.kind").build_parser()
     commands = command_entries((*parsers, kind))
-    return merged(python_entries(), pytest_entries(), commands, file_entries())
+    return merge_entries(python_entries(), pytest_entries(), commands, file_entries())
 
 
 def breaks(released: Api, current_api: Api) -> Iterator[str]:
@@ -184,25 +209,22 @@ def breaks(released: Api, current_api: Api) -> Iterator[str]:
         if name not in current_api:
             yield f"{name} was removed"
             continue
+        current_members = current_api[name]
         for member in members:
-            if (
-                member not in current_api[name]
-                and member.removesuffix("!") not in current_api[name]
-            ):
+            optional_form = member.removesuffix("!")  # a required member may become optional
+            if member not in current_members and optional_form not in current_members:
                 yield f"{name}: {member} was removed or changed"
-        for member in current_api[name]:
+        for member in current_members:
             if member.endswith("!") and member not in members:
                 yield f"{name}: {member[:-1]} is newly required"
             flag, has_default, _ = member.partition("=")
-            if (
-                has_default
-                and flag in members
-                and not any(x.startswith(f"{flag}=") for x in members)
-            ):
+            had_default = any(old_member.startswith(f"{flag}=") for old_member in members)
+            if has_default and flag in members and not had_default:
                 yield f"{name}: {member} is a new default"
 
 
 def read(baseline: Path = BASELINE) -> Api:
+    """Return the released API from a baseline file."""
     rows = (line.partition(":") for line in baseline.read_text().splitlines()[1:])
     return {name: members.split() for name, _, members in rows}
 

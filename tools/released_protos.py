@@ -29,7 +29,7 @@ Api = dict[str, list[str]]
 Field = pb.FieldDescriptorProto
 
 
-def compiled(directory: Path) -> Api:
+def compile_api(directory: Path) -> Api:
     """Return the API that the .proto files below a directory define."""
     files = sorted(map(str, directory.rglob("*.proto")))
     standard = Path(grpc_tools.__file__).parent / "_proto"
@@ -46,17 +46,24 @@ def compiled(directory: Path) -> Api:
 
 
 def _definitions(file: pb.FileDescriptorProto) -> Iterator[tuple[str, list[str]]]:
+    """Yield the name and the members of everything that a .proto file defines."""
     package = file.package
     yield from _types(package, package, file.message_type, file.enum_type)
     for field in file.extension:
-        yield f"extend {field.extendee[1:]}", [_field(package, field, pb.DescriptorProto())]
+        yield f"extend {field.extendee[1:]}", [_format_field(package, field, pb.DescriptorProto())]
     for service in file.service:
-        methods = [
-            f"{each.name}:{'*' * each.client_streaming}{_short(package, each.input_type)}"
-            f">{'*' * each.server_streaming}{_short(package, each.output_type)}"
-            for each in service.method
-        ]
+        methods = [_format_method(package, method) for method in service.method]
         yield f"service {package}.{service.name}", methods
+
+
+def _format_method(package: str, method: pb.MethodDescriptorProto) -> str:
+    request = _relative_name(package, method.input_type)
+    if method.client_streaming:
+        request = f"*{request}"
+    response = _relative_name(package, method.output_type)
+    if method.server_streaming:
+        response = f"*{response}"
+    return f"{method.name}:{request}>{response}"
 
 
 def _types(
@@ -65,19 +72,23 @@ def _types(
     messages: Sequence[pb.DescriptorProto],
     enums: Sequence[pb.EnumDescriptorProto],
 ) -> Iterator[tuple[str, list[str]]]:
+    """Yield the name and the members of each enum and message, including nested ones."""
     for enum in enums:
-        yield f"enum {scope}.{enum.name}", [f"{each.number}:{each.name}" for each in enum.value]
+        yield f"enum {scope}.{enum.name}", [f"{value.number}:{value.name}" for value in enum.value]
     for message in messages:
         if not message.options.map_entry:
             name = f"{scope}.{message.name}"
-            yield f"message {name}", [_field(package, each, message) for each in message.field]
+            yield (
+                f"message {name}",
+                [_format_field(package, field, message) for field in message.field],
+            )
             yield from _types(package, name, message.nested_type, message.enum_type)
 
 
-def _field(package: str, field: Field, message: pb.DescriptorProto) -> str:
-    text = f"{field.number}:{field.name}:{_type(package, field, message)}"
+def _format_field(package: str, field: Field, message: pb.DescriptorProto) -> str:
+    text = f"{field.number}:{field.name}:{_format_type(package, field, message)}"
     first, *others = field.name.split("_")
-    if field.json_name != first + "".join(each[:1].upper() + each[1:] for each in others):
+    if field.json_name != first + "".join(word[:1].upper() + word[1:] for word in others):
         text += f"={field.json_name}"
     if field.proto3_optional:
         # messages always have presence
@@ -87,16 +98,18 @@ def _field(package: str, field: Field, message: pb.DescriptorProto) -> str:
     return text
 
 
-def _type(package: str, field: Field, message: pb.DescriptorProto) -> str:
+def _format_type(package: str, field: Field, message: pb.DescriptorProto) -> str:
+    # protoc represents a map as a nested message with a key field and a value field.
     for entry in message.nested_type:
         if entry.options.map_entry and field.type_name.endswith(f".{message.name}.{entry.name}"):
-            return f"map<{','.join(_type(package, each, entry) for each in entry.field)}>"
+            key, value = entry.field
+            return f"map<{_format_type(package, key, entry)},{_format_type(package, value, entry)}>"
     scalar = Field.Type.Name(field.type).removeprefix("TYPE_").lower()
-    name = _short(package, field.type_name) or scalar
+    name = _relative_name(package, field.type_name) or scalar
     return f"[]{name}" if field.label == Field.LABEL_REPEATED else name
 
 
-def _short(package: str, type_name: str) -> str:
+def _relative_name(package: str, type_name: str) -> str:
     return type_name.removeprefix(f".{package}.")
 
 
@@ -106,11 +119,16 @@ def breaks(released: Api, current: Api) -> Iterator[str]:
         if name not in current:
             yield f"{name} was removed or renamed"
             continue
+        current_members = current[name]
         for member in members:
-            if member not in current[name] and f"{member}?" not in current[name]:
-                key = member.partition(":")[0]
-                new = next((each for each in current[name] if each.startswith(f"{key}:")), None)
-                yield f"{name}: {member} " + (f"became {new}" if new else "was removed")
+            if member in current_members or f"{member}?" in current_members:
+                continue
+            key = member.partition(":")[0]  # a number, or a method's name
+            replacements = [other for other in current_members if other.startswith(f"{key}:")]
+            if replacements:
+                yield f"{name}: {member} became {replacements[0]}"
+            else:
+                yield f"{name}: {member} was removed"
 
 
 def read(baseline: Path) -> Api:
@@ -126,7 +144,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--protos", type=Path, default=PROTOS)
     parser.add_argument("--baseline", type=Path, default=BASELINE)
     arguments = parser.parse_args(argv)
-    current = compiled(arguments.protos)
+    current = compile_api(arguments.protos)
     if breaking_changes := list(breaks(read(arguments.baseline), current)):
         print(
             "Incompatible with a release; add a new field or method instead:",

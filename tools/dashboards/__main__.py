@@ -30,7 +30,7 @@ def main() -> int:
         f"{make.__name__}.json": json.dumps(make(), cls=JSONEncoder, indent=1) + "\n"
         for make in DASHBOARDS
     }
-    existing = {each.name: each.read_text() for each in OUTPUT.iterdir()}
+    existing = {file.name: file.read_text() for file in OUTPUT.iterdir()}
     stale = sorted(
         name for name in {*generated, *existing} if generated.get(name) != existing.get(name)
     )

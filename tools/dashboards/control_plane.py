@@ -20,13 +20,14 @@ from panels import (
 )
 
 INSTANCE = "{{instance}}"
-ERRORS = limits(0.01, 0.05)
+ERROR_THRESHOLDS = limits(0.01, 0.05)
 SHORT_REQUESTS = (
     'resource!="",verb!~"WATCH|CONNECT",subresource!~"log|proxy|exec|attach|portforward"'
 )
+"""The selector of the API requests whose latency counts, which excludes long-running ones."""
 
 
-def _job(name: str) -> tuple[str, list[QueryVariable], list[Panel]]:
+def _job_basics(name: str) -> tuple[str, list[QueryVariable], list[Panel]]:
     """Return a job's selector, its variable, and the panels that count its instances."""
     selector = f'job="{name}",instance=~"$instance"'
     counts = [
@@ -36,7 +37,7 @@ def _job(name: str) -> tuple[str, list[QueryVariable], list[Panel]]:
     return selector, [variable("instance", f'up{{job="{name}"}}')], counts
 
 
-def _failing(counter: str, selector: str) -> str:
+def _error_ratio(counter: str, selector: str) -> str:
     """Return the share of 5xx responses. It is 0, not empty, while there are none."""
     errors = rate(f'{counter}{{{selector},code=~"5.."}}')
     total = rate(f"{counter}{{{selector}}}")
@@ -45,7 +46,7 @@ def _failing(counter: str, selector: str) -> str:
 
 def apiserver() -> Dashboard:
     """Traffic, errors, latency and saturation of the API."""
-    job, variables, counts = _job("apiserver")
+    job, variables, counts = _job_basics("apiserver")
     requests = f"apiserver_request_total{{{job}}}"
     short = f"{job},{SHORT_REQUESTS}"
     latency = "apiserver_request_duration_seconds"
@@ -54,7 +55,12 @@ def apiserver() -> Dashboard:
     summary = [
         *counts,
         stat("Requests", rate(requests), "reqps"),
-        stat("5xx responses", _failing("apiserver_request_total", job), "percentunit", ERRORS),
+        stat(
+            "5xx responses",
+            _error_ratio("apiserver_request_total", job),
+            "percentunit",
+            ERROR_THRESHOLDS,
+        ),
         stat("Latency, p99", quantile(0.99, latency, short), "s", slow),
         stat("Watches", f"sum({watches})"),
     ]
@@ -105,7 +111,7 @@ def apiserver() -> Dashboard:
 
 def store() -> Dashboard:
     """Quorum, size and speed of the built-in store."""
-    job, variables, counts = _job("etcd")
+    job, variables, counts = _job_basics("etcd")
     size = f"etcd_mvcc_db_total_size_in_bytes{{{job}}}"
     quota = "etcd_server_quota_backend_bytes"
     changes = f"round(max(increase(etcd_server_leader_changes_seen_total{{{job}}}[$__range])))"
@@ -172,7 +178,7 @@ def store() -> Dashboard:
 
 def scheduler() -> Dashboard:
     """Pending pods, scheduling failures and scheduling latency."""
-    job, variables, counts = _job("kube-scheduler")
+    job, variables, counts = _job_basics("kube-scheduler")
     attempts = "scheduler_schedule_attempts_total"
     wait_metric = "scheduler_pod_scheduling_sli_duration_seconds"
     unschedulable = f'sum(scheduler_pending_pods{{{job},queue="unschedulable"}})'
@@ -214,7 +220,7 @@ def scheduler() -> Dashboard:
 
 def proxy() -> Dashboard:
     """Service endpoint programming latency, and Ingress traffic."""
-    job, variables, counts = _job("kube-proxy")
+    job, variables, counts = _job_basics("kube-proxy")
     sync = "kubeproxy_sync_proxy_rules"
     delay_metric = "kubeproxy_network_programming_duration_seconds"
     counter = "pybernetes_gateway_requests_total"
@@ -225,7 +231,7 @@ def proxy() -> Dashboard:
         stat("Client and backend connections", f"sum(pybernetes_proxy_sockets{{{job}}})"),
         stat("Endpoint delay, p99", quantile(0.99, delay_metric, job), "s", limits(2, 10)),
         stat("Ingress requests", rate(requests), "reqps"),
-        stat("Ingress 5xx responses", _failing(counter, job), "percentunit", ERRORS),
+        stat("Ingress 5xx responses", _error_ratio(counter, job), "percentunit", ERROR_THRESHOLDS),
     ]
     changes = {
         name: rate(f"{sync}_{kind}_changes_total{{{job}}}")

@@ -24,7 +24,8 @@ SERIES_MAX = 15
 """The maximum number of series in a graph of pods, nodes or resources, which may number
 thousands.
 """
-HEADER_ICONS_PX, CHARACTER_PX = 55, 7
+HEADER_ICONS_PX = 55
+CHARACTER_PX = 7
 """A column of values is as wide as its header, which leaves the rest to the names."""
 LABEL_WIDTHS_MIN_PX = {"namespace": 115, "severity": 110, "pod": 250, "reason": 220, "object": 250}
 NAME_WIDTH_MIN_PX = 165
@@ -41,9 +42,14 @@ def limits(warning: float, critical: float) -> Steps:
     return ((None, "green"), (warning, "orange"), (critical, "red"))
 
 
+def sum_by(query: str, by: str = "") -> str:
+    """Return the PromQL for a sum, grouped by the comma-separated labels in `by`, if any."""
+    return f"sum by ({by}) ({query})" if by else f"sum({query})"
+
+
 def rate(series: str, by: str = "") -> str:
     """Return the PromQL for the sum of counters' rates."""
-    return f"sum{f' by ({by}) ' if by else ''}(rate({series}[$__rate_interval]))"
+    return sum_by(f"rate({series}[$__rate_interval])", by)
 
 
 def quantile(share: float, histogram: str, selector: str, by: str = "") -> str:
@@ -54,7 +60,7 @@ def quantile(share: float, histogram: str, selector: str, by: str = "") -> str:
 
 def percentiles(histogram: str, selector: str) -> dict[str, str]:
     """Return the queries of a latency graph."""
-    return {f"p{each}": quantile(each / 100, histogram, selector) for each in (50, 90, 99)}
+    return {f"p{percent}": quantile(percent / 100, histogram, selector) for percent in (50, 90, 99)}
 
 
 def top(query: str) -> str:
@@ -73,7 +79,7 @@ def _thresholds(steps: Steps) -> dashboard.ThresholdsConfig:
 
 
 def stat(title: str, expr: str, unit: str = "short", steps: Steps = NEUTRAL) -> stats.Panel:
-    """Return the current value of a query with one series."""
+    """Return a panel that shows the current value of a query with one series."""
     return (
         stats.Panel()
         .title(title)
@@ -174,7 +180,7 @@ def table(
 
 def process(selector: str, name: str = "instance") -> list[Panel]:
     """Return the resource usage of a component's processes, named by a label."""
-    legend = f"{{{{{name}}}}}"
+    legend = "{{" + name + "}}"
     memory = f"sum by ({name}) (process_resident_memory_bytes{{{selector}}})"
     return [
         graph("CPU (cores)", {legend: rate(f"process_cpu_seconds_total{{{selector}}}", name)}),
@@ -217,8 +223,8 @@ def build(
         .link(others.tags([TAG]).as_dropdown(True).keep_time(True))
         .with_variable(source.current(model.VariableOption(text="Pybernetes", value="pybernetes")))
     )
-    for each in variables:
-        builder.with_variable(each)
+    for query_variable in variables:
+        builder.with_variable(query_variable)
     for name, lines in sections.items():
         builder.with_row(dashboard.Row(name))
         for line in lines:

@@ -15,6 +15,7 @@ from panels import (
     quantile,
     rate,
     stat,
+    sum_by,
     table,
     top,
     variable,
@@ -40,7 +41,7 @@ PHASE_COLORS = {
     "Failed": "red",
     "Unknown": "purple",
 }
-ACTIVE = 'max by (namespace, pod) (kube_pod_status_phase{phase=~"Pending|Running"}) == 1'
+UNFINISHED = 'max by (namespace, pod) (kube_pod_status_phase{phase=~"Pending|Running"}) == 1'
 
 
 def _cpu(selector: str, by: str = "") -> str:
@@ -48,23 +49,23 @@ def _cpu(selector: str, by: str = "") -> str:
 
 
 def _memory(selector: str, by: str = "") -> str:
-    return f"sum{f' by ({by}) ' if by else ''}(container_memory_working_set_bytes{{{selector}}})"
+    return sum_by(f"container_memory_working_set_bytes{{{selector}}}", by)
 
 
-def _reserved(kind: str, resource: str, selector: str, by: str = "") -> str:
+def _requests_or_limits(kind: str, resource: str, selector: str, by: str = "") -> str:
     """Return the requests or limits of the pods that have not finished."""
     series = f'kube_pod_container_resource_{kind}{{resource="{resource}",{selector}}}'
-    return f"sum{f' by ({by}) ' if by else ''}({series} and on (namespace, pod) {ACTIVE})"
+    return sum_by(f"{series} and on (namespace, pod) {UNFINISHED}", by)
 
 
-def _requested(resource: str, selector: str = 'node!=""', by: str = "") -> str:
+def _requested_share(resource: str, selector: str = 'node!=""', by: str = "") -> str:
     """Return the share of nodes' allocatable resources that their pods request."""
     allocatable = f'kube_node_status_allocatable{{resource="{resource}",{selector}}}'
-    total = f"sum{f' by ({by}) ' if by else ''}({allocatable})"
-    return f"{_reserved('requests', resource, selector, by)} / {total}"
+    total = sum_by(allocatable, by)
+    return f"{_requests_or_limits('requests', resource, selector, by)} / {total}"
 
 
-def _phases(selector: str) -> Panel:
+def _phase_graph(selector: str) -> Panel:
     phases = f"sum by (phase) (kube_pod_status_phase{{{selector}}})"
     # An empty phase would draw its line on top of the stack.
     panel = graph("Pods by phase", {"{{phase}}": phases}, stacked=True, colors=PHASE_COLORS)
@@ -73,7 +74,7 @@ def _phases(selector: str) -> Panel:
 
 def cluster() -> Dashboard:
     """Cluster health and capacity."""
-    names = ", ".join(f'"{each}"' for each in ALERT_SUBJECTS.split())
+    names = ", ".join(f'"{label}"' for label in ALERT_SUBJECTS.split())
     with_object_label = f'label_join(ALERTS{{alertstate="firing"}}, "object", " ", {names})'
     trimmed = f'label_replace({with_object_label}, "object", "$1", "object", " *(.*?) *")'
     labels = ("alertname", "severity", "namespace", "object")
@@ -86,8 +87,10 @@ def cluster() -> Dashboard:
         ),
         stat("Running pods", 'sum(kube_pod_status_phase{phase="Running"})'),
         stat("Pending pods", 'sum(kube_pod_status_phase{phase="Pending"})', steps=NONE_IS_USUAL),
-        stat("CPU requested", _requested("cpu"), "percentunit", FULL).description(SHARED_HOST),
-        stat("Memory requested", _requested("memory"), "percentunit", FULL).description(
+        stat("CPU requested", _requested_share("cpu"), "percentunit", FULL).description(
+            SHARED_HOST
+        ),
+        stat("Memory requested", _requested_share("memory"), "percentunit", FULL).description(
             SHARED_HOST
         ),
     ]
@@ -101,7 +104,7 @@ def cluster() -> Dashboard:
         graph(
             "Memory", {by_namespace: top(_memory(CONTAINERS, "namespace"))}, "bytes", stacked=True
         ),
-        _phases('job="kube-state-metrics"'),
+        _phase_graph('job="kube-state-metrics"'),
     ]
     controller = 'job="kube-controller-manager"'
     retries = rate(f"workqueue_retries_total{{{controller}}}", "name")
@@ -120,7 +123,8 @@ def cluster() -> Dashboard:
     return build("Cluster", [], sections)
 
 
-def _replicas(title: str, desired: str, ready: str) -> Panel:
+def _replicas_table(title: str, desired: str, ready: str) -> Panel:
+    """Return a table of missing replicas. `desired` and `ready` are suffixes of metric names."""
     kind = title.lower().removesuffix("s")
     desired_query, ready_query = (
         f"max by (namespace, {kind}) (kube_{kind}_{name}{{{NAMESPACE}}})"
@@ -150,9 +154,9 @@ def _workload_health() -> list[list[Panel]]:
         stat("Restarts in the time range", f"sum({restarted})", steps=NONE_IS_USUAL),
     ]
     replicas = [
-        _replicas("Deployments", "spec_replicas", "status_replicas_available"),
-        _replicas("StatefulSets", "replicas", "status_replicas_ready"),
-        _replicas("DaemonSets", "status_desired_number_scheduled", "status_number_available"),
+        _replicas_table("Deployments", "spec_replicas", "status_replicas_available"),
+        _replicas_table("StatefulSets", "replicas", "status_replicas_ready"),
+        _replicas_table("DaemonSets", "status_desired_number_scheduled", "status_number_available"),
     ]
     failed = f'max by (namespace, job_name) (kube_job_failed{{condition="true",{NAMESPACE}}}) == 1'
     reasons = {"Containers": f"sum by (namespace, pod, reason) ({waiting})"}
@@ -178,14 +182,14 @@ def workloads() -> Dashboard:
     cpu = {"used": _cpu(containers)}
     memory = {"used": _memory(containers)}
     for kind in ("requests", "limits"):
-        cpu[kind], memory[kind] = _reserved(kind, "cpu", POD), _reserved(kind, "memory", POD)
-    totals = [graph("CPU (cores)", cpu), graph("Memory", memory, "bytes"), _phases(POD)]
-    throttled, periods = (
-        rate(f"container_cpu_cfs_{name}_total{{{containers}}}", by)
-        for name in ("throttled_periods", "periods")
-    )
-    of_limit = f"{_memory(containers, f'{by}, container')} / "
-    of_limit += _reserved("limits", "memory", POD, f"{by}, container")
+        cpu[kind] = _requests_or_limits(kind, "cpu", POD)
+        memory[kind] = _requests_or_limits(kind, "memory", POD)
+    totals = [graph("CPU (cores)", cpu), graph("Memory", memory, "bytes"), _phase_graph(POD)]
+    throttled = rate(f"container_cpu_cfs_throttled_periods_total{{{containers}}}", by)
+    periods = rate(f"container_cpu_cfs_periods_total{{{containers}}}", by)
+    by_container = f"{by}, container"
+    memory_limit = _requests_or_limits("limits", "memory", POD, by_container)
+    of_limit = f"{_memory(containers, by_container)} / {memory_limit}"
     usage = [
         graph("CPU (cores)", {legend: top(_cpu(containers, by))}),
         graph("Memory", {legend: top(_memory(containers, by))}, "bytes"),
@@ -232,9 +236,9 @@ def nodes() -> Dashboard:
     placed = f'{NODE},node!=""'
     shares = {"CPU requested": "cpu", "Memory requested": "memory"}
     columns = {
-        "Pods": f"count by (node) (kube_pod_info{{{placed}}} and on (namespace, pod) {ACTIVE})",
+        "Pods": f"count by (node) (kube_pod_info{{{placed}}} and on (namespace, pod) {UNFINISHED})",
         "Ready": f"max by (node) ({condition}{{{READY},{NODE}}})",
-        **{title: _requested(resource, placed, "node") for title, resource in shares.items()},
+        **{title: _requested_share(resource, placed, "node") for title, resource in shares.items()},
     }
     units = {"Ready": "bool_yes_no", **dict.fromkeys(shares, "percentunit")}
     steps = {"Ready": ONE_IS_GOOD, **dict.fromkeys(shares, FULL)}

@@ -1,5 +1,6 @@
-"""The user's package index, proxy and CA. pip and uv do not read each other's settings.
+"""Reads the user's package index, proxy and CA, and translates them between pip and uv.
 
+`installers.py` may use either tool, and they do not read each other's settings.
 Sources: https://pip.pypa.io/en/stable/topics/configuration/ and
 https://docs.astral.sh/uv/concepts/configuration-files/.
 """
@@ -30,7 +31,7 @@ UV_VARIABLES = {
 UV_FLAGS = {"find-links": "--find-links", "constraint": "--constraints"}
 UV_SWITCHES = {"no-index": "--no-index", "no-cache-dir": "--no-cache"}
 UV_OWN_INDEX_VARIABLES = ("UV_INDEX", "UV_INDEX_URL", "UV_EXTRA_INDEX_URL", "UV_OFFLINE")
-"""These would override the index that the user has given pip."""
+"""uv's variables that would override the index that the user has given pip."""
 IRRELEVANT_TO_UV = {
     "break-system-packages",
     "cache-dir",
@@ -46,7 +47,7 @@ IRRELEVANT_TO_UV = {
     "root-user-action",
     "verbose",
 }
-"""These change neither what is installed nor where it comes from."""
+"""pip's settings that change neither what is installed nor where it comes from."""
 TRUE = ("y", "yes", "t", "true", "on", "1")
 
 
@@ -73,8 +74,8 @@ def obstacle_to_uv(settings: Settings) -> str:
     """Return why uv might not do what the user has told pip; empty if it would."""
     if sys.platform != "linux":
         return "pip's settings are translated for uv only on Linux"
-    known = {*UV_VARIABLES, *UV_FLAGS, *UV_SWITCHES, *IRRELEVANT_TO_UV}
-    if unknown := sorted(settings.of_pip.keys() - known):
+    supported_names = {*UV_VARIABLES, *UV_FLAGS, *UV_SWITCHES, *IRRELEVANT_TO_UV}
+    if unknown := sorted(settings.of_pip.keys() - supported_names):
         return f"only pip has these settings: {', '.join(unknown)}"
     for name in UV_FLAGS:
         if "@" in settings.of_pip.get(name, ""):
@@ -136,6 +137,7 @@ def _words(value: str) -> list[str]:
 
 
 def _read_pip(environment: Environment) -> dict[str, str]:
+    """Return pip's settings. Variables override `[install]`, which overrides `[global]`."""
     sections: dict[str, dict[str, str]] = {"global": {}, "install": {}}
     for file in _pip_files(environment):
         parser = configparser.RawConfigParser()
@@ -203,6 +205,7 @@ def _without_name(index: str) -> str:
 
 
 def _from_uv_table(table: dict[str, Any]) -> dict[str, str]:
+    """Return the index settings in a table of uv.toml, under the names of pip's options."""
     settings = {}
     if "index-url" in table:
         settings["index-url"] = table["index-url"]
@@ -230,7 +233,7 @@ def _uv_files(environment: Environment) -> list[Path]:
 
 
 def _system_directories(environment: Environment) -> list[Path]:
-    return [Path(each) for each in (environment.get("XDG_CONFIG_DIRS") or "/etc/xdg").split(":")]
+    return [Path(path) for path in (environment.get("XDG_CONFIG_DIRS") or "/etc/xdg").split(":")]
 
 
 def _user_directory(environment: Environment) -> Path:

@@ -30,9 +30,15 @@ ENTRY_POINTS = (
     "jwt/__init__.py",
     "yaml/__init__.py",
 )
-"""A test compares the result with what a start really imports."""
+"""The files where the search for imports begins.
+
+A test compares the result of the search with what a start really imports.
+"""
 TOP_LEVEL_IMPORT = re.compile(r"\n(?:from ([\w.]+) )?import (\([^)]*|[^#\n]+)")
-"""Parsing the files would take as long as compiling them. A false match does no harm."""
+"""Matches an import statement that is not indented.
+
+Parsing the files would take as long as compiling them. A false match does no harm.
+"""
 FILES_PER_TASK = 16
 
 
@@ -56,7 +62,10 @@ def find_sources(site: Path) -> dict[str, Path]:
 
 
 def create_cache_directories(files: Iterable[Path]) -> None:
-    """Otherwise a command under sudo would create them, and the user could not delete its files."""
+    """Create the `__pycache__` directory beside each file.
+
+    Otherwise a command under sudo would create them, and the user could not delete its files.
+    """
     for directory in {file.parent for file in files}:
         (directory / "__pycache__").mkdir(exist_ok=True)
 

@@ -8,7 +8,10 @@ import { count } from "./format.js";
 import { ageOf, note, notify } from "./parts.js";
 
 /** @import { Action, Details, Ref, Revision } from "./protocol.js" */
-/** @typedef {(ref: Ref, label: string, details: Details) => void | Promise<void>} Handler */
+/**
+ * Runs when an action's button is clicked. `label` names the object, such as "Deployment web".
+ * @typedef {(ref: Ref, label: string, details: Details) => void | Promise<void>} Handler
+ */
 
 const REPLICAS_MAX = 2 ** 31 - 1;
 
@@ -76,12 +79,12 @@ function revisionChoice({ revision, current, created, images, cause }, checked) 
 /** @type {Handler} */
 async function rollback(ref, label) {
   const { revisions } = await call("revisions", ref);
-  const previous = revisions.find((each) => !each.current);
+  const previous = revisions.find((revision) => !revision.current);
   if (!previous) return notify(`${label} has no earlier revision.`);
   const choices = h(
     "div",
     { class: "stack", role: "radiogroup", "aria-label": "Revision" },
-    revisions.map((each) => revisionChoice(each, each === previous)),
+    revisions.map((revision) => revisionChoice(revision, revision === previous)),
   );
   ask({
     title: `Roll back ${label}?`,
@@ -97,6 +100,7 @@ async function rollback(ref, label) {
 }
 
 /**
+ * Returns the handler that cordons or uncordons a node, without asking first.
  * @param {boolean} unschedulable
  * @returns {Handler}
  */
@@ -144,13 +148,19 @@ function drain(ref, label) {
 /** @type {Handler} */
 function remove(ref, label) {
   const scope = ref.namespace && `It is in namespace ${ref.namespace}. `;
-  const others = {
+  const consequence = {
     namespaces: "Everything in it is deleted too.",
     "customresourcedefinitions.apiextensions.k8s.io": "All of its custom resources are deleted too.",
   }[ref.resource];
   ask({
     title: `Delete ${label}?`,
-    body: h("p", {}, scope, others ?? "Objects that it owns are deleted too.", " This cannot be undone."),
+    body: h(
+      "p",
+      {},
+      scope,
+      consequence ?? "Objects that it owns are deleted too.",
+      " This cannot be undone.",
+    ),
     confirm: "Delete",
     isDestructive: true,
     perform: () => call("delete", ref).then(() => `Deleting ${label}.`),
@@ -169,7 +179,10 @@ const ACTIONS = {
   delete: ["Delete", remove],
 };
 
-/** @param {Details} details */
+/**
+ * Returns a button for each action that the server offers for an object.
+ * @param {Details} details
+ */
 export function actionButtons(details) {
   const { resource, namespace, name, kind } = details;
   return details.actions.map((action) => {

@@ -7,7 +7,9 @@ import { note, panel, showFailureIn } from "./parts.js";
 
 /** @import { Ref, Usage } from "./protocol.js" */
 
-const [WIDTH, HEIGHT] = [300, 100];
+const WIDTH = 300;
+const HEIGHT = 100;
+/** The top of a chart, as a multiple of the highest value in it. */
 const HEADROOM = 1.25;
 
 /**
@@ -18,7 +20,8 @@ const HEADROOM = 1.25;
  */
 function chart(title, points, limit, format) {
   const [now, latest] = points[points.length - 1];
-  const span = now - points[0][0];
+  const [start] = points[0];
+  const span = now - start;
   const peak = Math.max(...points.map(([, value]) => value));
   // A limit far above the usage would flatten the line.
   const showsLimit = limit > 0 && limit < peak * 10;
@@ -39,7 +42,7 @@ function chart(title, points, limit, format) {
         role: "img",
         "aria-label": `${title} over time`,
       },
-      svg("path", { class: "area", d: `${line} V${HEIGHT} H${x(points[0][0])} Z` }),
+      svg("path", { class: "area", d: `${line} V${HEIGHT} H${x(start)} Z` }),
       svg("path", { class: "line", d: line }),
       svg("path", { class: "dot", d: `M${WIDTH},${y(latest)} h0` }),
       showsLimit && svg("path", { class: "limit", d: `M0,${y(limit)} H${WIDTH}` }),
@@ -75,6 +78,7 @@ function content({ samples, cpuLimit, memoryLimit, message }) {
 }
 
 /**
+ * Returns a panel whose charts follow an object's usage until `signal` aborts.
  * @param {Ref} ref
  * @param {AbortSignal} signal
  */

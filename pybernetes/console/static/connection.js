@@ -1,11 +1,27 @@
 // The WebSocket to `pybernetes console`: signs in, carries the channels, and reconnects.
+//
+// A channel is one request and its replies, which share an ID. It is either a view, which sends
+// data until it is closed (`watch`), or a call, which ends with a result (`call`).
+// protocol.d.ts describes the messages.
 
 /** @import { Calls, Failure, Hello, Reply, Request, Views, Welcome } from "./protocol.js" */
-/** @typedef {{ open: string, params: object, onData: (data: any) => void, onEnd: (error?: Failure) => void, resumes: boolean }} Channel */
-/** @typedef {{ signedIn: (welcome: Welcome) => void, signedOut: () => void, problem: (message: string) => void }} Listener */
+/**
+ * @typedef {object} Channel
+ * @property {string} open The name of the view or call.
+ * @property {object} params
+ * @property {(data: any) => void} onData
+ * @property {(error?: Failure) => void} onEnd
+ * @property {boolean} resumes Whether it is opened again after a lost connection, rather than failing.
+ */
+/**
+ * @typedef {object} Listener
+ * @property {(welcome: Welcome) => void} signedIn Called after every reconnection too.
+ * @property {() => void} signedOut
+ * @property {(message: string) => void} problem Reports a connection problem; "" clears it.
+ */
 
 const SESSION_KEY = "session";
-const UNAUTHORIZED = 4401;
+const UNAUTHORIZED_CLOSE_CODE = 4401;
 const RETRY_MS = 1000;
 const LOST = "The connection to pybernetes console is lost.";
 /** Views that a hidden tab closes, so that they cost nothing. */
@@ -25,9 +41,11 @@ function send(request) {
 /** Opens and closes channels to match the state of the socket and the tab. */
 function reconcile() {
   for (const [channel, id] of channels) {
-    const isWanted = socket && !(document.hidden && PAUSED_WHEN_HIDDEN.has(channel.open));
+    const isPaused = document.hidden && PAUSED_WHEN_HIDDEN.has(channel.open);
+    const isWanted = socket && !isPaused;
     if (isWanted && !id) {
-      channels.set(channel, ++lastId);
+      lastId += 1;
+      channels.set(channel, lastId);
       send({ id: lastId, open: channel.open, params: channel.params });
     } else if (!isWanted && id) {
       channels.set(channel, 0);
@@ -84,7 +102,7 @@ export function connect(listener, login) {
     const unusedLogin = socket ? "" : login;
     socket = undefined;
     reconcile();
-    if (event.code !== UNAUTHORIZED) {
+    if (event.code !== UNAUTHORIZED_CLOSE_CODE) {
       listener.problem(LOST);
       setTimeout(() => connect(listener, unusedLogin), RETRY_MS);
     } else if (login) {
@@ -92,12 +110,14 @@ export function connect(listener, login) {
     } else {
       listener.problem("");
       listener.signedOut();
-      addEventListener("storage", () => connect(listener, ""), { once: true }); // Another tab.
+      // If another tab signs in, it stores a session that this tab can use too.
+      addEventListener("storage", () => connect(listener, ""), { once: true });
     }
   };
 }
 
 /**
+ * Registers a channel, and closes it when `signal` aborts.
  * @param {Channel} channel
  * @param {AbortSignal} [signal]
  */

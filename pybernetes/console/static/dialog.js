@@ -13,7 +13,10 @@ import { failure, notify } from "./parts.js";
  *   or nothing to keep the dialog open. Closing the dialog aborts the signal.
  */
 
-/** @param {Question} question */
+/**
+ * Opens a dialog. Returns it, its submit button, and a signal that aborts when it closes.
+ * @param {Question} question
+ */
 export function ask({ title, body, confirm, isDestructive, perform }) {
   const closed = new AbortController();
   const error = h("div");

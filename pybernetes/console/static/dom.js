@@ -8,11 +8,13 @@
 const BIDI_CONTROL = /[\u202a-\u202e\u2066-\u2069]/g;
 
 /** @param {string} text */
-function visible(text) {
-  return text.replace(BIDI_CONTROL, (it) => `<U+${it.charCodeAt(0).toString(16).toUpperCase()}>`);
+function revealBidiControls(text) {
+  return text.replace(BIDI_CONTROL, (control) => `<U+${control.charCodeAt(0).toString(16).toUpperCase()}>`);
 }
 
 /**
+ * Gives an element its attributes and children, and returns it. Falsy children other than 0 are
+ * skipped, so that callers can write `condition && child`.
  * @template {Element} E
  * @param {E} element
  * @param {Attributes} attributes
@@ -27,7 +29,8 @@ function fill(element, attributes, children) {
   const isEditable = element instanceof HTMLTextAreaElement;
   for (const child of children.flat(2)) {
     if (child instanceof Node) element.append(child);
-    else if (child || child === 0) element.append(isEditable ? String(child) : visible(String(child)));
+    else if (child || child === 0)
+      element.append(isEditable ? String(child) : revealBidiControls(String(child)));
   }
   return element;
 }
@@ -69,12 +72,16 @@ function keyOf(node) {
 }
 
 /**
+ * Makes the children of `parent` match those of `wanted`, reusing nodes that have the same key.
  * @param {Element} parent
  * @param {Element} wanted
  */
 function patchChildren(parent, wanted) {
   const unused = Map.groupBy(parent.childNodes, keyOf);
-  const nodes = [...wanted.childNodes].map((node) => patch(unused.get(keyOf(node))?.shift(), node));
+  const nodes = [...wanted.childNodes].map((wantedNode) => {
+    const existing = unused.get(keyOf(wantedNode))?.shift();
+    return patch(existing, wantedNode);
+  });
   for (const node of [...unused.values()].flat()) node.remove();
   let next = parent.firstChild;
   for (const node of nodes) {
@@ -84,6 +91,7 @@ function patchChildren(parent, wanted) {
 }
 
 /**
+ * Updates `node` to match `wanted`, and returns it. Without a `node`, returns `wanted` itself.
  * @param {Node | undefined} node
  * @param {Node} wanted
  */
@@ -116,7 +124,7 @@ export function find(selector) {
  * Returns a source of signals. Each new signal aborts the previous one; `parent` aborts all.
  * @param {AbortSignal} parent
  */
-export function successive(parent) {
+export function signalSequence(parent) {
   let current = new AbortController();
   return () => {
     current.abort();

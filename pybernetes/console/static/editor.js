@@ -9,19 +9,25 @@ import { note } from "./parts.js";
 
 const PREVIEW = "Preview changes";
 
+/** @param {string} text */
+function diffLine(text) {
+  if (text.startsWith("+")) return h("ins", {}, `${text}\n`);
+  if (text.startsWith("-")) return h("del", {}, `${text}\n`);
+  return h("span", {}, `${text}\n`);
+}
+
 /** @param {{ diff: string[], warnings: string[] }} result */
 function preview({ diff, warnings }) {
-  const line = (/** @type {string} */ text) =>
-    h(text[0] === "+" ? "ins" : text[0] === "-" ? "del" : "span", {}, `${text}\n`);
   return [
     warnings.map((text) => h("p", { class: "failure warning" }, text)),
     note(diff.length ? "The result of a dry run on the server:" : "The dry run changes nothing."),
     diff.length > 0 &&
-      h("pre", { class: "diff", tabindex: 0, role: "group", "aria-label": "Changes" }, diff.map(line)),
+      h("pre", { class: "diff", tabindex: 0, role: "group", "aria-label": "Changes" }, diff.map(diffLine)),
   ];
 }
 
 /**
+ * Opens the editor. Its button first shows a dry run, and then applies the same text.
  * @param {Ref} ref
  * @param {string} label
  */
@@ -33,7 +39,7 @@ export async function edit(ref, label) {
     original,
   );
   const result = h("div", { class: "stack", "aria-live": "polite" });
-  /** @type {string | undefined} */
+  /** @type {string | undefined} The YAML whose dry run is shown. */
   let previewed;
   const { dialog, submit, signal } = ask({
     title: `Edit ${label}`,
@@ -44,7 +50,7 @@ export async function edit(ref, label) {
       const dryRun = yaml !== previewed;
       const saved = await call("save", { ...ref, original, yaml, dryRun });
       if (!dryRun) return `Saved ${label}.`;
-      if (text.value !== yaml) return "";
+      if (text.value !== yaml) return ""; // The user has typed during the dry run.
       render(result, preview(saved));
       if (saved.diff.length) {
         previewed = yaml;

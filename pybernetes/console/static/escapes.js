@@ -3,7 +3,10 @@
 
 import { h } from "./dom.js";
 
-/** The group has the parameters of a sequence that sets the style (SGR). */
+/**
+ * Matches an escape sequence or a control character. Its only group captures the parameters of a
+ * sequence that sets the style, which is called SGR (Select Graphic Rendition).
+ */
 const ESCAPE =
   // biome-ignore lint/suspicious/noControlCharactersInRegex: escape sequences start with ESC
   /\x1b(?:\[([\d;:]*)m|\[[0-?]*[ -/]*[@-~]?|[\]PX^_][^\x07\x1b\n]*\x07?|[ -/]*[0-~]?)|[\0-\x08\x0b\x0c\x0e-\x1f\x7f]/g;
@@ -15,36 +18,65 @@ const RESET = { color: "", background: "", weight: "" };
 /** Bounds the elements of a line; the rest of it is plain. */
 const STYLED_PARTS_MAX = 50;
 
-/** @param {string} text */
-export function plain(text) {
+// xterm's palette has 16 named colors, then a cube of 6×6×6 colors, then grays.
+const BRIGHT_BLACK = 8;
+const CUBE_START = 16;
+const GRAYS_START = 232;
+
+/**
+ * Returns text without its escape sequences.
+ * @param {string} text
+ */
+export function stripEscapes(text) {
   return text.replace(ESCAPE, "");
 }
 
-/** @param {number[]} rgb */
-function nearest(rgb) {
+/**
+ * Returns the color in COLORS that has the same dominant components.
+ * @param {number[]} rgb
+ */
+function nearestColor(rgb) {
   const middle = (Math.min(...rgb) + Math.max(...rgb)) / 2;
-  return COLORS[rgb.reduce((bits, value, bit) => bits | (Number(value > middle) << bit), 0)];
+  let bits = 0;
+  for (const [bit, value] of rgb.entries()) {
+    if (value > middle) bits |= 1 << bit;
+  }
+  return COLORS[bits];
 }
 
-/** @param {number} index Of xterm's palette: 16 named colors, a cube of 6×6×6, and grays. */
-function indexed(index) {
-  if (index === 8 || index >= 232) return "gray";
-  return index < 16 ? COLORS[index % 8] : nearest([36, 6, 1].map((it) => Math.floor((index - 16) / it) % 6));
+/** @param {number} index An index into xterm's palette. */
+function paletteColor(index) {
+  if (index === BRIGHT_BLACK || index >= GRAYS_START) return "gray";
+  if (index < CUBE_START) return COLORS[index % COLORS.length];
+  const rgb = [36, 6, 1].map((stride) => Math.floor((index - CUBE_START) / stride) % 6);
+  return nearestColor(rgb);
 }
 
 /**
- * @param {string} parameter
+ * Returns how one SGR parameter changes the style.
+ * @param {string} parameter A match of PARAMETER, such as "31;" or "38;5;208;".
  * @returns {Partial<typeof RESET>}
  */
-function changeOf(parameter) {
+function styleChange(parameter) {
   const [code, mode, ...values] = parameter.slice(0, -1).split(/[;:]/).map(Number);
-  const [tens, digit] = [Math.floor(code / 10), code % 10];
   if (code === 0) return RESET;
-  if ([1, 2, 22].includes(code)) return { weight: { 1: "bold", 2: "gray" }[code] ?? "" };
-  if (![3, 4, 9, 10].includes(tens)) return {};
-  let color = digit < 8 ? indexed(tens < 9 ? digit : digit + 8) : "";
-  if (digit === 8) color = mode === 5 ? indexed(values[0]) : nearest(values.slice(-3));
-  return tens === 3 || tens === 9 ? { color } : { background: color };
+  if (code === 1) return { weight: "bold" };
+  if (code === 2) return { weight: "gray" }; // Faint.
+  if (code === 22) return { weight: "" };
+
+  // The codes 3x set the text's color and 4x the background. 9x and 10x are their bright forms.
+  const tens = Math.floor(code / 10);
+  const isForeground = tens === 3 || tens === 9;
+  const isBackground = tens === 4 || tens === 10;
+  if (!isForeground && !isBackground) return {};
+  const isBright = tens >= 9;
+
+  // The last digit is a named color, or 8 if a palette index or RGB follows, or 9 for the default.
+  const digit = code % 10;
+  let color = "";
+  if (digit < 8) color = paletteColor(isBright ? BRIGHT_BLACK + digit : digit);
+  if (digit === 8) color = mode === 5 ? paletteColor(values[0]) : nearestColor(values.slice(-3));
+  return isForeground ? { color } : { background: color };
 }
 
 /** Returns a function that styles the successive lines of one log. A background colors the text. */
@@ -54,12 +86,20 @@ export function logStyler() {
     /** @type {(string | Element)[]} */
     const parts = [];
     let rest = "";
+    // `split` alternates text with ESCAPE's group, which is undefined for a sequence other than SGR.
     for (const [index, part] of line.split(ESCAPE).entries()) {
       if (part === undefined) continue;
-      const names = `${style.color || style.background} ${style.weight}`.trim();
-      if (index % 2) for (const [it] of `${part};`.matchAll(PARAMETER)) Object.assign(style, changeOf(it));
-      else if (parts.length >= STYLED_PARTS_MAX) rest += part;
-      else if (part) parts.push(names ? h("span", { class: names }, part) : part);
+      const isSgr = index % 2 === 1;
+      if (isSgr) {
+        for (const [parameter] of `${part};`.matchAll(PARAMETER)) {
+          Object.assign(style, styleChange(parameter));
+        }
+      } else if (parts.length >= STYLED_PARTS_MAX) {
+        rest += part;
+      } else if (part) {
+        const classes = `${style.color || style.background} ${style.weight}`.trim();
+        parts.push(classes ? h("span", { class: classes }, part) : part);
+      }
     }
     return [...parts, rest];
   };

@@ -7,11 +7,14 @@ const AGE_UNITS = [
   ["m", 60],
 ];
 
-/** @param {string} since RFC 3339, or empty. */
+/**
+ * Formats the time since a timestamp in the largest unit that fits twice: "90s", "2m", "47h".
+ * @param {string} since RFC 3339, or empty.
+ */
 export function age(since) {
   if (!since) return "";
   const seconds = Math.max(0, (Date.now() - Date.parse(since)) / 1000);
-  const [unit, length] = AGE_UNITS.find(([, each]) => seconds >= 2 * each) ?? ["s", 1];
+  const [unit, length] = AGE_UNITS.find(([, unitSeconds]) => seconds >= 2 * unitSeconds) ?? ["s", 1];
   return `${Math.floor(seconds / length)}${unit}`;
 }
 
@@ -21,6 +24,7 @@ export function number(value) {
 }
 
 /**
+ * Formats an amount with its noun: "1 pod", "2 pods".
  * @param {number} value
  * @param {string} noun
  */

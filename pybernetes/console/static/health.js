@@ -8,7 +8,7 @@ import { namespace, url } from "./urls.js";
 
 /** @import { Health, Tally } from "./protocol.js" */
 
-/** @type {[keyof Health["counts"], string, string[]][]} */
+/** @type {[countKey: keyof Health["counts"], label: string, linkPath: string[]][]} */
 const TILES = [
   ["nodes", "Nodes", ["list", "nodes"]],
   ["workloads", "Workloads", ["map"]],
@@ -21,19 +21,25 @@ const CHECKED =
   " This does not cover other resources, problems that have just begun, or errors inside applications.";
 
 /**
+ * Returns a link that shows how many objects of one sort are healthy.
  * @param {string} label
  * @param {string[]} path
  * @param {Tally} tally
  * @param {boolean} isFailing
  */
 function tile(label, path, { healthy, total }, isFailing) {
-  const bar = total ? `health${isFailing ? " failing" : ""}` : "";
+  const healthClass = isFailing ? "health failing" : "health";
   return h(
     "a",
     { class: "tile", href: url(path) },
     h("span", { class: "label" }, label),
     h("span", {}, h("strong", {}, number(healthy)), ` of ${number(total)} healthy`),
-    h("progress", { class: bar, value: healthy, max: total || 1, "aria-hidden": "true" }),
+    h("progress", {
+      class: total ? healthClass : "",
+      value: healthy,
+      max: total || 1,
+      "aria-hidden": "true",
+    }),
   );
 }
 

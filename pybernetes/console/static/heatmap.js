@@ -1,20 +1,24 @@
 // The heat map of a large cluster: one cell for each node, on a canvas.
+//
+// A cell's "tone" is a CSS class: the node's state if that is notable, or else its level of the
+// selected measure. A canvas cannot use classes, so the colors are read from the legend's swatches.
 
 import { h, render } from "./dom.js";
 import { count, number } from "./format.js";
 import { options, STATE_NAMES } from "./parts.js";
-import { currentRoute, objectUrl, remember } from "./urls.js";
+import { currentRoute, objectUrl, rememberInUrl } from "./urls.js";
 
 /** @import { MapNode } from "./protocol.js" */
 
 const HEIGHT_PX = 320;
 const CELL_PX = { min: 5, max: 28 };
 const LEVELS = 5;
-/** @type {Map<string, { label: string, index: 2 | 4 | 5 }>} */
+/** The positions of the measures in a MapNode. */
+const FIELD = /** @type {const} */ ({ pods: 2, cpu: 4, memory: 5 });
 const MEASURES = new Map([
-  ["pods", { label: "Pods per node", index: 2 }],
-  ["cpu", { label: "CPU requested", index: 4 }],
-  ["memory", { label: "Memory requested", index: 5 }],
+  ["pods", { label: "Pods per node", field: FIELD.pods }],
+  ["cpu", { label: "CPU requested", field: FIELD.cpu }],
+  ["memory", { label: "Memory requested", field: FIELD.memory }],
 ]);
 
 /**
@@ -51,7 +55,7 @@ function describe(node) {
 function legendOf(tones, top) {
   const swatch = (/** @type {string} */ tone) => h("span", { class: `swatch ${tone}`, "data-tone": tone });
   const entry = (/** @type {string} */ tone, /** @type {string} */ label) =>
-    h("li", {}, swatch(tone), `${label} (${number(tones.filter((each) => each === tone).length)})`);
+    h("li", {}, swatch(tone), `${label} (${number(tones.filter((nodeTone) => nodeTone === tone).length)})`);
   return [
     h(
       "li",
@@ -64,6 +68,17 @@ function legendOf(tones, top) {
     entry("warning", "Pressure or unhealthy pods"),
     entry("idle", "Cordoned"),
   ];
+}
+
+/**
+ * Returns the color of each tone in the current theme.
+ * @param {Element} legend
+ */
+function colorsByTone(legend) {
+  const swatches = [...legend.querySelectorAll(".swatch")];
+  return new Map(
+    swatches.map((swatch) => [swatch.getAttribute("data-tone"), getComputedStyle(swatch).backgroundColor]),
+  );
 }
 
 /**
@@ -81,7 +96,8 @@ function paint(canvas, colors, selected) {
   canvas.height = Math.ceil(colors.length / columns) * size * devicePixelRatio;
   const context = /** @type {CanvasRenderingContext2D} */ (canvas.getContext("2d"));
   context.scale(devicePixelRatio, devicePixelRatio);
-  const side = size - Math.ceil(size / 12);
+  const gap = Math.ceil(size / 12);
+  const side = size - gap;
   colors.forEach((color, index) => {
     context.fillStyle = index === selected ? getComputedStyle(canvas).color : color;
     context.fillRect((index % columns) * size, Math.floor(index / columns) * size, side, side);
@@ -114,48 +130,42 @@ export function heatMap(signal) {
   const draw = () => {
     element.hidden = !nodes.length;
     if (element.hidden) return;
-    const index = MEASURES.get(measure.value)?.index ?? 2;
-    const top = index === 2 ? nodes.reduce((most, node) => Math.max(most, node[2]), 1) : 100;
-    const tones = nodes.map((node) => toneOf(node, node[index] / top));
+    const field = MEASURES.get(measure.value)?.field ?? FIELD.pods;
+    const isPercent = field !== FIELD.pods;
+    const top = isPercent ? 100 : nodes.reduce((most, node) => Math.max(most, node[field]), 1);
+    const tones = nodes.map((node) => toneOf(node, node[field] / top));
     render(title, count(nodes.length, "node"));
-    render(legend, legendOf(tones, index === 2 ? number(top) : "100%"));
+    render(legend, legendOf(tones, isPercent ? "100%" : number(top)));
     render(caption, describe(nodes[selected]));
-    const swatches = [...legend.querySelectorAll(".swatch")];
-    const colors = new Map(
-      swatches.map((it) => [it.getAttribute("data-tone"), getComputedStyle(it).backgroundColor]),
-    );
-    layout = paint(
-      canvas,
-      tones.map((tone) => colors.get(tone) ?? ""),
-      selected,
-    );
+    const colors = colorsByTone(legend);
+    const cellColors = tones.map((tone) => colors.get(tone) ?? "");
+    layout = paint(canvas, cellColors, selected);
   };
   const select = (/** @type {number} */ index) => {
     if (index === selected || !nodes[index]) return;
     selected = index;
     draw();
   };
-  const point = (/** @type {MouseEvent} */ { offsetX, offsetY }) => {
+  const selectAtPointer = (/** @type {MouseEvent} */ { offsetX, offsetY }) => {
     const column = Math.min(layout.columns - 1, Math.floor(offsetX / layout.size));
     select(Math.floor(offsetY / layout.size) * layout.columns + column);
   };
   const open = () => nodes[selected] && location.assign(urlOf(nodes[selected]));
-  canvas.onpointermove = point;
+  canvas.onpointermove = selectAtPointer;
   canvas.onclick = (event) => {
-    point(event);
+    selectAtPointer(event);
     open();
   };
   canvas.onkeydown = (event) => {
-    const step = { ArrowLeft: -1, ArrowRight: 1, ArrowUp: -layout.columns, ArrowDown: layout.columns }[
-      event.key
-    ];
+    const { columns } = layout;
+    const step = { ArrowLeft: -1, ArrowRight: 1, ArrowUp: -columns, ArrowDown: columns }[event.key];
     if (event.key === "Enter") open();
     if (!step) return;
     select(selected < 0 ? 0 : selected + step);
     event.preventDefault();
   };
   measure.onchange = () => {
-    remember({ color: measure.value });
+    rememberInUrl({ color: measure.value });
     draw();
   };
   addEventListener("resize", draw, { signal });

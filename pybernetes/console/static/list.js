@@ -1,17 +1,20 @@
 // The resources view: the objects of any kind, as `kubectl get` prints them, with search and sorting.
 
 import { call, watch } from "./connection.js";
-import { h, render, successive } from "./dom.js";
+import { h, render, signalSequence } from "./dom.js";
 import { number } from "./format.js";
 import { ageOf, note, options, searchBox, showFailureIn, table } from "./parts.js";
-import { currentRoute, namespace, objectUrl, remember, url } from "./urls.js";
+import { currentRoute, namespace, objectUrl, rememberInUrl, url } from "./urls.js";
 
 /** @import { Child } from "./dom.js" */
 /** @import { Kind, ListParams, Ref, Table } from "./protocol.js" */
-/** @typedef {(changes: Record<string, string>) => void} Change */
+/**
+ * Changes query parameters of the URL, and shows the list that they select.
+ * @typedef {(changes: Record<string, string>) => void} Change
+ */
 
 const PAGE_ROWS = 100;
-const COMMON = [
+const COMMON_KINDS = [
   ["pods", "Pods"],
   ["deployments.apps", "Deployments"],
   ["statefulsets.apps", "StatefulSets"],
@@ -26,7 +29,7 @@ const COMMON = [
   ["events", "Events"],
 ];
 const STATUS_COLUMNS = new Set(["Status", "Type"]);
-const BAD = /Err|BackOff|Failed|OOM|NotReady|Evicted|Lost|Warning/;
+const BAD_STATUS = /Err|BackOff|Failed|OOM|NotReady|Evicted|Lost|Warning/;
 
 /** @returns {ListParams} */
 function paramsOfUrl() {
@@ -42,6 +45,7 @@ function paramsOfUrl() {
 }
 
 /**
+ * Returns a column's header. A click sorts by the column, and another reverses the order.
  * @param {string} column
  * @param {ListParams} params
  * @param {Change} change
@@ -64,11 +68,12 @@ function header(column, { sort, descending }, change) {
  */
 function cell(column, text, subject) {
   if (subject && column === "Object") return h("td", {}, h("a", { href: objectUrl(subject) }, text));
-  const tone = STATUS_COLUMNS.has(column) && BAD.test(text) && "bad";
+  const tone = STATUS_COLUMNS.has(column) && BAD_STATUS.test(text) && "bad";
   return h("td", { class: column === "Message" ? "wrap" : tone }, text);
 }
 
 /**
+ * Returns the count of rows, with Previous and Next buttons if there are several pages.
  * @param {Table} data
  * @param {ListParams} params
  * @param {Change} change
@@ -125,12 +130,13 @@ function content(data, params, change) {
 
 /** @param {string} selected */
 function commonKinds(selected) {
-  return COMMON.map(([resource, label]) =>
+  return COMMON_KINDS.map(([resource, label]) =>
     h("a", { href: url(["list", resource]), "aria-current": resource === selected && "page" }, label),
   );
 }
 
 /**
+ * Returns the options of the menu of kinds, by API group.
  * @param {Kind[]} kinds
  * @param {string} selected
  */
@@ -141,7 +147,7 @@ function kindOptions(kinds, selected) {
       "optgroup",
       { label },
       options(
-        members.map((each) => [each.resource, each.kind]),
+        members.map((member) => [member.resource, member.kind]),
         selected,
       ),
     ),
@@ -155,10 +161,10 @@ function kindOptions(kinds, selected) {
  */
 function moveFocus(root, event) {
   const stops = /** @type {HTMLElement[]} */ ([...root.querySelectorAll("input[type=search], tbody a")]);
-  const step = Number(event.key === "ArrowDown") - Number(event.key === "ArrowUp");
-  const at = stops.indexOf(/** @type {HTMLElement} */ (event.target));
-  if (!step || at < 0) return;
-  stops[at + step]?.focus();
+  const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
+  const position = stops.indexOf(/** @type {HTMLElement} */ (event.target));
+  if (!step || position < 0) return;
+  stops[position + step]?.focus();
   event.preventDefault();
 }
 
@@ -166,10 +172,10 @@ function moveFocus(root, event) {
 export function show(main, _route, signal) {
   const { resource, search } = paramsOfUrl();
   const body = h("div", { class: "stack" }, note("Loading…"));
-  const nextSignal = successive(signal);
+  const nextSignal = signalSequence(signal);
   /** @type {Change} */
   const change = (changes) => {
-    remember(changes);
+    rememberInUrl(changes);
     const params = paramsOfUrl();
     render(tabs, commonKinds(params.resource));
     watch(

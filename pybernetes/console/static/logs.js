@@ -1,10 +1,10 @@
 // The logs tab: follows a container of a pod, or of a workload's pods, merged in time order.
 
 import { watch } from "./connection.js";
-import { h, render, successive } from "./dom.js";
+import { h, render, signalSequence } from "./dom.js";
 import { logStyler } from "./escapes.js";
 import { options, searchBox } from "./parts.js";
-import { currentRoute, remember } from "./urls.js";
+import { currentRoute, rememberInUrl } from "./urls.js";
 
 /** @import { Details, Ref } from "./protocol.js" */
 
@@ -17,13 +17,14 @@ const END_PX = 40;
 const TIMESTAMP = /^(\d{4}-\d\d-\d\dT[\d:]{8})(?:\.(\d+))?Z /;
 
 /**
+ * Returns a line's element. Its `data-time` is padded to nanoseconds, so that times compare as strings.
  * @param {string} pod
  * @param {string} label
  * @param {string} line
  * @param {string} lastTime The time of a line that has none.
- * @param {ReturnType<typeof logStyler>} styled
+ * @param {ReturnType<typeof logStyler>} styler
  */
-function logLine(pod, label, line, lastTime, styled) {
+function logLine(pod, label, line, lastTime, styler) {
   const [prefix = "", seconds, fraction = ""] = line.match(TIMESTAMP) ?? [];
   const time = seconds ? `${seconds}.${fraction.padEnd(9, "0")}` : lastTime;
   return h(
@@ -31,7 +32,7 @@ function logLine(pod, label, line, lastTime, styled) {
     { "data-pod": pod, "data-time": time },
     seconds && h("small", { class: "time" }, `${time.slice(0, -6)}Z `),
     label && h("small", {}, `${label} `),
-    styled(`${line.slice(prefix.length)}\n`),
+    styler(`${line.slice(prefix.length)}\n`),
   );
 }
 
@@ -40,7 +41,7 @@ function timeOf(line) {
   return line.getAttribute("data-time") ?? "";
 }
 
-/** The scrolling text, with its filter. */
+/** Returns the scrolling text, with methods that add, remove and filter its lines. */
 function logText() {
   const element = h("pre", {
     class: "log",
@@ -63,9 +64,11 @@ function logText() {
     add(/** @type {string} */ pod, /** @type {string} */ label, /** @type {string[]} */ lines) {
       const isAtEnd = element.scrollHeight - element.scrollTop - element.clientHeight < END_PX;
       let before = element.lastElementChild;
-      const [lastTime, styled] = [before ? timeOf(before) : "", stylers.get(pod) ?? logStyler()];
-      stylers.set(pod, styled);
-      const added = lines.slice(-LINES_MAX).map((text) => logLine(pod, label, text, lastTime, styled));
+      const lastTime = before ? timeOf(before) : "";
+      const styler = stylers.get(pod) ?? logStyler();
+      stylers.set(pod, styler);
+      const added = lines.slice(-LINES_MAX).map((text) => logLine(pod, label, text, lastTime, styler));
+      // Newest first: `before` moves back past the later lines of other pods.
       for (const line of added.reverse()) {
         line.hidden = isHidden(line.textContent ?? "");
         while (before && before.getAttribute("data-pod") !== pod && timeOf(before) > timeOf(line))
@@ -89,7 +92,7 @@ function logText() {
  * @param {HTMLSelectElement} menu
  * @param {string[]} names
  */
-function offer(menu, names) {
+function fillMenu(menu, names) {
   const before = menu.value;
   const wanted = before || (currentRoute().query.get(menu.name) ?? "");
   render(
@@ -104,7 +107,8 @@ function offer(menu, names) {
 }
 
 /**
- * Follows the logs of a changing set of pods.
+ * Returns a function that sets the pods whose logs are followed. It starts and stops their channels,
+ * and restarts all of them if its other arguments have changed.
  * @param {string} namespace
  * @param {ReturnType<typeof logText>} text
  * @param {Element} status
@@ -119,25 +123,26 @@ function follower(namespace, text, status, signal) {
    * @param {{ container: string, previous: boolean, isLabelled: boolean }} choice
    */
   return (pods, { container, previous, isLabelled }) => {
-    const isSame = settings === `${container} ${previous} ${isLabelled}`;
+    const hasSameSettings = settings === `${container} ${previous} ${isLabelled}`;
     settings = `${container} ${previous} ${isLabelled}`;
     const showStatus = () => {
       const messages = [...followed]
-        .filter(([, it]) => it.message)
-        .map(([name, it]) => (isLabelled ? `${name}: ${it.message}` : it.message));
+        .filter(([, state]) => state.message)
+        .map(([name, state]) => (isLabelled ? `${name}: ${state.message}` : state.message));
       render(
         status,
         messages.join(" ") || (previous ? "The log of the previous run." : "Following the log."),
       );
     };
     for (const [name, { stop }] of followed) {
-      if (isSame && pods.includes(name)) continue;
+      if (hasSameSettings && pods.includes(name)) continue;
       stop.abort();
       followed.delete(name);
       text.remove(name);
       showStatus();
     }
-    for (const name of pods.filter((it) => container && !followed.has(it))) {
+    if (!container) return;
+    for (const name of pods.filter((pod) => !followed.has(pod))) {
       const state = { stop: new AbortController(), message: "" };
       followed.set(name, state);
       const show = (/** @type {{ message: string }} */ { message }) => {
@@ -166,44 +171,37 @@ export function logsTab({ resource, namespace }, signal) {
   const container = h("select", { name: "container", "aria-label": "Container" });
   const previous = h("input", { type: "checkbox", checked: currentRoute().query.has("previous") });
   const timestamps = h("input", { type: "checkbox", checked: true });
-  const [status, omitted] = [
-    h("p", { class: "note", role: "status" }, "Loading…"),
-    h("p", { class: "note" }),
-  ];
-  const [follow, nextPod] = [follower(namespace, text, status, signal), successive(signal)];
+  const status = h("p", { class: "note", role: "status" }, "Loading…");
+  const omitted = h("p", { class: "note" });
+  const follow = follower(namespace, text, status, signal);
+  const nextPodSignal = signalSequence(signal);
   /** @type {string[]} */
   let pods = [];
   /** The pod whose containers the menu offers. */
   let example = "";
 
   const onPod = (/** @type {Details} */ { containers }) => {
-    if (
-      containers.length &&
-      offer(
-        container,
-        containers.map((it) => it.name),
-      )
-    )
-      refresh();
+    if (!containers.length) return;
+    const names = containers.map(({ name }) => name);
+    const hasChoiceChanged = fillMenu(container, names);
+    if (hasChoiceChanged) refresh();
   };
   const refresh = () => {
     const isLabelled = pod.value === ALL_PODS;
-    const chosen = isLabelled ? pods.slice(0, PODS_MAX) : pods.filter((it) => it === pod.value);
+    const chosen = isLabelled ? pods.slice(0, PODS_MAX) : pods.filter((name) => name === pod.value);
     follow(chosen, { container: container.value, previous: previous.checked, isLabelled });
     render(omitted, isLabelled && pods.length > PODS_MAX && `Only ${PODS_MAX} of the pods are shown.`);
     if (!chosen.length || chosen.includes(example)) return;
     [example] = chosen;
     const ref = { resource: "pods", namespace, name: example };
-    watch("object", ref, nextPod(), onPod, (error) => render(status, error.message));
+    watch("object", ref, nextPodSignal(), onPod, (error) => render(status, error.message));
   };
-  pod.onchange =
-    container.onchange =
-    previous.onchange =
-      () => {
-        const name = pod.hidden || pod.value === ALL_PODS ? "" : pod.value;
-        remember({ pod: name, container: container.value, previous: previous.checked ? "true" : "" });
-        refresh();
-      };
+  const onChoice = () => {
+    const name = pod.hidden || pod.value === ALL_PODS ? "" : pod.value;
+    rememberInUrl({ pod: name, container: container.value, previous: previous.checked ? "true" : "" });
+    refresh();
+  };
+  for (const control of [pod, container, previous]) control.onchange = onChoice;
   timestamps.onchange = () => text.element.classList.toggle("untimed", !timestamps.checked);
   const controls = [
     searchBox("Filter lines", "", text.filter),
@@ -223,9 +221,9 @@ export function logsTab({ resource, namespace }, signal) {
     ),
     update: (details, relations) => {
       if (resource !== "pods" && !relations) return;
-      const related = (relations?.related ?? []).filter((it) => it.resource === "pods");
-      pods = (resource === "pods" ? [details] : related).map((it) => it.name);
-      offer(pod, resource === "pods" ? pods : [ALL_PODS, ...pods]);
+      const related = (relations?.related ?? []).filter((object) => object.resource === "pods");
+      pods = (resource === "pods" ? [details] : related).map((object) => object.name);
+      fillMenu(pod, resource === "pods" ? pods : [ALL_PODS, ...pods]);
       refresh();
       if (!pods.length) render(status, "There are no pods.");
     },

@@ -1,13 +1,16 @@
 // The frame of the page: sign-in, navigation, the namespace menu, the theme and shortcuts.
 
 import { connect, watch } from "./connection.js";
-import { find, h, render, successive } from "./dom.js";
+import { find, h, render, signalSequence } from "./dom.js";
 import { age } from "./format.js";
 import { failure, notify, options } from "./parts.js";
 import { currentRoute, namespace, url, urlWith } from "./urls.js";
 
 /** @import { Welcome } from "./protocol.js" */
-/** @typedef {{ show: (main: HTMLElement, route: import("./urls.js").Route, signal: AbortSignal) => void }} View */
+/**
+ * A module that fills the page's <main>, and keeps it up to date until `signal` aborts.
+ * @typedef {{ show: (main: HTMLElement, route: import("./urls.js").Route, signal: AbortSignal) => void }} View
+ */
 
 /** @type {Map<string, () => Promise<View>>} */
 const VIEWS = new Map([
@@ -25,27 +28,31 @@ const AGE_REFRESH_MS = 5000;
 const THEME_KEY = "theme";
 
 const main = find("main");
-const menu = /** @type {HTMLSelectElement} */ (find("#namespace"));
+const namespaceMenu = /** @type {HTMLSelectElement} */ (find("#namespace"));
 /** @type {AbortController | undefined} Set while signed in. */
 let session;
 /** A browser does not retry a module that failed to load, so only a reload recovers. */
 let needsReload = false;
+/** What the namespace menu offers. `all` is whether that includes "All namespaces". */
 let namespaces = { names: /** @type {string[]} */ ([]), all: true };
 
 function showNamespaces() {
   const names = new Set([...(namespaces.all ? [""] : []), ...namespaces.names, namespace()]);
   render(
-    menu,
+    namespaceMenu,
     options(
       [...names].map((name) => [name, name || "All namespaces"]),
       namespace(),
     ),
   );
-  menu.value = namespace();
-  menu.hidden = currentRoute().view === "object";
+  namespaceMenu.value = namespace();
+  namespaceMenu.hidden = currentRoute().view === "object";
 }
 
-/** @param {AbortSignal} signal */
+/**
+ * Loads and shows the view that the URL names.
+ * @param {AbortSignal} signal
+ */
 async function showRoute(signal) {
   const route = currentRoute();
   const links = NAVIGATION.map(({ view, label, key }) =>
@@ -61,7 +68,7 @@ async function showRoute(signal) {
     const view = await VIEWS.get(route.view)?.();
     if (signal.aborted) return;
     main.replaceChildren();
-    if (document.activeElement !== menu) main.focus({ preventScroll: true });
+    if (document.activeElement !== namespaceMenu) main.focus({ preventScroll: true });
     if (view) view.show(main, route, signal);
     else main.append(h("h1", {}, "There is no such page"));
   } catch (error) {
@@ -72,14 +79,17 @@ async function showRoute(signal) {
   scrollTo(0, 0);
 }
 
-/** @param {Welcome} welcome */
+/**
+ * Starts the page after a sign-in. After a reconnection, the current view carries on.
+ * @param {Welcome} welcome
+ */
 function signedIn(welcome) {
   if (needsReload) return location.reload();
   render(find("#user"), h("span", { title: welcome.server }, welcome.user));
   if (session) return;
   session = new AbortController();
   const { signal } = session;
-  const nextSignal = successive(signal);
+  const nextSignal = signalSequence(signal);
   addEventListener("hashchange", () => showRoute(nextSignal()), { signal });
   showRoute(nextSignal());
   watch(
@@ -98,7 +108,7 @@ function signedIn(welcome) {
 function signedOut() {
   session?.abort();
   session = undefined;
-  menu.hidden = true;
+  namespaceMenu.hidden = true;
   for (const dialog of document.querySelectorAll("dialog")) dialog.close();
   render(find("nav"));
   render(find("#user"));
@@ -122,7 +132,7 @@ function takeLogin() {
 }
 
 /** @param {KeyboardEvent} event */
-function shortcut(event) {
+function handleShortcut(event) {
   const isTyping = event.target instanceof Element && event.target.closest("input, select, textarea, dialog");
   if (!session || isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
   const target = NAVIGATION.find(({ key }) => key === event.key);
@@ -145,15 +155,15 @@ find("#theme").onclick = () => {
   setTheme(theme);
   dispatchEvent(new Event("resize")); // Canvases redraw.
 };
-menu.onchange = () => {
-  location.hash = urlWith({ namespace: menu.value, offset: "" });
+namespaceMenu.onchange = () => {
+  location.hash = urlWith({ namespace: namespaceMenu.value, offset: "" });
 };
-addEventListener("keydown", shortcut);
+addEventListener("keydown", handleShortcut);
 // A login link that is pasted into an open tab changes only the fragment.
 addEventListener("hashchange", () => location.hash.startsWith("#login=") && location.reload());
 setInterval(() => {
-  for (const time of document.hidden ? [] : document.querySelectorAll("time"))
-    render(time, age(time.dateTime));
+  if (document.hidden) return;
+  for (const time of document.querySelectorAll("time")) render(time, age(time.dateTime));
 }, AGE_REFRESH_MS);
 
 setTheme(localStorage.getItem(THEME_KEY));

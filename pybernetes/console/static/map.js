@@ -1,7 +1,10 @@
 // The map view: routes, Services, workloads with their pods, and nodes, joined by lines.
+//
+// The server sends a "card" for each object, which is shown as a box. Connected boxes share a row,
+// called a lane. The browser lays the boxes out; then an SVG overlay draws the edges between them.
 
 import { watch } from "./connection.js";
-import { h, render, successive, svg } from "./dom.js";
+import { h, render, signalSequence, svg } from "./dom.js";
 import { count, number } from "./format.js";
 import { heatMap } from "./heatmap.js";
 import {
@@ -13,7 +16,7 @@ import {
   stateIcon,
   unreadableNote,
 } from "./parts.js";
-import { namespace, objectUrl, remember } from "./urls.js";
+import { namespace, objectUrl, rememberInUrl } from "./urls.js";
 
 /** @import { Child } from "./dom.js" */
 /** @import { Card, ClusterMap, MapNode, MapPod, MapWorkload, Ref, State } from "./protocol.js" */
@@ -53,7 +56,7 @@ function edgesOf({ routes, services, workloads }) {
  * @param {ClusterMap} map
  */
 function lanesOf({ routes, services, workloads }) {
-  /** @type {Map<Card, Card>} */
+  /** @type {Map<Card, Card>} A union-find forest: connected cards have the same root. */
   const parents = new Map();
   const rootOf = (/** @type {Card} */ card) => {
     let root = card;
@@ -93,12 +96,15 @@ function box(card, ...children) {
 }
 
 /**
+ * Returns a small square for each pod, and the number of `more` pods that have none.
  * @param {(MapPod & { namespace: string })[]} pods
  * @param {number} more
  */
-function squares(pods, more) {
+function podSquares(pods, more) {
   const square = (/** @type {(typeof pods)[number]} */ pod) => {
-    const title = `${pod.name}: ${pod.status}${pod.outdated ? ", old revision" : ""}${pod.node && ` on ${pod.node}`}`;
+    const revision = pod.outdated ? ", old revision" : "";
+    const placement = pod.node && ` on ${pod.node}`;
+    const title = `${pod.name}: ${pod.status}${revision}${placement}`;
     const href = objectUrl({ ...pod, resource: "pods" });
     const className = `pod ${pod.state}${pod.outdated ? " outdated" : ""}`;
     // Not in the tab order: the page of the workload or the node lists them.
@@ -137,7 +143,7 @@ function nodeBox([name, state, total, , cpu, memory], pods) {
     note("Requested by pods:"),
     meter("CPU", cpu),
     meter("Memory", memory),
-    squares(pods, total - pods.length),
+    podSquares(pods, total - pods.length),
   );
 }
 
@@ -148,7 +154,7 @@ function podsOf({ pods, namespace }) {
 
 /** @param {MapWorkload} workload */
 function workloadBox(workload) {
-  return box(workload, squares(podsOf(workload), workload.morePods));
+  return box(workload, podSquares(podsOf(workload), workload.morePods));
 }
 
 /**
@@ -160,28 +166,29 @@ function group(title, boxes) {
   return boxes.length > 0 && h("div", { class: "group", "data-key": title }, h("h2", {}, title), boxes);
 }
 
-/** @param {ClusterMap} map */
+/** @param {ReturnType<typeof lanesOf>[number]} lane */
+function laneRow({ root, routes, services, workloads }) {
+  const routeBoxes = routes.map((route) => box(route));
+  const serviceBoxes = services.map((service) => box(service));
+  return h(
+    "div",
+    { class: "lane", "data-key": keyOf(root) },
+    h("div", {}, routeBoxes),
+    h("div", {}, serviceBoxes),
+    h("div", {}, workloads.map(workloadBox)),
+  );
+}
+
+/**
+ * Returns the map's two columns: the lanes, and the nodes unless the heat map shows them.
+ * @param {ClusterMap} map
+ */
 function columns(map) {
-  const isAlone = (/** @type {ReturnType<typeof lanesOf>[number]} */ it) =>
-    it.routes.length + it.services.length + it.workloads.length === 1;
-  const all = lanesOf(map);
-  const alone = all.filter(isAlone);
-  const lanes = all
-    .filter((lane) => !isAlone(lane))
-    .map(({ root, routes, services, workloads }) =>
-      h(
-        "div",
-        { class: "lane", "data-key": keyOf(root) },
-        [routes, services].map((cards) =>
-          h(
-            "div",
-            {},
-            cards.map((each) => box(each)),
-          ),
-        ),
-        h("div", {}, workloads.map(workloadBox)),
-      ),
-    );
+  const isAlone = (/** @type {ReturnType<typeof lanesOf>[number]} */ lane) =>
+    lane.routes.length + lane.services.length + lane.workloads.length === 1;
+  const allLanes = lanesOf(map);
+  const alone = allLanes.filter(isAlone);
+  const lanes = allLanes.filter((lane) => !isAlone(lane)).map(laneRow);
   const titles = ["Ingresses and routes", "Services", "Workloads and pods"].map((title) =>
     h("h2", {}, title),
   );
@@ -194,12 +201,12 @@ function columns(map) {
       { class: "lanes" },
       lanes.length > 0 && h("div", { class: "lane titles" }, titles),
       lanes,
-      group("Workloads without a Service", alone.flatMap((it) => it.workloads).map(workloadBox)),
+      group("Workloads without a Service", alone.flatMap((lane) => lane.workloads).map(workloadBox)),
       group(
         "Other Services and routes",
-        alone.flatMap((it) => [...it.routes, ...it.services]).map((each) => box(each)),
+        alone.flatMap((lane) => [...lane.routes, ...lane.services]).map((card) => box(card)),
       ),
-      !all.length && h("p", { class: "empty" }, "No workloads or Services found."),
+      !allLanes.length && h("p", { class: "empty" }, "No workloads or Services found."),
     ),
     nodes.length > 0 &&
       h(
@@ -217,30 +224,39 @@ function columns(map) {
  * @param {string} key
  */
 function pathsThrough(edges, key) {
-  /** @type {(at: string, near: "from" | "to", far: "from" | "to") => Edge[]} */
-  const follow = (at, near, far) =>
-    edges.filter((edge) => edge[near] === at).flatMap((edge) => [edge, ...follow(edge[far], near, far)]);
+  /** @type {(boxKey: string, near: "from" | "to", far: "from" | "to") => Edge[]} */
+  const follow = (boxKey, near, far) =>
+    edges.filter((edge) => edge[near] === boxKey).flatMap((edge) => [edge, ...follow(edge[far], near, far)]);
   return new Set([...follow(key, "from", "to"), ...follow(key, "to", "from")]);
 }
 
 /**
+ * Returns an SVG curve for each edge that is shown, between the current positions of its boxes.
  * @param {Element} graph
  * @param {Edge[]} edges
  * @param {string} focus The key of the box under the pointer or with the focus.
  */
 function lines(graph, edges, focus) {
   const origin = graph.getBoundingClientRect();
-  const boxes = new Map([...graph.querySelectorAll(".box")].map((it) => [it.getAttribute("data-key"), it]));
+  const boxes = new Map(
+    [...graph.querySelectorAll(".box")].map((element) => [element.getAttribute("data-key"), element]),
+  );
   const highlighted = pathsThrough(edges, focus);
   return edges.map((edge) => {
-    const ends = [boxes.get(edge.from), boxes.get(edge.to)];
-    const [from, to] = ends.map((it) => it?.getBoundingClientRect());
+    const fromBox = boxes.get(edge.from);
+    const toBox = boxes.get(edge.to);
+    if (!fromBox || !toBox) return false;
     // Lines from a group would cross its other boxes.
-    if (!from || !to || (ends[0]?.closest(".group") && !highlighted.has(edge))) return false;
-    const [x1, y1] = [from.right - origin.left, from.top + from.height / 2 - origin.top];
-    const [x2, y2] = [to.left - origin.left, to.top + to.height / 2 - origin.top];
+    if (fromBox.closest(".group") && !highlighted.has(edge)) return false;
+    const from = fromBox.getBoundingClientRect();
+    const to = toBox.getBoundingClientRect();
+    const x1 = from.right - origin.left;
+    const y1 = from.top + from.height / 2 - origin.top;
+    const x2 = to.left - origin.left;
+    const y2 = to.top + to.height / 2 - origin.top;
     const middle = (x1 + x2) / 2;
-    const weight = highlighted.has(edge) ? "highlighted" : edge.to.startsWith("nodes/") ? "faint" : "";
+    const usualWeight = edge.to.startsWith("nodes/") ? "faint" : "";
+    const weight = highlighted.has(edge) ? "highlighted" : usualWeight;
     return svg("path", {
       class: `${edge.state} ${weight}`,
       d: `M${x1},${y1} C${middle},${y1} ${middle},${y2} ${x2},${y2}`,
@@ -248,7 +264,7 @@ function lines(graph, edges, focus) {
   });
 }
 
-/** Shows each state as a box has it, and as a pod does. */
+/** Returns the legend, which shows each state both as a box's icon and as a pod's square. */
 function legend() {
   const mark = (/** @type {string} */ className) => h("span", { class: className, "aria-hidden": "true" });
   return h(
@@ -273,8 +289,9 @@ export function show(main, route, signal) {
   let edges = [];
   let focus = "";
   const drawLines = () => render(overlay, lines(graph, edges, focus));
-  const point = (/** @type {Event} */ { target }) => {
-    const key = (target instanceof Element && target.closest(".box")?.getAttribute("data-key")) || "";
+  const highlightPaths = (/** @type {Event} */ { target }) => {
+    const targetBox = target instanceof Element ? target.closest(".box") : null;
+    const key = targetBox?.getAttribute("data-key") ?? "";
     if (key === focus) return;
     focus = key;
     drawLines();
@@ -289,15 +306,15 @@ export function show(main, route, signal) {
     edges = edgesOf(map);
     drawLines();
   };
-  const nextSignal = successive(signal);
+  const nextSignal = signalSequence(signal);
   const follow = (/** @type {string} */ search) => {
-    remember({ search });
+    rememberInUrl({ search });
     watch("map", { namespace: namespace(), search }, nextSignal(), update, showFailureIn(notes));
   };
   const search = route.query.get("search") ?? "";
   const toolbar = h("div", { class: "toolbar" }, searchBox("Search the map", search, follow), legend());
   main.append(h("h1", {}, "Map"), heat.element, toolbar, graph, notes);
-  for (const type of ["pointerover", "focusin", "pointerleave"]) graph.addEventListener(type, point);
+  for (const type of ["pointerover", "focusin", "pointerleave"]) graph.addEventListener(type, highlightPaths);
   addEventListener("resize", drawLines, { signal });
   follow(search);
 }

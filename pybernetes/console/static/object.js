@@ -7,7 +7,7 @@ import { logsTab } from "./logs.js";
 import { overviewTab } from "./overview.js";
 import { failure, findingCard, note, showFailureIn } from "./parts.js";
 import { objectOf, objectUrl, url } from "./urls.js";
-import { highlighted } from "./yaml.js";
+import { highlightYaml } from "./yaml.js";
 
 /** @import { Details, Ref, Relations } from "./protocol.js" */
 /** @typedef {{ element: HTMLElement, update: (details: Details, relations?: Relations) => void }} Tab */
@@ -15,7 +15,7 @@ import { highlighted } from "./yaml.js";
 /** @returns {Tab} */
 function yamlTab() {
   const element = h("div", { class: "panel" });
-  return { element, update: (details) => render(element, h("pre", {}, highlighted(details.yaml))) };
+  return { element, update: (details) => render(element, h("pre", {}, highlightYaml(details.yaml))) };
 }
 
 /** @type {Map<string, { label: string, create: (ref: Ref, signal: AbortSignal) => Tab }>} */
@@ -62,6 +62,7 @@ export function show(main, route, signal) {
   const title = h("div", { class: "grow" }, path, h("h1", {}, ref.name));
   main.append(h("div", { class: "toolbar" }, title, buttons), status, body);
 
+  // Details and relations arrive on separate channels, in any order. The tab gets the latest of both.
   /** @type {Details | undefined} */
   let details;
   /** @type {Relations | undefined} */

@@ -2,7 +2,7 @@
 
 import { usageCharts } from "./charts.js";
 import { call, watch } from "./connection.js";
-import { h, render, successive } from "./dom.js";
+import { h, render, signalSequence } from "./dom.js";
 import { number } from "./format.js";
 import { ageOf, externalLink, failure, note, panel, showFailureIn, stateIcon, table } from "./parts.js";
 import { objectUrl } from "./urls.js";
@@ -40,7 +40,7 @@ function conditionsPanel(conditions) {
     h(
       "tr",
       {},
-      [type, status, reason, ageOf(since)].map((it) => h("td", {}, it)),
+      [type, status, reason, ageOf(since)].map((cell) => h("td", {}, cell)),
       h("td", { class: "wrap" }, message),
     ),
   );
@@ -102,7 +102,7 @@ function eventTable(events) {
       "tr",
       {},
       h("td", { class: type === "Warning" && "bad" }, type),
-      [reason, ageOf(last), number(count)].map((it) => h("td", {}, it)),
+      [reason, ageOf(last), number(count)].map((cell) => h("td", {}, cell)),
       h("td", { class: "wrap" }, message),
     ),
   );
@@ -112,7 +112,8 @@ function eventTable(events) {
 }
 
 /**
- * A Secret's values are requested only when the user asks, and removed when they are hidden again.
+ * Returns the panel of a Secret's values. They are requested only when the user asks, and removed
+ * when they are hidden again.
  * @param {Ref} ref
  */
 function secretPanel(ref) {
@@ -127,7 +128,10 @@ function secretPanel(ref) {
       render(
         values,
         definitions(
-          secret.values.map((it) => [it.binary ? `${it.key} (base64)` : it.key, h("pre", {}, it.value)]),
+          secret.values.map((entry) => [
+            entry.binary ? `${entry.key} (base64)` : entry.key,
+            h("pre", {}, entry.value),
+          ]),
         ),
       );
     } catch (error) {
@@ -143,7 +147,9 @@ function secretPanel(ref) {
  * @returns {import("./object.js").Tab}
  */
 export function overviewTab(ref, signal) {
-  const [usage, conditions, side] = [h("div"), h("div"), h("div", { class: "stack" })];
+  const usage = h("div");
+  const conditions = h("div");
+  const side = h("div", { class: "stack" });
   const containers = h("div");
   const events = h("div", {}, note("Loading…"));
   const wide = h(
@@ -155,15 +161,16 @@ export function overviewTab(ref, signal) {
     conditions,
     panel("Events", events),
   );
-  const nextEvents = successive(signal);
+  const nextEventsSignal = signalSequence(signal);
   const onEvents = (/** @type {{ events: ObjectEvent[] }} */ data) => render(events, eventTable(data.events));
   let uid = /** @type {string | undefined} */ (undefined);
   return {
     element: h("div", { class: "overview" }, wide, side),
     update: (details, relations) => {
+      // Events are selected by UID, which changes if the object is recreated.
       if (details.uid !== uid) {
         uid = details.uid;
-        watch("events", { ...ref, uid }, nextEvents(), onEvents, showFailureIn(events));
+        watch("events", { ...ref, uid }, nextEventsSignal(), onEvents, showFailureIn(events));
       }
       render(containers, containersPanel(details.containers));
       if (details.hasUsage && !usage.hasChildNodes()) usage.append(usageCharts(ref, signal));

@@ -1,7 +1,7 @@
 // Elements that several views use.
 
 import { find, h, render } from "./dom.js";
-import { logStyler, plain } from "./escapes.js";
+import { logStyler, stripEscapes } from "./escapes.js";
 import { age, count } from "./format.js";
 import { objectUrl } from "./urls.js";
 
@@ -23,7 +23,10 @@ export function stateIcon(state) {
   return h("span", { class: `state ${state}`, role: "img", "aria-label": STATE_NAMES[state] });
 }
 
-/** @param {string} since */
+/**
+ * Returns a <time> with the age of a timestamp, which main.js keeps up to date; "" without one.
+ * @param {string} since
+ */
 export function ageOf(since) {
   return since && h("time", { datetime: since, title: since }, age(since));
 }
@@ -34,7 +37,7 @@ export function note(text) {
 }
 
 /**
- * A link to an application, which opens in a new tab.
+ * Returns a link to an application, which opens in a new tab; false unless the URL is HTTP or HTTPS.
  * @param {string} url
  */
 export function externalLink(url) {
@@ -90,7 +93,9 @@ export function panel(title, ...children) {
  * @param {Element[]} rows
  */
 export function table(label, columns, rows) {
-  const head = columns.map((each) => (each instanceof Element ? each : h("th", { scope: "col" }, each)));
+  const head = columns.map((column) =>
+    column instanceof Element ? column : h("th", { scope: "col" }, column),
+  );
   return h(
     "div",
     { class: "scroll", tabindex: 0, role: "group", "aria-label": label },
@@ -159,7 +164,7 @@ export function findingCard(finding) {
       h(
         "ul",
         { class: "evidence" },
-        evidence.map((line) => h("li", {}, plain(line))),
+        evidence.map((line) => h("li", {}, stripEscapes(line))),
       ),
     log.length > 0 && h("pre", {}, logStyler()(log.join("\n"))),
     next && h("div", { class: "next" }, h("strong", {}, "Next step: "), withCode(next)),

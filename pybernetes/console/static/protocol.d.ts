@@ -105,8 +105,15 @@ export interface MapWorkload extends Card {
   pods: MapPod[];
   morePods: number;
 }
-/** The name, state, pods, unhealthy pods, and requested percent of CPU and of memory. */
-export type MapNode = [string, State, number, number, number, number];
+/** A node of the map. The percentages are what its pods request. */
+export type MapNode = [
+  name: string,
+  state: State,
+  pods: number,
+  unhealthyPods: number,
+  cpuPercent: number,
+  memoryPercent: number,
+];
 export interface ClusterMap {
   /** Ingresses and Gateway API routes; `to` has indexes into `services`. */
   routes: (Card & { to: number[]; urls: string[] })[];

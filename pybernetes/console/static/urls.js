@@ -55,10 +55,10 @@ export function urlWith(changes) {
 }
 
 /**
- * Records state in the URL without showing the view anew.
+ * Records state in the URL's query, without showing the view anew or adding to the history.
  * @param {Record<string, string>} changes
  */
-export function remember(changes) {
+export function rememberInUrl(changes) {
   history.replaceState(null, "", urlWith(changes));
 }
 

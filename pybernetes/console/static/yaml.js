@@ -8,8 +8,11 @@ const CHARACTERS_MAX = 200_000;
 const LINE = /^((?: |[-?:] )*)(?:("(?:[^"\\]|\\.)*"|'(?:[^']|'')*'|[^"'].*?)(: |:$))?(.*)$/s;
 const NOT_A_STRING = /^(true|false|null|\{\}|\[\]|-?\d+(\.\d+(e[-+]\d+)?)?)$/;
 
-/** @param {string} yaml */
-export function highlighted(yaml) {
+/**
+ * Returns YAML as colored spans, or as plain text if it is too long.
+ * @param {string} yaml
+ */
+export function highlightYaml(yaml) {
   if (yaml.length > CHARACTERS_MAX) return yaml;
   const span = (/** @type {string} */ color, /** @type {string} */ text) =>
     text && h("span", { class: color }, text);
@@ -17,9 +20,11 @@ export function highlighted(yaml) {
   let stringIndent = Infinity;
   return yaml.split("\n").flatMap((line, index) => {
     const newline = index > 0 ? "\n" : "";
-    if (!line || line.search(/[^ ]|$/) >= stringIndent) return [newline, span("green", line)];
+    const leadingSpaces = line.search(/[^ ]|$/);
+    if (!line || leadingSpaces >= stringIndent) return [newline, span("green", line)];
     const [, indent, key, colon, value] = line.match(LINE) ?? [];
-    stringIndent = value ? indent.length + (key ? 1 : 0) : Infinity;
+    const continuationIndent = key ? indent.length + 1 : indent.length;
+    stringIndent = value ? continuationIndent : Infinity;
     const color = NOT_A_STRING.test(value) ? "magenta" : "green";
     return [newline + indent, span("blue", key), colon, span(color, value)];
   });

@@ -1,6 +1,7 @@
 """Generates a short history of requests on one object."""
 
 import json
+import re
 from dataclasses import field, replace
 from random import Random
 from typing import Any
@@ -94,6 +95,15 @@ class Step:
         if self.verb == "update":
             return " ".join([head, *map(str, self.edits)])
         return f"{head} {json.dumps(self.edited(self.body), separators=(',', ':'))}"
+
+    def sets(self, key_pattern: str, value_pattern: str) -> bool:
+        """Whether the step's text gives a value to a key, at any depth.
+
+        The regular expressions match the end of the key and the start of the value's JSON.
+        """
+        # What is between a key and its value in an `Edit`, in a JSON object, and in a JSON patch.
+        separator = '(=|":|","value":)'
+        return re.search(f"({key_pattern}){separator}({value_pattern})", str(self)) is not None
 
     def edited(self, body: Any) -> Any:
         for edit in self.edits:

@@ -38,7 +38,7 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
         ):
             return True
     for key in re.findall(r"(\w+): Forbidden: cannot be set", real["body"].get("message", "")):
-        if re.search(rf'{key}(=|":|","value":)\[]', str(step)):
+        if step.sets(key, r"\[]"):
             return True  # the same row: in the metadata of a template
     has_managers = ["managedFields" in it["body"].get("metadata", {}) for it in (ours, real)]
     if has_managers == [True, False] and real["code"] == 200 and _KEYLESS.search(str(real)):

@@ -8,9 +8,8 @@ from .histories import Step
 from .kinds import Json, Kind
 from .masks import is_stored_again
 
-_EMPTY_BYTES = re.compile(r'(caBundle|certificate)(=|":|","value":)""')
 _EMPTY_METADATA = re.compile(r'"metadata":{[^{}]*:(null|\[])')
-"""Kubernetes stores both unlike absent ones, so that later writes seem to change them."""
+"""Kubernetes stores such values unlike absent ones, so that later writes seem to change them."""
 
 
 def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
@@ -33,7 +32,7 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
         kind.name == "Widget" and step.verb == "apply" and _EMPTY_METADATA.search(str(step))
     )
     is_same = ours == real or is_stored_again(ours["body"], real["body"])
-    if is_same and real["code"] < 300 and (is_applied or _EMPTY_BYTES.search(str(step))):
+    if is_same and real["code"] < 300 and (is_applied or _sends_empty_bytes(step)):
         return True  # row "Empty values"
     if real["code"] != 200:
         return False
@@ -72,8 +71,13 @@ def _has_taken_a_list(step: Step, ours: Json, real: Json) -> bool:
     return _sends_empty(step) and len(our_entries) < len(real_entries)
 
 
+def _sends_empty_bytes(step: Step) -> bool:
+    """Whether a step sends empty bytes, which Kubernetes stores unlike absent ones."""
+    return step.sets("caBundle|certificate", '""')
+
+
 def _sends_empty(step: Step) -> bool:
-    if re.search(r'webhooks(=|":|","value":)\[]', str(step)) or _EMPTY_BYTES.search(str(step)):
+    if step.sets("webhooks", r"\[]") or _sends_empty_bytes(step):
         return True
     if step.verb == "json":
         return any(

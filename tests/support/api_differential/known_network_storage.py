@@ -31,7 +31,7 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
     match kind.name:
         case "ConfigMap" | "Secret":  # row "Empty values"
             refused = re.findall(r"(\w+): Forbidden: field is immutable when", message)
-            return any(re.search(rf'{key}(=|":|","value":){{}}', str(step)) for key in refused)
+            return any(step.sets(key, "{}") for key in refused)
         case "NetworkPolicy" if _EMPTY.search(str(step)):  # the same row
             return bool(our_meta.get("generation", 0) + 1 == real_meta.get("generation"))
         case "Event" if Edit(("apiVersion",), "v1") in step.edits and step.verb in _MERGES:

@@ -9,7 +9,6 @@ from .masks import is_stored_again
 
 _RESIZED = "only cpu and memory resources"
 _OTHER_RESOURCE = re.compile(r'"(example.com/a|hugepages-2Mi)"')
-_FRACTION = re.compile(r'emplate.*(Timestamp|Time)(=|":|","value":) ?"[^"]*\.5')
 _TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
 
 
@@ -40,7 +39,8 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
         return True  # row "Order of errors": both delete the pod
     if step.subresource == "eviction" and (ours["code"], real["code"]) == (201, 422):
         return "metadata.annotations" in real["body"]["message"]  # the same row
-    if _FRACTION.search(str(step)) and _sees_change(ours["body"], real["body"]):
+    has_fractional_time = step.sets("emplate.*(Timestamp|Time)", r' ?"[^"]*\.5')
+    if has_fractional_time and _sees_change(ours["body"], real["body"]):
         return True  # row "Empty values"
     if kind.name not in ("Job", "ReplicationController") or {ours["code"], real["code"]} != {200}:
         return False
