@@ -4,6 +4,18 @@ It works from the leaves up. A type that is not known yet, such as that of the i
 type parameter, which `bindings.fits` binds when it compares types. A node with an error gets the
 type ERROR, which fits everything, so that one mistake is reported once.
 
+The nodes with less obvious names (see tree.py) are:
+
+    Select   a.b; with `test`, has(a.b); with `optional`, a.?b
+    Logic    a && b, a || b
+    Choice   a ? b : c
+    Make     Type{field: value}
+    Loop     a macro such as list.map(x, test, step)
+    Bind     cel.bind(x, value, body); with `optional`, value.optMap(x, body); with `flat` too,
+             optFlatMap
+
+cel-go expands macros before it checks them, so some messages name functions of those expansions.
+
 Source: cel-go checker/checker.go.
 """
 
@@ -54,7 +66,7 @@ def check(tree: Node, scope: Scope, issues: Issues) -> frozenset[str]:
     return frozenset(checker.used)
 
 
-def _differ(actual: CelType, expected: CelType) -> bool:
+def _surely_differ(actual: CelType, expected: CelType) -> bool:
     """Fast check for a definite type mismatch; most functions take simple types."""
     return actual.kind != expected.kind and actual.kind in _SIMPLE and expected.kind in _SIMPLE
 
@@ -66,6 +78,7 @@ class _Checker:
         self.bindings = Bindings()
         self.locals: dict[str, CelType] = {}
         self.nodes: list[Node] = []
+        """All nodes checked so far, whose type parameters are resolved at the end."""
         self.used: set[str] = set()
         self.uniform: list[List | Map] = []
         """Lists and maps whose items must be of one type."""
@@ -133,11 +146,13 @@ class _Checker:
                 node.field = ""
                 return declared
         operand = self.resolved_type_of(node.operand)
-        wrapped = operand.kind == "optional"
-        field_type = self.check_field(node, operand.parameters[0] if wrapped else operand)
+        is_operand_optional = operand.kind == "optional"
+        field_type = self.check_field(
+            node, operand.parameters[0] if is_operand_optional else operand
+        )
         if node.test:
             return BOOL
-        return types.optional_of(field_type) if wrapped or node.optional else field_type
+        return types.optional_of(field_type) if is_operand_optional or node.optional else field_type
 
     def check_field(self, node: Select, target: CelType) -> CelType:
         node.key = node.field
@@ -151,7 +166,7 @@ class _Checker:
             node.key = field_type.key
             return field_type.type
         if target.kind == "parameter":
-            self.bindings.fits([DYN], [target])
+            self.bindings.fits([DYN], [target])  # binds the parameter to dyn
         elif target.kind not in _UNKNOWN:
             self.issues.report(node.at, f"type '{target}' does not support field selection")
         return DYN
@@ -175,12 +190,12 @@ class _Checker:
                 node.function = qualified
                 node.member = False
                 del node.arguments[0]
-        outer_lenient = self.allows_mixed_types
+        outer_allows_mixed_types = self.allows_mixed_types
         if node.function in _MIXED:
             self.allows_mixed_types = True
         for argument in self.check_left_chain(node):
             self.type_of(argument)
-        self.allows_mixed_types = outer_lenient
+        self.allows_mixed_types = outer_allows_mixed_types
         node.function = node.function.removeprefix(".")
         overloads = self.scope.overloads.get(node.function)
         if not overloads:
@@ -210,14 +225,14 @@ class _Checker:
         return node.arguments[1:]
 
     def select_overloads(self, node: Call, overloads: tuple[Overload, ...]) -> CelType:
-        """Select the matching overloads and return their result type."""
+        """Select the matching overloads and return their result type; dyn if those differ."""
         actual = [argument.type for argument in node.arguments]
         matches: list[Overload] = []
         result: CelType | None = None
         for overload in overloads:
             if overload.member != node.member or len(overload.parameters) != len(actual):
                 continue
-            if any(map(_differ, actual, overload.parameters)):
+            if any(map(_surely_differ, actual, overload.parameters)):
                 continue
             *expected, returned = self.bindings.instance([*overload.parameters, overload.result])
             if self.bindings.fits(actual, expected):
@@ -237,9 +252,8 @@ class _Checker:
             )
             return ERROR
         node.overloads = tuple(matches)
-        if (
-            node.function == "_+_" and actual[0].keys is not None
-        ):  # keep the list's type: set or map
+        # Appending to a list of list-type set or map keeps that list type.
+        if node.function == "_+_" and actual[0].keys is not None:
             return actual[0]
         return result
 
@@ -392,7 +406,7 @@ class _Checker:
         elif range_type.kind == "map":
             variable_types = range_type.parameters[0], range_type.parameters[1]
         elif range_type.kind in _UNKNOWN:
-            self.bindings.fits([DYN], [range_type])
+            self.bindings.fits([DYN], [range_type])  # binds a type parameter to dyn
             variable_types = DYN, DYN
         else:
             self.issues.report(

@@ -1,5 +1,14 @@
 """Static cost estimation: an expression's worst-case cost, from the schema's size limits.
 
+The API server uses it to reject a CRD whose CEL rules could be too expensive. The estimate is built
+bottom-up: each node of the syntax tree gets a cost, and a size, which is the range of lengths that
+its string, list or map can have. Sizes come from literals and from the schema's `maxItems`,
+`maxLength` and `maxProperties`. For `self.all(x, x > 0)` on a list with `maxItems: 10`:
+
+    cost = cost of `self` + the macro's fixed cost + 10 * (its cost per item + cost of `x > 0`)
+
+`bounded` caps a cost, as Go's saturating arithmetic does.
+
 Source: cel-go checker/cost.go with Kubernetes' estimators: sizeEstimator in apiextensions-apiserver
 pkg/apiserver/schema/cel/compilation.go, and apiserver pkg/cel/library/cost.go. Their quirks are
 preserved: comparing an integer from a schema costs nothing.
@@ -132,10 +141,13 @@ def estimate(tree: Node, variables: Mapping[str, CelType], root: CelType | None)
 
 
 class _Estimator:
+    """Walks a syntax tree, with one method for each type of node."""
+
     def __init__(self, variables: Mapping[str, CelType], root: CelType | None) -> None:
         self.variables = variables
         self.root = root
         self.locals: dict[str, NodeEstimate] = {}
+        """The variables that the enclosing macros bind."""
 
     def estimate(self, node: Node) -> NodeEstimate:
         """Return the estimate for a node."""
@@ -187,11 +199,11 @@ class _Estimator:
         if not node.field:  # a qualified name
             return self.estimate(node.operand)
         operand = self.estimate(node.operand)
-        if node.test:
+        if node.test:  # has(operand.field)
             return NodeEstimate(node.type, operand.cost)
-        if node.optional:
+        if node.optional:  # operand.?field
             return NodeEstimate(node.type, bounded(operand.cost + 1))
-        step = 1 if operand.type.kind in ("map", "object", "parameter") else 0
+        select_cost = 1 if operand.type.kind in ("map", "object", "parameter") else 0
         schema_type = operand.schema_type
         if schema_type is not None:
             if schema_type.kind == "object" and schema_type.fields:
@@ -199,7 +211,7 @@ class _Estimator:
                 schema_type = field_type.type if field_type else None
             else:
                 schema_type = None
-        return NodeEstimate(node.type, bounded(operand.cost + step), schema_type=schema_type)
+        return NodeEstimate(node.type, bounded(operand.cost + select_cost), schema_type=schema_type)
 
     def estimate_call(self, node: Call) -> NodeEstimate:
         arguments = [self.estimate(argument) for argument in node.arguments]
@@ -268,10 +280,9 @@ class _Estimator:
 
     def estimate_entries(self, entries: list[Entry]) -> tuple[int, Size]:
         """Return the total cost of the entries' values, and the range of their sizes."""
-        arguments = [self.estimate(entry.value) for entry in entries]
-        return sum(argument.cost for argument in arguments), _range(
-            [argument.size for argument in arguments]
-        )
+        values = [self.estimate(entry.value) for entry in entries]
+        cost = sum(value.cost for value in values)
+        return cost, _range([value.size for value in values])
 
     def estimate_list(self, node: List) -> NodeEstimate:
         cost, values = self.estimate_entries(node.items)
@@ -303,21 +314,28 @@ class _Estimator:
             )
         return NodeEstimate(DYN, cost=1, known_size=size, schema_type=schema_type)
 
-    def estimate_loop(self, node: Loop) -> NodeEstimate:
-        collection = self.estimate(node.range)
-        outer = self.locals
+    def estimate_loop_variables(
+        self, node: Loop, collection: NodeEstimate
+    ) -> dict[str, NodeEstimate]:
+        """Return the estimates for a macro's one or two variables, by name."""
         if len(node.names) == 1:
             part = _KEYS if node.range.type.kind == "map" else _VALUES
-            names = {node.names[0]: self.estimate_variable(collection, part)}
+            return {node.names[0]: self.estimate_variable(collection, part)}
+        key_name, value_name = node.names
+        if node.range.type.kind == "list":
+            key = NodeEstimate(DYN, cost=1, known_size=_ONE)  # an index
         else:
-            if node.range.type.kind == "list":
-                key = NodeEstimate(DYN, cost=1, known_size=_ONE)
-            else:
-                key = self.estimate_variable(collection, _KEYS)
-            names = dict(
-                zip(node.names, (key, self.estimate_variable(collection, _VALUES)), strict=True)
-            )
-        self.locals = outer | names
+            key = self.estimate_variable(collection, _KEYS)
+        return {key_name: key, value_name: self.estimate_variable(collection, _VALUES)}
+
+    def estimate_loop(self, node: Loop) -> NodeEstimate:
+        """Estimate a macro such as `all` or `map`, as if it visited the most items possible.
+
+        `node.test` is the macro's predicate, and `node.step` computes an item of its result.
+        """
+        collection = self.estimate(node.range)
+        outer = self.locals
+        self.locals = outer | self.estimate_loop_variables(node, collection)
         test_cost = self.estimate(node.test).cost if node.test else 0
         step = self.estimate(node.step) if node.step else None
         if step is None and node.macro == "filter":
@@ -326,7 +344,7 @@ class _Estimator:
         fixed_cost, item_cost = _MACRO_COSTS[node.macro]
         item_cost += test_cost + (step.cost if step else 0)
         cost = bounded(collection.cost + fixed_cost + collection.size.most * item_cost)
-        if step is None:
+        if step is None:  # the result is a bool
             return NodeEstimate(node.type, cost, known_size=_ONE)
         element_sizes = None
         if node.macro not in ("transformMap", "transformMapEntry"):

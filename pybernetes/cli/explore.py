@@ -179,8 +179,9 @@ def _run_exploration(arguments: argparse.Namespace) -> "Report":
     settings = {name: value for name in RELEASE if (value := getattr(arguments, name))}
     if arguments.nodes != 1:
         settings["nodes"] = arguments.nodes
-    origin = replace(EMPTY, node_cpu=NODE_CPU, node_memory=NODE_MEMORY, **settings)
-    validate(origin)
+    cluster_spec = replace(EMPTY, node_cpu=NODE_CPU, node_memory=NODE_MEMORY, **settings)
+    validate(cluster_spec)
+    # The report has pytest code that reproduces each finding, and that needs the same settings.
     if settings:
         values = ", ".join(f"{name}={literal(value, '')}" for name, value in settings.items())
         marker = f"# needs @pytest.mark.pybernetes({values})"
@@ -196,7 +197,7 @@ def _run_exploration(arguments: argparse.Namespace) -> "Report":
                 task.get_loop().add_signal_handler(number, task.cancel)
         replay = partial(replay_command, arguments.words)
         return await explore(
-            scenario, command, options, origin, on_progress=display.show, replay=replay
+            scenario, command, options, cluster_spec, on_progress=display.show, replay=replay
         )
 
     gc.set_threshold(*GC_THRESHOLDS)
@@ -217,6 +218,7 @@ def _operator_command(words: Sequence[str], parsed: Sequence[str]) -> Sequence[s
 
 def replay_command(words: Sequence[str], plan: str) -> str:
     """Return the command line of an exploration, but for one plan and without a JUnit file."""
+    # This parser consumes the flags to drop, and leaves all other words as unknown.
     dropped = argparse.ArgumentParser(add_help=False)
     end = words.index("--")
     for flag in ("--plan", "--shard", "--junit"):

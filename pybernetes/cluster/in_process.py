@@ -59,6 +59,7 @@ FAST_FLAGS = {
 }
 """Flags that turn off slow features that an in-process cluster does not need."""
 CLOSE_S = 1.0
+"""How long a crashed service may take to drain."""
 
 
 @asynccontextmanager
@@ -90,6 +91,8 @@ async def running(
         try:
             for plan in plans:
                 services.start(plan, sockets[plan.name])
+            # Check all again after each wait: a service can stop being ready, and nodes can be
+            # added.
             while waiting := [service for service in services if not service.ready.is_set()]:
                 await waiting[0].ready.wait()
             yield spec
@@ -135,6 +138,7 @@ class _Crashes:
 
 def _allocate_addresses(template: ClusterSpec, resources: ExitStack) -> ClusterSpec:
     rootless = platforms.adapted(replace(template, privileged=False, apiserver_workers=1))
+    """Return the spec with free CIDRs and ports, which stay reserved until `resources` closes."""
     spec, reserved = networks.choose(
         rootless, explicit_fields=(), excluded=(), last_used=data_dirs.networks_last_used()
     )
@@ -211,19 +215,19 @@ class _Service:
         elif state == activation.NOT_SERVING:
             self.ready.clear()
 
-    def settings(self, config: Any) -> Any:
+    def settings(self, config_class: Any) -> Any:
         """Return the service's configuration. Raises ConfigError."""
         flags = [*self.plan.flags]
         if self.plan.name in FAST_FLAGS:
             flags.append(FAST_FLAGS[self.plan.name])
-        return configuration.parse(config, self.plan.program, flags, {})
+        return configuration.parse(config_class, self.plan.program, flags, {})
 
-    async def run(self, config: Any, start: Any, crashes: _Crashes) -> None:
+    async def run(self, config_class: Any, start: Any, crashes: _Crashes) -> None:
         """Run the service until it is stopped or crashes."""
         with self.log.open("a") as log:
             write_to(log)
             try:
-                await serve(self._drain_on_crash(start), self.settings(config), self.stop)
+                await serve(self._drain_on_crash(start), self.settings(config_class), self.stop)
             except Exception as error:
                 logs.get_logger("run").exception("crashed")
                 reason = f"{self.plan.name} crashed: {_reason(error)}; its log: {self.log}"
@@ -253,7 +257,11 @@ class _Service:
 
 
 class _Services:
-    """The running services. For the autoscaler, it stands in for the supervisor."""
+    """The running services.
+
+    The node autoscaler normally asks the cluster's supervisor process to start and stop node
+    agents. Here it gets this object instead, and uses `environ`, `reload` and `wait_stopped`.
+    """
 
     environ: Mapping[str, str] = {}
 
@@ -269,23 +277,23 @@ class _Services:
     def start(self, plan: Process, sockets: dict[str, socket.socket]) -> None:
         if plan.name.startswith("node-"):
             plan = replace(plan, flags=(*plan.flags, *self._node_flags))
-        config: Any
+        config_class: Any
         if plan.name == AUTOSCALER:
             from pybernetes.services.scheduler.autoscaler import app
 
             from .autoscaler import providers
 
-            config = app.Config
+            config_class = app.Config
             start = partial(app.start, partial(providers, self._spec, self))
         else:
             program = importlib.import_module(MODULES[plan.program])
-            config = program.Config
+            config_class = program.Config
             start = program.start
         service = _Service(plan, self._spec.logs / f"{plan.name}.log")
         self._by_name[plan.name] = service
         service.context.run(service.prepare_context, sockets)
         service.context.run(use_cluster_clock, cluster_clock())  # inherited from the caller
-        work = service.run(config, start, self._crashes)
+        work = service.run(config_class, start, self._crashes)
         service.task = asyncio.get_running_loop().create_task(work, context=service.context)
 
     def reload(self) -> None:
@@ -315,6 +323,7 @@ async def _stop(group: list[_Service]) -> None:
 
 
 async def _remove_pods(node: _Service) -> None:
+    """Remove the pods of a stopped node agent, which would otherwise outlive the cluster."""
     from pybernetes.services.nodeagent.config import Config
     from pybernetes.services.nodeagent.node.runtimes import cleanup
 

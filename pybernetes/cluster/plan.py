@@ -2,6 +2,10 @@
 
 The supervisor starts what `processes` returns. A listener is a name for one port of a process, such
 as store-1-peer; `spec.ports` has the port that was allocated for it.
+
+`spec.machine` is this machine's name in a multi-machine cluster, and otherwise empty. There, a
+machine runs no control plane if it is a `worker`, or is `fenced_by` one that has replaced the store
+from a backup. `spec.unless_patched` drops a flag that the user's kind config sets itself.
 """
 
 from collections.abc import Iterator
@@ -58,9 +62,7 @@ NETWORK_FLAG = "--rootless-network"
 """The flag of the services that use the NETWORK process."""
 
 HANDOVER_SOCKET = "proxy.sock"
-"""The socket in the run directory over which the proxy hands its listening sockets to its
-successor.
-"""
+"""The socket in the run directory over which a proxy hands its listeners to its successor."""
 
 MACHINE = "machine"
 """The agent on each machine of a multi-machine cluster."""
@@ -68,6 +70,7 @@ MACHINES_NAME = "machines.pybernetes.internal"
 """A DNS name that only the Machines service's certificate has."""
 MACHINE_USER = "pybernetes:machine"
 
+# The names of two client certificates for the store.
 STORE_CLIENT = "apiserver-etcd-client"
 STORE_PROBE = "healthcheck-client"
 TOLERATION_S = 5
@@ -418,9 +421,7 @@ def _release_flags(spec: ClusterSpec) -> Iterator[str]:
 
 
 def _component(spec: ClusterSpec, name: str, *own_flags: str) -> Process:
-    """Return a service that is a client of the API server, with the flags that all of those
-    have.
-    """
+    """Return the process of a client of the API server, with the flags that all such have."""
     # Machines may share a host name and a loopback port, so leader election needs another identity.
     is_replica = spec.machine and name in ("scheduler", "controller")
     flags = (

@@ -65,6 +65,7 @@ class Supervised:
         """Count one liveness check. `is_held` says that a user has stopped the process."""
         self.is_paused = is_held or _STOPPED_BY_DEBUGGER in thread_states
         self.silent_checks = 0 if self.is_paused else self.silent_checks + 1
+        # One silent check is normal: it is the first after each heartbeat.
         is_idle = self.silent_checks > 1 and not thread_states & _BUSY_STATES
         self.idle_checks = self.idle_checks + 1 if is_idle else 0
 
@@ -82,4 +83,4 @@ class Supervised:
         else:
             self.delay_s = min(max(BACKOFF_FIRST_S, self.delay_s * 2), BACKOFF_MAX_S)
         self.has_served = False
-        self.heartbeat()
+        self.heartbeat()  # resets the counters for the next run

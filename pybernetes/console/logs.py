@@ -23,6 +23,7 @@ from .mirror import Selection
 TAIL_LINES = 1000
 MESSAGE_LINES_MAX = 2000
 FULL_CHUNK_BYTES = 64 << 10
+"""A chunk of at least this size is "full": it suggests that more data was already waiting."""
 FULL_CHUNKS_MAX = 12
 """After this many full chunks in a row, the page has fallen behind, and skips to the end."""
 RETRY_S = 2.0
@@ -35,19 +36,23 @@ async def logs(cluster: Cluster, params: Logs) -> AsyncGenerator[Json, None]:
     kind, path = await cluster.locate(ref, "log")
     log = _Log(cluster, params, path)
     last_read: Run | None = None
+    # The mirror is a watched copy of the pod. Each round reads the log to its end, and then waits
+    # for the pod to change.
     with cluster.mirrors.private(Selection(kind, ref.namespace, ref.name), Objects()) as mirror:
         while True:
             run = log.run_of((await mirror.current()).only())
             version = mirror.changes.version
             message = "" if params.previous else run.message
+            # If the log of a running container ends, the connection broke, and no pod change will
+            # follow.
             should_retry = run.is_running and not params.previous
             if not run.has_log:
                 message = run.message
             elif run != last_read or should_retry:
                 try:
-                    async with aclosing(log.read(run)) as values:
-                        async for value in values:
-                            yield value
+                    async with aclosing(log.read(run)) as updates:
+                        async for update in updates:
+                            yield update
                     last_read = run
                 except Forbidden:
                     raise
@@ -64,6 +69,7 @@ class _Log:
 
     def __init__(self, cluster: Cluster, params: Logs, path: str) -> None:
         self.message: str | None = None
+        """The message that the page shows; None before the first update."""
         self._cluster = cluster
         self._params = params
         self._path = path
@@ -102,7 +108,7 @@ class _Log:
             self._needs_reset = is_new
         query |= {"tailLines": str(TAIL_LINES), "follow": str(not self._params.previous).lower()}
         if self._needs_reset or self.message:
-            yield self.make_update([], "")
+            yield self.make_update([], "")  # clear the former run's lines, or the old message
         while True:
             async with aclosing(self._read_batches(query)) as batches:
                 is_first = True
@@ -110,7 +116,7 @@ class _Log:
                     if lines is None:  # reconnect, which starts again near the end
                         self.message = SKIPPED
                         break
-                    self._needs_reset = is_first
+                    self._needs_reset = is_first  # each connection sends the tail again
                     is_first = False
                     is_truncated = len(lines) > MESSAGE_LINES_MAX
                     message = SKIPPED if is_truncated else self.message or ""

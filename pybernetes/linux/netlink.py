@@ -1,8 +1,15 @@
 """A netlink client for IPv4 links, addresses and routes.
 
 Covers only the rtnetlink subset that the node agent and the proxy need; a full library would cost
-each process 80 ms and 10 MiB. All calls block, for microseconds. Source: linux/netlink.h,
-rtnetlink.h, if_link.h, if_addr.h, veth.h, and rtnetlink(7).
+each process 80 ms and 10 MiB. All calls block, for microseconds.
+
+A message has a netlink header (NLMSGHDR), a fixed header for a link, an address or a route, and
+then attributes, each with its length, type and value. A link is a network interface.
+
+A route may have an `owner`: a number by which its creator finds it again after a crash. It is
+stored as the route's metric (RTA_PRIORITY), and 0 means no owner.
+
+Source: linux/netlink.h, rtnetlink.h, if_link.h, if_addr.h, veth.h, and rtnetlink(7).
 """
 
 import errno
@@ -292,17 +299,14 @@ class Netlink:
             if (table, protocol, kind) == (_table(owner), RTPROT_OURS, RTN_UNICAST):
                 attributes = attributes_in(response[RTMSG.size :])
                 if number_in(attributes, RTA_PRIORITY) == owner:
-                    link = attributes[RTA_OIF] if flags & RTNH_F_ONLINK else b""
+                    link = number_in(attributes, RTA_OIF) if flags & RTNH_F_ONLINK else 0
                     network = IPv4Network((attributes[RTA_DST], prefix))
                     gateway = IPv4Address(attributes[RTA_GATEWAY])
-                    route_table[network] = NextHop(gateway, int.from_bytes(link, sys.byteorder))
+                    route_table[network] = NextHop(gateway, link)
         return route_table
 
     def own_network(self, network: IPv4Network, owner: int = 0) -> None:
-        """Add a local route, so that every address of a network belongs to this host. Idempotent.
-
-        `owner` is stored as the route's metric, so that its creator can find it after a crash.
-        """
+        """Add a local route, which makes all addresses of a network this host's. Idempotent."""
         flags = NLM_F_CREATE | NLM_F_REPLACE
         self.change(RTM_NEWROUTE, flags, self._local_route(network, owner))
 
@@ -317,9 +321,9 @@ class Netlink:
             _, prefix, _, _, table, protocol, _, kind, _ = RTMSG.unpack_from(response)
             if (table, kind) == (RT_TABLE_LOCAL, RTN_LOCAL):
                 attributes = attributes_in(response[RTMSG.size :])
-                metric = attributes.get(RTA_PRIORITY, b"") if protocol == RTPROT_OURS else b""
+                owner = number_in(attributes, RTA_PRIORITY) if protocol == RTPROT_OURS else 0
                 network = IPv4Network((attributes.get(RTA_DST, 0), prefix))
-                networks.append((network, int.from_bytes(metric, sys.byteorder)))
+                networks.append((network, owner))
         return networks
 
     def specific_routes(self) -> list[Route]:

@@ -155,6 +155,7 @@ def _passes_as_canonical(text: str) -> bool:
     _, whole, fraction, suffix = _split(text)
     if suffix in _BINARY:
         digits_max = _binary_digits_max(suffix)
+        # A mantissa that 8 does not divide is no multiple of 1024, so no larger suffix fits.
         return not fraction and len(whole) <= digits_max and int(whole or 0) % 8 != 0
     exponent = _decimal_exponent(suffix)
     digits = whole + fraction

@@ -47,7 +47,7 @@ class Background:
     def close(self) -> None:
         """Stop the thread. All submitted coroutines must have finished."""
         self.run(self._loop.shutdown_asyncgens())
-        self.run(_shutdown_executor(self._loop))
+        self.run(self._loop.shutdown_default_executor())
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join(CLOSE_S)
 
@@ -70,7 +70,3 @@ async def run_while_alive(work: Coroutine[Any, Any, T], life: "asyncio.Task[None
             await asyncio.wait((task,))
     life.result()  # raises the error with which the cluster has crashed
     raise ClusterError("this cluster has been closed")
-
-
-def _shutdown_executor(loop: asyncio.AbstractEventLoop) -> Coroutine[Any, Any, None]:
-    return loop.shutdown_default_executor()

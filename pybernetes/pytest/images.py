@@ -1,6 +1,8 @@
 """`pyb.build` and `pyb.load`: they give a test's cluster an image, without a registry.
 
-pyb.py turns both functions into methods, which is why their first parameter is `self`.
+`pyb` is the pytest fixture. pyb.py turns both functions into its methods, which is why their first
+parameter is `self`. `cluster.container` is set for a cluster that runs in Docker, and `faults.run`
+runs the `pybernetes` command.
 """
 
 import asyncio
@@ -93,6 +95,7 @@ def _default_tag(context: str, arguments: tuple[str, ...]) -> str:
 
 
 def _require_images(cluster: Any, verb: str) -> None:
+    """Raise ValueError unless the cluster's nodes run images that this machine can give them."""
     if cluster.container:
         return
     if cluster.spec is None:

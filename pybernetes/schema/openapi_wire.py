@@ -29,10 +29,12 @@ MEDIA_TYPES: Final = {
 
 _EXTENSION: Final = "x-"
 _EXTENSIONS: Final = frozenset(("vendor_extension", "specification_extension"))
+"""The names of the field that takes a message's `x-` keys, in v2 and in v3."""
 _LISTS_OF_NAMED: Final = frozenset(
     ("additional_properties", "path", "response_code", "response_or_reference")
 )
-_IN_LISTS: Final = frozenset(("TypeItem", "ItemsItem", "StringArray"))
+"""A message whose only field has one of these names is a map: a list of names and values."""
+_LIST_WRAPPERS: Final = frozenset(("TypeItem", "ItemsItem", "StringArray"))
 """Messages that wrap a list, used where JSON allows one value or several."""
 
 
@@ -85,23 +87,23 @@ def _fill(message: Any, tree: Any) -> None:
     if descriptor.name == "Any":
         message.yaml = orjson.dumps(tree).decode()
     elif descriptor.oneofs:
-        _put(message, _choice(descriptor, tree), tree)
-    elif descriptor.name in _IN_LISTS:
-        _put(message, descriptor.fields[0].name, tree if isinstance(tree, list) else [tree])
+        _set_field(message, _oneof_field(descriptor, tree), tree)
+    elif descriptor.name in _LIST_WRAPPERS:
+        _set_field(message, descriptor.fields[0].name, tree if isinstance(tree, list) else [tree])
     elif _is_map(descriptor):
         entries = getattr(message, descriptor.fields[0].name)
         for name, value in tree.items():
             _add_named(entries, name, value)
     else:
-        names = _names(descriptor)
+        names = _fields_by_json_key(descriptor)
         for key, value in tree.items():
             if key.startswith(_EXTENSION):
                 _add_named(getattr(message, names[_EXTENSION]), key, value)
             else:
-                _put(message, names[key], value)
+                _set_field(message, names[key], value)
 
 
-def _choice(descriptor: Any, tree: Any) -> str:
+def _oneof_field(descriptor: Any, tree: Any) -> str:
     """Return the oneof field that a value belongs in."""
     if descriptor.name in _CHOICES:
         return _CHOICES[descriptor.name](tree)
@@ -124,7 +126,8 @@ def _add_named(entries: Any, name: str, value: Any) -> None:
     _fill(entry.value, value)
 
 
-def _put(message: Any, name: str, value: Any) -> None:
+def _set_field(message: Any, name: str, value: Any) -> None:
+    """Write a JSON value into one field of a message: a scalar, a list or another message."""
     field = message.DESCRIPTOR.fields_by_name[name]
     if name == "default" and isinstance(value, (dict, list)):
         return  # gnostic has no message for it
@@ -133,18 +136,18 @@ def _put(message: Any, name: str, value: Any) -> None:
             getattr(message, name).extend(value)
         else:
             setattr(message, name, value)
-    elif isinstance(value, list) and field.message_type.name not in _IN_LISTS:
+    elif isinstance(value, list) and field.message_type.name not in _LIST_WRAPPERS:
         entries = getattr(message, name)
         for item in value:
             _fill(entries.add(), item)
     else:
         target = getattr(message, name)
-        target.SetInParent()
+        target.SetInParent()  # so that an empty object is encoded too
         _fill(target, value)
 
 
 @cache
-def _names(descriptor: Any) -> Mapping[str, str]:
+def _fields_by_json_key(descriptor: Any) -> Mapping[str, str]:
     """Return the fields of a message by their keys in JSON."""
     names: dict[str, str] = {}
     for field in descriptor.fields:

@@ -41,7 +41,7 @@ class File:
 
     @property
     def code(self) -> str:
-        """The lines that do the same in a normal test."""
+        """The Python lines that do the same with the pytest fixture `pyb`, to reproduce a bug."""
         path = _quote(str(self.path))
         if not self.is_deletion:
             return f"pyb.apply({path}, force=True)"
@@ -75,7 +75,8 @@ def _read_setup(directory: Path) -> list[File]:
     paths: list[Path] = []
     for entry in entries:
         paths += _sorted_entries(entry) if entry.is_dir() else [entry]
-    # A kustomization or chart is read first: its error advises --deploy, unlike that of a patch.
+    # Reading a kustomization or a chart fails with the advice to use --deploy. Try those first,
+    # since the patches and templates next to them would fail with less helpful errors.
     for path in paths:
         if path.name in manifests.TEMPLATES:
             _read_file(path)
@@ -90,7 +91,7 @@ def _sorted_entries(directory: Path) -> list[Path]:
     """Return the manifests and subdirectories by name, with 9 before 10."""
 
     def order(path: Path) -> list[str | int]:
-        parts = re.split("([0-9]+)", path.name)
+        parts = re.split("([0-9]+)", path.name)  # text and digits alternate
         return [int(part) if index % 2 else part for index, part in enumerate(parts)]
 
     visible = sorted(entry for entry in directory.iterdir() if not entry.name.startswith("."))

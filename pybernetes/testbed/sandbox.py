@@ -1,9 +1,13 @@
 """Gives an operator under test a pod's files and its own ports, with Linux namespaces.
 
-Each process of the operator gets new mount and network namespaces from isolated_reaper.py. That
-network has only a loopback interface, so the script passes sockets of it to this process, over a
-Unix socket (the channel). Connections are relayed through those: outwards to the fault proxy, which
-stands for the API server, and inwards to the operator's webhooks.
+Each process of the operator is started by the script isolated_reaper.py (the "reaper"), which gives
+it new mount and network namespaces. That network has only a loopback interface. To get in and out,
+the reaper creates sockets there, and passes them to this process over a Unix socket (the channel):
+
+- Outwards: at its start, it sends one listener for each port of the API server. Their connections
+  are relayed to the fault proxy, which sits in front of the API server and injects faults.
+- Inwards: for each byte that it receives, it sends an unconnected socket, with which this process
+  connects to one of the operator's ports, such as that of a webhook.
 """
 
 import asyncio
@@ -38,7 +42,10 @@ Connect = Callable[[], Awaitable[socket.socket]]
 
 
 def host_path(directory: Path, path: str) -> Path:
-    """Return where to write the file that the sandbox of a directory shows at a path."""
+    """Return the host path of the file that the operator sees at `path`.
+
+    `directory` is the sandbox's directory.
+    """
     return directory / "files" / os.path.realpath(os.path.join("/", path)).lstrip("/")
 
 
@@ -162,7 +169,7 @@ class Sandbox:
         async with self._channel_lock:
             if self._channel is None:
                 raise ConnectionRefusedError
-            self._channel.send(b".")
+            self._channel.send(b".")  # ask the reaper for a socket
             sock = await _receive_socket(self._channel)
         return await connect_or_close(sock, LOOPBACK, port)
 

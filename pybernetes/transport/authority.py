@@ -45,8 +45,11 @@ class AuthorityRepair:
 
     def __init__(self) -> None:
         self._buffer = b""
+        """The start of a frame that cannot be examined until more of it has arrived."""
         self._skip_bytes = PREFACE_BYTES
+        """How many of the next bytes pass unchanged: the preface, or a frame of no interest."""
         self._is_needed = False
+        """Whether a request of this connection has needed a repair."""
         self.is_over = False
         """No more repairs are needed, so the filter can be bypassed."""
 
@@ -81,6 +84,7 @@ class AuthorityRepair:
         return b"".join(ready)
 
     def _repair(self, frame: bytes) -> bytes:
+        """Repair a HEADERS frame. If the first one needs no repair, the filter is finished."""
         repaired = _repair_frame(frame)
         if repaired != frame:
             self._is_needed = True
@@ -161,7 +165,7 @@ def _without_slashes(value: bytes, *, is_huffman: bool) -> bytes:
         length, code = symbol
         remaining_bits -= length
         if code == SLASH:  # codes of different lengths have different values
-            bits ^= (SLASH ^ DASH) << remaining_bits
+            bits ^= (SLASH ^ DASH) << remaining_bits  # flip the bits in which the two differ
     return bits.to_bytes(len(value), "big")
 
 

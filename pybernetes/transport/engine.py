@@ -104,17 +104,22 @@ class Http2Connection(asyncio.Protocol):
         self.is_open = False
         self._transport = CLOSED
         self._is_receiving = False
+        """Whether `data_received` is running, which flushes at its end anyway."""
         self._is_scheduled = False
+        """Whether a call of `flush` is scheduled."""
         self._is_write_paused = False
         self._has_received = False
         """Whether any bytes have arrived in the current keepalive period."""
         self._has_settings = False
+        """Whether the peer's SETTINGS have arrived, which completes the handshake."""
         self._is_ping_pending = False
         self._controls = 0.0
         """A leaky bucket of the peer's PING and SETTINGS frames, as of `_controls_at`."""
         self._controls_at = 0.0
         self._stalled_s = 0.0
+        """How long writing has been paused, counted in whole keepalive periods."""
         self._is_suspected = False
+        """Whether `on_ping_overdue` was called for the pending ping."""
         self._timer: asyncio.TimerHandle | None = None
 
     # --- hooks for subclasses ---
@@ -296,9 +301,10 @@ class Http2Connection(asyncio.Protocol):
             self._count_control()
 
     def _count_control(self) -> None:
+        """Count a PING or SETTINGS frame, and close the connection if the peer sends too many."""
         now = self.loop.time()
-        earlier = self._controls - (now - self._controls_at) * self.limits.control_per_s
-        self._controls = max(0.0, earlier) + 1.0
+        level_after_leak = self._controls - (now - self._controls_at) * self.limits.control_per_s
+        self._controls = max(0.0, level_after_leak) + 1.0
         self._controls_at = now
         if self._controls > self.limits.control_burst:
             self.goaway(ErrorCode.ENHANCE_YOUR_CALM)

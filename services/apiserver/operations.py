@@ -1,7 +1,8 @@
 """The verbs of the API on any resource and subresource, for REST and gRPC alike.
 
 A request arrives here after authorization. This module decodes its body and dispatches it, mostly
-to `reading/` or `writing/`.
+to `reading/` or `writing/`. A `Target` is what the request addresses: the resource type (`served`),
+namespace, name and subresource, along with the requesting user.
 """
 
 from collections.abc import Callable, Sequence
@@ -104,13 +105,18 @@ class Operations:
         return resource_type or self.resources.find(group, version, plural)
 
     async def non_empty_in(self, namespace: str) -> Sequence[ResourceType]:
-        """Return the resources with objects in a namespace, and APIServices if one is remote."""
+        """Return the resources that have objects in a namespace.
+
+        The objects of aggregated APIs are not known here. If there is such an API, the result also
+        has the resource `apiservices`, as a sign that it may be incomplete.
+        """
         api_services = self.resources.find("apiregistration.k8s.io", "v1", "apiservices")
         # a consistent list brings all caches up to date, and with them the served CRDs
         registered = await self._reader.list(api_services, Selection(), ListOptions())
         non_empty = [
             served for served in self.resources.all() if self._reader.has_any(served, namespace)
         ]
+        # An APIService is aggregated if it has `spec.service`.
         is_aggregated = any(b'"service"' in entry.raw for entry in registered.items)
         return [*non_empty, api_services] if is_aggregated else non_empty
 
@@ -303,6 +309,7 @@ class Operations:
         await self._pacing.wait(target.served.resource)
         options = self.delete_options(body, overrides, media_type)
         dry_run = dry_run or bool(options.get("dryRun"))
+        # Kubernetes before 1.37 has no dry run of an unsafe deletion (that of a corrupt object).
         refuse_dry_run = dry_run and self.resources.release.disables("1.37")
         if deletion.is_unsafe(options, refuse_dry_run=refuse_dry_run):
             status = await self._unsafe.delete(
@@ -333,7 +340,7 @@ class Operations:
         deletion.is_unsafe(options, is_collection=True)  # raises Invalid if so
         selected = self._selection(target, selectors)
         list_result = await self._reader.list(target.served, selected, ListOptions())
-        entries = list_result.items  # one iterator, which all tasks share
+        entries = list_result.items  # each access returns a new iterator; the tasks share this one
 
         async def delete_remaining() -> None:
             for entry in entries:
@@ -350,7 +357,7 @@ class Operations:
 
         try:
             async with TaskGroup() as tasks:
-                for _ in islice(list_result.items, DELETES_MAX):
+                for _ in islice(list_result.items, DELETES_MAX):  # no more tasks than objects
                     tasks.create_task(delete_remaining())
         except* ApiError as failures:
             failure = failures.exceptions[0]

@@ -1,6 +1,9 @@
 """The CEL strings library: `'a,b'.split(',')`, `name.lowerAscii()`, `strings.quote(name)`.
 
-Positions count characters. Source: cel-go, ext/strings.go, version 2.
+Positions count characters. Each function has a cost that is charged when it runs, and an estimate:
+its worst-case cost and result length, from the `least` and `most` lengths of its arguments.
+
+Source: cel-go, ext/strings.go, version 2.
 """
 
 import string
@@ -122,7 +125,7 @@ def quote(text: str) -> str:
     return '"' + text.translate(_QUOTED) + '"'
 
 
-def _estimated_replacing(text: Argument, old: Argument, new: Argument, *_: Argument) -> Estimate:
+def _estimate_replace(text: Argument, old: Argument, new: Argument, *_: Argument) -> Estimate:
     size = text.size.most
     old_length_min = old.size.least
     new_length_max = new.size.most
@@ -131,18 +134,19 @@ def _estimated_replacing(text: Argument, old: Argument, new: Argument, *_: Argum
     elif new_length_max <= old_length_min:
         longest = size
     else:
-        longest = -(-size // old_length_min) * new_length_max
+        matches_max = -(-size // old_length_min)  # rounded up
+        longest = matches_max * new_length_max
     return Estimate(text.size.times(2 * TRAVERSAL), Size(0, bounded(longest)))
 
 
-def _estimated_splitting(text: Argument, _separator: Argument, *limit: Argument) -> Estimate:
+def _estimate_split(text: Argument, _separator: Argument, *limit: Argument) -> Estimate:
     most = text.size.most
     if limit and limit[0].literal is not None:
         most = limit[0].literal if limit[0].literal >= 0 else UNBOUNDED
     return Estimate(text.size.times(2 * TRAVERSAL), Size(0, most))
 
 
-def _estimated_joining(parts: Argument, *separator: Argument) -> Estimate:
+def _estimate_join(parts: Argument, *separator: Argument) -> Estimate:
     count = parts.size.most
     item = parts.item
     length = count * item.size.most if item is not None else 0
@@ -151,7 +155,7 @@ def _estimated_joining(parts: Argument, *separator: Argument) -> Estimate:
     return Estimate(size.times(TRAVERSAL), size)
 
 
-def _estimated_quoting(text: Argument) -> Estimate:
+def _estimate_quote(text: Argument) -> Estimate:
     size = Size(text.size.least + 2, bounded(text.size.most * 2 + 2))
     return Estimate(text.size.times(TRAVERSAL), size)
 
@@ -163,7 +167,10 @@ def _member(
     costs: tuple[Callable[..., int], Callable[..., Estimate]] | None,
     *signatures: tuple[CelType, ...],
 ) -> tuple[Overload, ...]:
-    """Return a member function's overloads. `costs` is its cost and estimate; None costs 1."""
+    """Return one overload of a method for each signature, whose first type is the receiver's.
+
+    `costs` has the functions for its cost and for its estimate. With None, a call costs 1.
+    """
     cost, estimate = costs or (1, None)
     return tuple(
         Overload(name, signature, result, function, member=True, cost=cost, estimate=estimate)
@@ -191,7 +198,7 @@ STRINGS: Final = Library(
             "replace",
             replace,
             STRING,
-            (costs.copy_cost, _estimated_replacing),
+            (costs.copy_cost, _estimate_replace),
             _THREE_STRINGS,
             (*_THREE_STRINGS, INT),
         ),
@@ -199,7 +206,7 @@ STRINGS: Final = Library(
             "split",
             split,
             _TEXTS,
-            (costs.copy_cost, _estimated_splitting),
+            (costs.copy_cost, _estimate_split),
             _TWO_STRINGS,
             (*_TWO_STRINGS, INT),
         ),
@@ -207,7 +214,7 @@ STRINGS: Final = Library(
             "join",
             join,
             STRING,
-            (costs.write_cost, _estimated_joining),
+            (costs.write_cost, _estimate_join),
             (_TEXTS,),
             (_TEXTS, STRING),
         ),
@@ -224,7 +231,7 @@ STRINGS: Final = Library(
             STRING,
             quote,
             cost=costs.read_cost,
-            estimate=_estimated_quoting,
+            estimate=_estimate_quote,
         ),
     )
 )

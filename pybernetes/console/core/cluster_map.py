@@ -55,68 +55,70 @@ def cluster_map(model: Model, namespace: str, search: str, findings: Sequence[Fi
     """Return a `ClusterMap` of static/protocol.d.ts, in O(workloads + Services + nodes)."""
     cards = Cards(model, findings)
     roots = {workload.key: workload for workload in model.workloads.roots(namespace)}
-    workloads = {key: cards.of_workload(workload) for key, workload in roots.items()}
+    workload_states = {key: cards.of_workload(workload) for key, workload in roots.items()}
     service_by_key = {
         Key.of(service): service for service in model.snapshot.list(Service, namespace)
     }
-    services: dict[Key, State] = {}
-    backends: Links = {}
+    service_states: dict[Key, State] = {}
+    service_workloads: Links = {}
     for key, service in service_by_key.items():
         selected = cards.backends(service)
-        services[key] = cards.of_service(service, selected)
-        backends[key] = [workload.key for workload in selected]
-    routes: dict[Key, State] = {}
-    targets: Links = {}
+        service_states[key] = cards.of_service(service, selected)
+        service_workloads[key] = [workload.key for workload in selected]
+    route_states: dict[Key, State] = {}
+    route_services: Links = {}
     for key, route in model.routes.items():
         if namespace in ("", key.namespace):
-            routes[key] = cards.state(key, route.summary.state)
+            route_states[key] = cards.state(key, route.summary.state)
             service_keys = (
                 Key(name, service_namespace, "Service", "")
                 for service_namespace, name in route.services
             )
-            targets[key] = [target for target in service_keys if target in services]
+            route_services[key] = [target for target in service_keys if target in service_states]
     if words := search.lower().split():
-        matches = _search(words, targets, backends, workloads)
-        routes = {key: state for key, state in routes.items() if key in matches}
-        services = {key: state for key, state in services.items() if key in matches}
-        workloads = {key: state for key, state in workloads.items() if key in matches}
-    shown_workloads = _choose_cards(workloads, links={}, card_indexes={})
-    shown_services = _choose_cards(services, backends, shown_workloads)
-    shown_routes = _choose_cards(routes, targets, shown_services)
+        matches = _search(words, route_services, service_workloads, workload_states)
+        route_states = {key: state for key, state in route_states.items() if key in matches}
+        service_states = {key: state for key, state in service_states.items() if key in matches}
+        workload_states = {key: state for key, state in workload_states.items() if key in matches}
+    shown_workloads = _choose_cards(workload_states, links={}, card_indexes={})
+    shown_services = _choose_cards(service_states, service_workloads, shown_workloads)
+    shown_routes = _choose_cards(route_states, route_services, shown_services)
     pods_per_workload = min(PODS_MAX, PODS_TOTAL_MAX // max(1, len(shown_workloads)))
     return {
         "routes": [
             cards.card(key, model.routes[key].summary)
-            | _link_field(targets[key], shown_services)
+            | _link_field(route_services[key], shown_services)
             | {"urls": urls.of(model.snapshot, model.routes[key].obj)}
             for key in shown_routes
         ],
         "services": [
-            cards.card(key, Summary(services[key], states.of_object(service_by_key[key]).detail))
-            | _link_field(backends[key], shown_workloads)
+            cards.card(
+                key, Summary(service_states[key], states.of_object(service_by_key[key]).detail)
+            )
+            | _link_field(service_workloads[key], shown_workloads)
             for key in shown_services
         ],
         "workloads": [
             _workload_card(cards, roots[key], pods_per_workload) for key in shown_workloads
         ],
-        "moreRoutes": len(routes) - len(shown_routes),
-        "moreServices": len(services) - len(shown_services),
-        "moreWorkloads": len(workloads) - len(shown_workloads),
+        "moreRoutes": len(route_states) - len(shown_routes),
+        "moreServices": len(service_states) - len(shown_services),
+        "moreWorkloads": len(workload_states) - len(shown_workloads),
         "nodes": model.nodes.rows(),
         "unreadable": [name for name in model.unreadable(namespace) if name in MAPPED_RESOURCES],
     }
 
 
 def _search(
-    words: list[str], targets: Links, backends: Links, workloads: Iterable[Key]
+    words: list[str], route_services: Links, service_workloads: Links, workloads: Iterable[Key]
 ) -> set[Key]:
     """Return the objects on the paths from route to workload whose names have all the words."""
     # A Service or a route without targets is a path by itself.
     from_service: dict[Key, list[tuple[Key, ...]]] = {}
-    for service, selected in backends.items():
+    for service, selected in service_workloads.items():
         from_service[service] = [(service, workload) for workload in selected] or [(service,)]
     paths = [*((key,) for key in workloads), *chain.from_iterable(from_service.values())]
-    for route, services in targets.items():
+    for route, services in route_services.items():
         from_route = [(route, *rest) for service in services for rest in from_service[service]]
         paths += from_route or [(route,)]
     matches: set[Key] = set()
@@ -139,7 +141,8 @@ def _choose_cards(
     def priority(key: Key) -> tuple[bool, bool, int, Key]:
         rank = RANK[states[key]]
         is_linked = key in links and any(target in card_indexes for target in links[key])
-        return rank > RANK["warning"], not is_linked, rank, key
+        is_healthy = rank > RANK["warning"]  # the worst state has the lowest rank
+        return is_healthy, not is_linked, rank, key
 
     top_keys = heapq.nsmallest(CARDS_MAX, states, key=priority)
     return {key: index for index, key in enumerate(sorted(top_keys))}
@@ -151,6 +154,7 @@ def _link_field(keys: list[Key], card_indexes: Mapping[Key, int]) -> Json:
 
 
 def _workload_card(cards: Cards, workload: Workload, limit: int) -> Json:
+    """Return a workload's card with at most `limit` pods. A batch is a group of alike pods."""
     batches = list(workload.batches())
     pods: list[Json] = [
         {
@@ -171,21 +175,25 @@ def _workload_card(cards: Cards, workload: Workload, limit: int) -> Json:
 
 
 def _mark_stuck(cards: Cards, namespace: str, pods: list[Json]) -> None:
-    """Apply a finding's severity to its pod and to starting pods with equal status."""
-    stuck: dict[str, State] = {}
+    """Give the pods that the diagnosis has a finding about the severity of that finding.
+
+    If such a pod seemed to be only starting ("busy"), all busy pods with the same status text, such
+    as ContainerCreating, are taken to be stuck as well.
+    """
+    state_by_stuck_status: dict[str, State] = {}
     for pod in pods:
         state = cards.state(Key(pod["name"], namespace, "Pod", ""), pod["state"])
         if pod["state"] == "busy" and state != "busy":
-            stuck[pod["status"]] = state
+            state_by_stuck_status[pod["status"]] = state
         pod["state"] = state
     for pod in pods:
         if pod["state"] == "busy":
-            pod["state"] = stuck.get(pod["status"], "busy")
+            pod["state"] = state_by_stuck_status.get(pod["status"], "busy")
 
 
 def _sample_pods(batches: list[Batch], limit: int) -> Iterator[tuple[Batch, Pod]]:
     """Yield the pods to show: first those that are not ok, then a share of each revision's."""
-    remaining = sum(len(batch.pods) for batch in batches if batch.state == "ok")
+    ok_pods_left = sum(len(batch.pods) for batch in batches if batch.state == "ok")
 
     def priority(batch: Batch) -> tuple[bool, int, bool]:
         return batch.state == "ok", RANK[batch.state], batch.is_outdated
@@ -193,8 +201,8 @@ def _sample_pods(batches: list[Batch], limit: int) -> Iterator[tuple[Batch, Pod]
     for batch in sorted(batches, key=priority):
         count = min(limit, len(batch.pods))
         if batch.state == "ok":
-            count = min(count, round(limit * len(batch.pods) / remaining))
-            remaining -= len(batch.pods)
+            count = min(count, round(limit * len(batch.pods) / ok_pods_left))
+            ok_pods_left -= len(batch.pods)
         limit -= count
         for pod in islice(batch.pods.values(), count):
             yield batch, pod

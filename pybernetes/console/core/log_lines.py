@@ -59,12 +59,13 @@ def latest_run(pod: Json | None, container: str) -> Run:
     statuses = (status for key in _STATUSES for status in pod.get("status", {}).get(key) or ())
     status: Json = next((status for status in statuses if status["name"] == container), {})
     state = status.get("state") or {}
-    last = status.get("lastState") or {}
+    last_state = status.get("lastState") or {}
     is_running = "running" in state
-    terminated = None if is_running else state.get("terminated") or last.get("terminated")
+    terminated = None if is_running else state.get("terminated") or last_state.get("terminated")
     message = ""
     if terminated:
         message = f"The container exited with code {terminated.get('exitCode', 0)}"
+        # If it waits to restart, that reason (CrashLoopBackOff) is shown instead of the exit's.
         reason = state.get("waiting", terminated).get("reason")
         message += f" ({reason})." if reason else "."
     elif not is_running:

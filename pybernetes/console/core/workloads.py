@@ -122,9 +122,7 @@ class Workloads:
     def __init__(self) -> None:
         self._all: dict[Key, Workload] = {}
         self._labelled: dict[tuple[str, str, str], Counter[Workload]] = {}
-        """For each namespace, label and value: how many pods and templates of a workload have
-        it.
-        """
+        """By namespace, label and value: how many pods and templates of each workload have it."""
 
     def get(self, key: Key) -> Workload | None:
         """Return one workload, which may have a parent."""

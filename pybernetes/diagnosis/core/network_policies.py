@@ -90,9 +90,14 @@ def check_ingress_backend(inquiry: Inquiry, service: Service, port: ServicePort)
     has_gateway_namespace = inquiry.snapshot.get(Namespace, "", GATEWAY.namespace) is not None
 
     def may_admit(rule: Rule) -> bool:
+        """Whether a rule gets the benefit of the doubt.
+
+        Its ipBlock may match outside clients, or it needs namespace labels that were not read.
+        """
         return bool(rule.networks) or (needs_namespace_labels(rule) and not has_gateway_namespace)
 
     cause = _find_denial(inquiry, service, [port], may_admit)
+    # A policy that blocks all clients is reported by `check_service` instead.
     if cause and not any(check_service(inquiry, service)):
         policy = cause.root
         summary = f"{policy.title} blocks the Ingress controller from {Ref.of(service).title}."
@@ -123,7 +128,7 @@ def _find_denial(
         if pod.spec.host_network:
             return None
         if last_checked is not None and pod.metadata.labels == last_checked.metadata.labels:
-            continue
+            continue  # with the same labels, the same policies select it
         if (member := model.member(pod)) is None:
             continue
         last_checked = pod

@@ -1,5 +1,7 @@
-"""Finds the node agent's Warning events about one run of a container, from its start to its
-exit.
+"""Finds the node agent's Warning events about one run of a container.
+
+A run lasts from one start of the container to its exit. `pybernetes why` uses the events as
+evidence.
 """
 
 from datetime import datetime, timedelta

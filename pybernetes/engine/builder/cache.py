@@ -4,8 +4,9 @@
 - `images/`, `names/`: base images, as in a cluster's `Store`
 - `mounts/`: cache mounts (`cache_mounts.py`)
 
-These records keep no layer. The store removes the least recently used layers, as it does those of
-deleted clusters, and a record without its layer is a miss. So no crash can damage the cache.
+A step is a Dockerfile instruction that produces a layer. Its record only names that layer, and does
+not protect it: the store removes the least recently used layers, as it does those of deleted
+clusters. A record without its layer is simply a cache miss, so no crash can damage the cache.
 """
 
 import hashlib
@@ -64,7 +65,10 @@ def cache_key(*parts: object) -> str:
 
 
 def layer_kind(store: UnpackingStore) -> str:
-    """Return the part of a key that separates builds which keep owners in different ways."""
+    """Return the part of a cache key that says how the store's layers keep the owners of files.
+
+    A layer's name reflects that, so the name for an empty chain of layers is used.
+    """
     return store.layer_name(chain="")
 
 

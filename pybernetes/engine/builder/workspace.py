@@ -1,4 +1,4 @@
-"""What a build is asked for, and what all its steps share."""
+"""The inputs of one image build from a Dockerfile, and the resources that its steps share."""
 
 from collections.abc import Mapping
 from contextlib import ExitStack

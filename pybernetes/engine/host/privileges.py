@@ -1,4 +1,8 @@
-"""Checks this process's privileges: UID 0 in an unprivileged container is still rootless."""
+"""Checks what this process may do as root.
+
+UID 0 is not enough: in an unprivileged container, it lacks the capabilities. `is_inside` says that
+the process is root only in the user namespace of a rootless cluster.
+"""
 
 import os
 from functools import lru_cache
@@ -16,7 +20,7 @@ def is_root() -> bool:
 
 
 def is_host_root() -> bool:
-    """Return whether the cluster's user may mount and chown."""
+    """Return whether this process may mount and chown on the host, not only in a user namespace."""
     return not is_inside() and _is_root_with(SYS_ADMIN)
 
 

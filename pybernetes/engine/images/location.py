@@ -1,4 +1,9 @@
-"""Chooses the directory in which a user's clusters share the layers of their images."""
+"""Chooses the directory in which a user's clusters share the layers of their images.
+
+That directory is the store. It is in $PYBERNETES_IMAGE_STORE if that is set, and otherwise
+~/.local/share/pybernetes/images, provided that its file system is suitable. A cluster decides once:
+it either names the store in its file `shared`, or keeps its layers in its own `layers/`.
+"""
 
 import errno
 import os
@@ -32,10 +37,10 @@ The user may have put the cluster elsewhere because that disk is full.
 
 
 def configured() -> Path | None:
-    """Return the directory that the environment selects, which may not exist yet.
+    """Return the store that the environment selects, which may not exist yet; None for no sharing.
 
-    Each user has a subdirectory of VARIABLE, which sudo may pass on: layers record whiteouts and
-    owners differently for root. Raises OSError if VARIABLE is invalid.
+    Each user gets a subdirectory, named after the UID. sudo may pass VARIABLE on to root, whose
+    layers record whiteouts and owners differently. Raises OSError if VARIABLE is invalid.
     """
     value = os.path.expanduser(os.environ.get(VARIABLE, ""))
     if not value:
@@ -62,7 +67,8 @@ def for_new_cluster(cluster_directory: Path) -> Path | None:
     if directory is None or os.environ.get(VARIABLE):  # an explicit choice is always followed
         return directory
     parent = nearest_existing(directory)
-    if parent.stat().st_dev == nearest_existing(cluster_directory).stat().st_dev:
+    is_on_same_disk = parent.stat().st_dev == nearest_existing(cluster_directory).stat().st_dev
+    if is_on_same_disk:
         return directory if is_local(parent) else None
     if file_systems.type_of(parent) not in LAYER_FILE_SYSTEMS:
         return None

@@ -44,7 +44,11 @@ SHIM_OOM_SCORE = -999
 
 
 def run(directory: str, boot: str, client: socket.socket) -> None:
-    """Run the container in `directory` until it exits. Raises StartError, OSError."""
+    """Run the container in `directory` until it exits. Raises StartError, OSError.
+
+    `boot` identifies the host's current boot. `client` leads to the program that asked for the
+    container, and gets OK once it runs.
+    """
     spec = Spec.read(directory)
     os.umask(PRIVATE_UMASK)
     _lock_layers(spec)
@@ -103,6 +107,8 @@ def _fork_first_process(spec: Spec, pipes: Streams | None) -> tuple[int, socket.
 
 
 def _be_first_process(spec: Spec, pipes: Streams | None, shim: socket.socket) -> NoReturn:
+    """In the child: set up the container and exec its program, or send the error to the shim."""
+
     def open_streams() -> Streams:
         if not shim.recv(len(GO)):
             raise StartError("the shim has exited")
@@ -124,7 +130,10 @@ def _be_first_process(spec: Spec, pipes: Streams | None, shim: socket.socket) ->
 
 
 def _open_end_descriptor(spec: Spec, pid: int) -> int:
-    """Return a descriptor that becomes readable when the first process exits, or its build."""
+    """Return a descriptor that becomes readable when the container must end.
+
+    That is when its first process exits or, for a step of an image build, when the builder does.
+    """
     if not spec.builder:
         return exit_descriptor(pid)
     with select.epoll() as either:

@@ -28,9 +28,10 @@ REVISION_BUMP_MIN = 1_000_000
 
 
 def first_revision(backup_revision: int, now_s: float) -> int:
-    """Return a revision above all that clients have seen: the time in microseconds.
+    """Return the revision at which a restored store starts, above all that clients have seen.
 
-    A fixed bump would repeat revisions when an archive is restored twice, or after a later one.
+    That is normally the time in microseconds. Adding only a fixed number to the backup's revision
+    would repeat revisions when an archive is restored twice, or after a later one.
     """
     return max(backup_revision + REVISION_BUMP_MIN, int(now_s * 1e6))
 
@@ -38,11 +39,12 @@ def first_revision(backup_revision: int, now_s: float) -> int:
 @contextmanager
 def exclusive(data_dir: Path) -> Iterator[None]:
     """Lock a data directory against other restores and the systemd service. Raises ClusterError."""
-    wait = 0 if systemd.find(data_dir) else fcntl.LOCK_NB  # a starting service holds it briefly
+    # Wait for the lock only if there is a systemd service, which holds it briefly as it starts.
+    wait_flag = 0 if systemd.find(data_dir) else fcntl.LOCK_NB
     lock = os.open(data_dir, os.O_RDONLY | os.O_CLOEXEC)
     try:
         try:
-            fcntl.flock(lock, fcntl.LOCK_EX | wait)
+            fcntl.flock(lock, fcntl.LOCK_EX | wait_flag)
         except BlockingIOError:
             raise ClusterError(f"{data_dir}: another restore is running") from None
         yield
@@ -54,7 +56,7 @@ def stop_control_plane(spec: ClusterSpec) -> None:
     """Kill the supervisor and the control plane. Pods keep running, and `up` replaces the rest."""
     if (supervisor := run_dir.locked_by(spec.run)) is not None:
         launch.hand_over(spec, supervisor)
-        run_dir.end([supervisor], 0)  # on SIGTERM it would stop the pods
+        run_dir.end([supervisor], 0)  # no grace period: on SIGTERM it would stop the pods
     local.kill_control_plane(spec, plan.MACHINE)
 
 
@@ -93,7 +95,10 @@ def write_store(spec: ClusterSpec, backup: Backup) -> None:
 
 
 def finish(spec: ClusterSpec) -> None:
-    """Drop the former servers, sync the new files to disk, and allow the cluster to start."""
+    """Forget the addresses of the former servers, sync the files, and let the cluster start.
+
+    The progress file marks the data directory as half replaced, so it is removed last.
+    """
     for file in (spec.api_servers_file, local.servers_file(spec)):
         file.unlink(missing_ok=True)
     for directory, _, _ in os.walk(spec.pki):

@@ -37,7 +37,7 @@ def checks(
     outside: tuple[str, int] | None,
     host_fix: str,
 ) -> Iterator[Check]:
-    """Yield the checks.
+    """Yield the result of each check: first of the processes, then of a test pod's connections.
 
     `outside` is a host and port that a pod should reach. `host_fix` is the advice for a firewall or
     route that blocks pods; empty if none does.
@@ -45,13 +45,11 @@ def checks(
     supervisor = cluster_status["supervisor"]
     if problem := status.PROBLEMS.get(supervisor["state"]):
         severity = WARNING if supervisor["state"] == "outdated" else ERROR
-        pid = supervisor["pid"]
+        message = problem.format(pid=supervisor["pid"])
         fix = "pybernetes up"
         if supervisor["state"] == "unresponsive":
-            kill = f"{'sudo ' if pasting.is_sudo() else ''}kill -9 {pid}"
-            is_in_docker = str(spec.data_dir) == DATA  # the user's shell has other pids
-            fix = f"{'pybernetes down' if is_in_docker else kill} && {fix}"
-        yield Check("cluster", severity, problem.format(pid=pid), fix)
+            fix = f"{_stop_command(spec, supervisor['pid'])} && {fix}"
+        yield Check("cluster", severity, message, fix)
     elif missing := control.unready(spec, cluster_status):
         yield Check("cluster", ERROR, f"waiting for {', '.join(missing)}", SHOW_STATUS)
         return
@@ -67,9 +65,19 @@ def checks(
             yield check._replace(fix=pasting.with_kubectl(check.fix, kubectl))
 
 
+def _stop_command(spec: ClusterSpec, pid: int | None) -> str:
+    """Return the command with which the user can end an unresponsive supervisor."""
+    is_in_docker = str(spec.data_dir) == DATA
+    if is_in_docker:  # the container's PIDs mean nothing in the user's shell
+        return "pybernetes down"
+    return f"sudo kill -9 {pid}" if pasting.is_sudo() else f"kill -9 {pid}"
+
+
 def _check_from_pod(
     spec: ClusterSpec, extra_targets: Mapping[str, tuple[str, int]], host_fix: str
 ) -> Iterator[Check]:
+    """Run a test pod, and yield a check for its start and for each of the ACTIONS that it tries."""
+    # A rootless cluster has a pod network if its set-up has not failed, or ptrace emulates one.
     has_network = spec.has_rootless_network and (not failure(spec.run) or is_traced())
     has_dns = spec.privileged or has_network
     try:

@@ -1,4 +1,9 @@
-"""The checks that `pybernetes up` runs. They take a few milliseconds."""
+"""The quick checks of the host whose results `pybernetes up` prints. They take milliseconds.
+
+A `Restriction` is something that the host does not allow, with its cause and its fix. A cluster
+that is not `privileged` is rootless. Imports are local, so that a start loads only the checks that
+it needs.
+"""
 
 from collections.abc import Iterator
 
@@ -20,6 +25,7 @@ def notes(spec: ClusterSpec) -> Iterator[str]:
         *host_network.firewall_restrictions(spec),
         *host_network.route_restrictions(spec),
     ]
+    # A rootless cluster keeps the owners of files with the user's subordinate IDs (/etc/subuid).
     if lost := subordinate_data.restriction(spec):
         restrictions.append(lost._replace(fix=f"{lost.fix}; then {RESTART}"))
     elif not spec.privileged and spec.images == "always":
@@ -48,9 +54,9 @@ def rootless_note(spec: ClusterSpec) -> str:
     from pybernetes.linux.rootless_network import failure
 
     shared = "share the host's network and have no cluster DNS"
-    reason = failure(spec.run)
-    is_shared = bool(reason) or not spec.has_rootless_network
-    if is_shared:
+    network_failure = failure(spec.run)
+    shares_host_network = bool(network_failure) or not spec.has_rootless_network
+    if shares_host_network:
         from pybernetes.cluster.host_isolation import restart_restriction, with_restart
         from pybernetes.engine.host import restrictions
 
@@ -59,9 +65,9 @@ def rootless_note(spec: ClusterSpec) -> str:
             return _without_namespaces(spec, restriction, can_trace=restrictions.can_trace())
         if restriction := restart_restriction(spec):
             return f"Pods have no isolation, because {restriction}"
-    if reason:
-        return f"Pods {shared}: {reason}"
-    effects = [f"pods {shared}"] if is_shared else []
+    if network_failure:
+        return f"Pods {shared}: {network_failure}"
+    effects = [f"pods {shared}"] if shares_host_network else []
     if spec.images == "auto":
         effects.append("a container's `command` may run on the host's files")
     return f"Without --full, {', and '.join(effects)}." if effects else ""

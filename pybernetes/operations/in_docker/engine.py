@@ -1,4 +1,8 @@
-"""Runs the `docker` command, which knows the user's contexts and Docker Desktop."""
+"""Runs the `docker` command, and checks that its engine can host a cluster in a container.
+
+The command is used instead of the API because it knows the user's contexts and Docker Desktop. A
+`Restriction` is the reason why the engine cannot be used, together with the fix.
+"""
 
 import json
 import os
@@ -87,9 +91,10 @@ def endpoint_restriction(endpoint: str) -> Restriction | None:
 
 
 def info_restriction(info: dict[str, list[str]], stderr: str, endpoint: str) -> Restriction | None:
-    """Return a restriction for the result of `docker info`."""
+    """Return why the output of `docker info` rules the engine out; None if it is usable."""
     if not info.get("ServerVersion"):
-        if "host" in info or "Cannot connect to Podman" in stderr:
+        is_podman = "host" in info or "Cannot connect to Podman" in stderr
+        if is_podman:
             return PODMAN
         error = " ".join(info.get("ServerErrors") or ()) or stderr
         if "permission denied" in error.lower():

@@ -154,6 +154,7 @@ def parse(text: bytes) -> Cluster:
         for key, value in labels(cluster, index).items():
             if problems := (*names.qualified_name(key), *names.label_value(value)):
                 raise ValueError(f"nodes[{index}].labels: {key}={value}: {'; '.join(problems)}")
+    # Subnets that a kubeadm patch sets override those of `networking`.
     values = kubeadm_settings(cluster, api_server_node(cluster)).values
     subnets = {key: values[key] for key in ("pod_subnet", "service_subnet") if key in values}
     networking = msgspec.structs.replace(cluster.networking, **subnets)
@@ -214,6 +215,7 @@ def kubeadm_settings(cluster: Cluster, index: int) -> kubeadm.Settings:
     As with kubeadm, the other nodes inherit the first control-plane node's KubeletConfiguration.
     """
     first = api_server_node(cluster)
+    # The first control-plane node would run `kubeadm init`, and all others `kubeadm join`.
     unused_kind = kubeadm.JOIN if index == first else kubeadm.INIT
     patches = [patch for patch in _parse_patches(cluster, None) if patch.kind != unused_kind]
     if index == first:
@@ -288,9 +290,8 @@ def warnings(cluster: Cluster, *, is_privileged: bool) -> Iterator[str]:
 
 def _patch_warnings(cluster: Cluster) -> Iterator[str]:
     indices = range(len(cluster.nodes))
-    for text in dict.fromkeys(
-        text for i in indices for text in kubeadm_settings(cluster, i).warnings
-    ):
+    texts = (text for index in indices for text in kubeadm_settings(cluster, index).warnings)
+    for text in dict.fromkeys(texts):  # the cluster's patches give each node the same warnings
         yield f"kubeadmConfigPatches: {text}"
     for index in indices:
         if index == api_server_node(cluster):

@@ -1,4 +1,9 @@
-"""`pybernetes leave` for this machine, and `pybernetes remove` for a dead one."""
+"""Takes a machine out of a multi-machine cluster.
+
+`pybernetes leave` runs on the machine itself, and uses `announce` and `delete_credentials`.
+`pybernetes remove` runs on a control-plane machine, for a machine that is dead. The roster is the
+cluster's list of its machines.
+"""
 
 import asyncio
 import socket
@@ -24,6 +29,7 @@ PROBE_TIMEOUT_S: Final = 1.0
 
 async def announce(spec: ClusterSpec, *, has_stopped: bool) -> None:
     """Notify the cluster that this machine is leaving. Raises ApiError, OSError."""
+    # After a restore or recovery elsewhere, `fenced_by` is the server that has taken over.
     servers = [spec.fenced_by] if spec.fenced_by else local.read_servers(local.servers_file(spec))
     others = [server for server in servers if spec.worker or server != local.own_server(spec)]
     request = pb.LeaveRequest(secret=local.secret(spec), has_stopped=has_stopped)
@@ -63,6 +69,7 @@ async def remove(spec: ClusterSpec, name: str, *, force: bool) -> None:
         ids = {machine.name: id for id, machine in machines.items()}
         if name not in ids:
             raise ClusterError(f"there is no machine {name!r}; the cluster has {', '.join(ids)}")
+        # Derive the address of the other machine's first node from that machine's subnet.
         node_ip = replace(spec, first_subnet=machines[ids[name]].subnet).node_ip(1)
         if not force and await _is_running(client, name, node_ip):
             raise ClusterError(

@@ -1,7 +1,9 @@
 """Keeps the verdict on each plan of `pybernetes explore`, and groups those that show one bug.
 
-A plan is one fault to inject, and an attempt is one run of the scenario with it. An attempt differs
-if its result is not that of the undisturbed runs, which have no fault. A plan's states are:
+`explore` tests an operator by running a scenario many times. A plan is one fault to inject, and an
+attempt is one run with it. The fault "fires" if the run reaches the point of injection. An attempt
+differs if its result is not that of the undisturbed runs, which have no fault. A finding is a group
+of attempts that show the same bug. A plan's states are:
 
     not run --> first run --+--> passed       the fault fired, and every step matched
                             +--> not fired
@@ -32,8 +34,10 @@ class _Entry:
     difference: str = ""
     """The first difference that it had, even if that has been explained since."""
     is_confirmed: bool = False
+    """Whether a repetition has differed in the same way."""
     is_finished: bool = False
     error: str = ""
+    """How the test bed itself has failed, if it has."""
 
 
 class Ledger:
@@ -49,10 +53,13 @@ class Ledger:
     def record(self, attempt: Attempt) -> None:
         """Record a run. One whose fault did not fire does not replace one that differed."""
         entry = self._entries[attempt.plan]
-        if attempt.has_fired or not entry.difference:
-            entry.attempt = self._with_current_differences(attempt)
-            reason = "the scenario needs the operator; " if attempt.needs_operator else ""
-            entry.difference = reason + attempt.differences[0].title if attempt.differences else ""
+        if entry.difference and not attempt.has_fired:
+            return
+        entry.attempt = self._with_current_differences(attempt)
+        entry.difference = ""
+        if attempt.differences:
+            prefix = "the scenario needs the operator; " if attempt.needs_operator else ""
+            entry.difference = prefix + attempt.differences[0].title
 
     def record_repetition(self, repetition: Attempt) -> None:
         """Confirm a suspect if its repetition has one of its symptoms."""
@@ -116,6 +123,7 @@ class Ledger:
 
 
 def _result(plan: Plan, entry: _Entry, has_failed: bool) -> Result:
+    """Derive a plan's outcome. `has_failed` says that its attempt belongs to a finding."""
     attempt = entry.attempt
     details = [entry.difference, entry.error]
     result = Result(str(plan), Outcome.FAILED, duration_s=attempt.duration_s if attempt else 0)
@@ -128,6 +136,7 @@ def _result(plan: Plan, entry: _Entry, has_failed: bool) -> Result:
         outcome = Outcome.PASSED
     else:
         outcome = Outcome.UNCONFIRMED
+        # It remains a suspect if its repetition was cut short, or is still to come.
         is_suspect = bool(entry.error) or not entry.is_finished
         if not attempt.differences:
             details.insert(1, "undisturbed runs differ in the same way")

@@ -1,8 +1,14 @@
 """One run of the explorer: a fresh cluster, the operator behind its fault proxy, and a scenario.
 
-A `Run` performs the scenario's steps, restarts the operator as a kubelet would, and can wait until
-the operator and the cluster are idle. It judges nothing: `references` drives the runs without
-faults, and `attempt` those with one.
+The explorer (`pybernetes explore`) tests an operator by repeating a scenario, while a proxy
+in front of the API server injects faults. A `Run` performs the scenario's steps, restarts the
+operator as a kubelet would, and can wait until the operator and the cluster are idle. It judges
+nothing: `references` drives the runs without faults, and `attempt` those with one.
+
+For each step, such a driver calls `next_step`, waits (`wait_until_idle`, `wait_for_assertions`),
+inspects the result and calls `end_step`. Meanwhile `supervise` runs in the background, and the
+`observer` records each change of an object. A `Difference` describes anything that went wrong.
+`slowdown()` is the factor by which timeouts are stretched on a busy machine.
 """
 
 import asyncio
@@ -44,13 +50,16 @@ LIVENESS_S = 0.1
 """How often an operator that is down is checked, and the first delay of a restart."""
 RESTARTS_MAX = 5
 POLLS = 3
-"""An operator that has made a request this often since the last change only polls."""
+"""An operator counts as polling once it has made the same request this often since a change."""
 CHANGES_MAX = 100
-"""An object that changes this often during one step never stops changing."""
+"""An object that changes more often during one step is taken to change endlessly."""
 ANSWER_S = 5.0
-"""The extra time for a cluster that does not settle to say why."""
+"""The extra time in which a cluster that does not settle can report why."""
 MATCH_QUIET_S = 0.15
-"""The quiet time where nothing more is expected, as after a step that matches and has no fault."""
+"""How long to wait for silence when no more changes are expected.
+
+That is so after a step that has no fault, and whose result matches the undisturbed runs.
+"""
 ASSERTION_S = 0.5
 """How often a step's assertions are checked; they can be commands, for which there is no event."""
 ASSERTION = ("assertion",)
@@ -118,6 +127,7 @@ class Run:
         self._is_up = asyncio.Event()
         """Clear until the operator has started, and while `supervise` is restarting it."""
         self._should_run = False
+        """False before the start and after `kill`, when the operator is down on purpose."""
         self._crash = ""
         """The error with which the operator has ended for good; "" if it has not."""
         self._step_began = 0.0
@@ -254,18 +264,19 @@ class Run:
                     )
                     await self.observer.catch_up()
                     self._raise_if_stuck()
-                    is_as_wanted = self.operator.is_running or not self._should_run
-                    if (
-                        is_as_wanted
-                        and self._is_up.is_set()
-                        and not self.observer.has_changed.is_set()
-                    ):
+                    if self._has_stayed_idle():
                         return self._futile_write(since)
         except TimeoutError:
             halfway = (began + time.monotonic()) / 2
             why = self.operator.why_busy(since=halfway)
             message = f"the operator is not idle after {self._options.settle_s:g} s. {why}"
             raise Stuck(Difference("busy", message=message)) from None
+
+    def _has_stayed_idle(self) -> bool:
+        """Whether the last wait ended without a change of an object, or an exit of the operator."""
+        has_exited = not self.operator.is_running and self._should_run
+        is_restarting = not self._is_up.is_set()
+        return not (has_exited or is_restarting or self.observer.has_changed.is_set())
 
     def _raise_if_stuck(self) -> None:
         if self._crash:
@@ -300,7 +311,11 @@ class Run:
         await first_of(wait_until_asleep(), wait_until_polling())
 
     def _futile_write(self, since: float) -> Request | None:
-        """Return a repeated write, unless the operator is renewing a time or an ignored field."""
+        """Return a write that the operator repeats without effect; None if there is none.
+
+        A write can change an object without the observer counting it, by renewing a time or an
+        ignored field. Then the repetition has a purpose, and the result is None too.
+        """
         requests = self.operator.requests_since(since)
         if any(request.changed and is_compared_write(request) for request in requests):
             return None

@@ -107,12 +107,7 @@ def check_history(history: History, promises: Guarantees = ALL) -> CheckResult:
         )
     searched = undecided = 0
     for operations in partition(_register_operations(history.calls), _keys_of):
-        values: list[Operation[RegisterRequest, RegisterAnswer]] = [
-            Operation(keyed.request.request, keyed.answer, keyed.invoked, keyed.returned)
-            for keyed in operations
-        ]
-        result: Result[RegisterRequest, RegisterAnswer]
-        result = check(values, Register(), steps_max=SEARCH_STEPS_MAX)
+        result = _search_linear_order(operations)
         searched += len(operations)
         if result.verdict is Verdict.UNDECIDED:
             undecided += 1
@@ -122,6 +117,17 @@ def check_history(history: History, promises: Guarantees = ALL) -> CheckResult:
                 f" {result.order[-5:]}, {len(result.order)} of {len(operations)}"
             )
     return CheckResult(tuple(violations), world.revision, searched, undecided)
+
+
+def _search_linear_order(
+    operations: Iterable[Operation[_KeyedRequest, RegisterAnswer]],
+) -> Result[RegisterRequest, RegisterAnswer]:
+    """Search for an order of one register's operations that explains all their responses."""
+    without_keys: list[Operation[RegisterRequest, RegisterAnswer]] = [
+        Operation(keyed.request.request, keyed.answer, keyed.invoked, keyed.returned)
+        for keyed in operations
+    ]
+    return check(without_keys, Register(), steps_max=SEARCH_STEPS_MAX)
 
 
 def _keys_of(request: _KeyedRequest) -> tuple[bytes]:
@@ -144,7 +150,10 @@ def _register_operations(
 
 
 def _as_register_call(call: Call) -> tuple[bytes, RegisterRequest, RegisterAnswer] | None:
-    """Return a call's key, request and response in a register's terms; None for other calls."""
+    """Return a call's key, request and response in a register's terms; None for other calls.
+
+    The response to a read is a tuple of the value. That to a write is whether it took effect.
+    """
     request = call.request
     response = call.answer
     match request:

@@ -43,7 +43,9 @@ AGREE_S = 20.0
 """How long watchers and members may take to reach the final revision."""
 POLL_S = 0.1
 LEADER_S = 0.5
+"""The timeout for asking one member whether it leads."""
 FINAL_CALL_S = 6
+"""The timeout of each read and write after the last fault."""
 LINGER_SHARE = 0.15
 """The share of runs that wait at their end for all leases to expire."""
 LINGER_S = 11.0
@@ -125,6 +127,8 @@ async def _set_up(
 ) -> tuple[FaultTarget, list[Endpoint]]:
     """Create the network, the disks and the members, without starting them."""
     kinds = pick_fault_kinds(plan, rng)
+    has_disks = bool(DISK & set(kinds))
+    has_clocks = bool(CLOCK & set(kinds))
     names = [f"s{number}" for number in range(1, plan.members + 1)]
     network = None
     if NETWORK & set(kinds):
@@ -136,11 +140,11 @@ async def _set_up(
         plan.members,
         network,
         is_small=rng.random() < 0.5 or "behind" in kinds,
-        has_fake_clock=bool(CLOCK & set(kinds)),
+        has_fake_clock=has_clocks,
         sabotage=plan.sabotage,
     )
     for member in members:
-        if DISK & set(kinds):
+        if has_disks:
             resources.callback(member.unmount)
             member.mount()
         member.root.mkdir(exist_ok=True)
@@ -153,8 +157,6 @@ async def _set_up(
     async def leader() -> str | None:
         return await _find_leader(endpoints)
 
-    has_disks = bool(DISK & set(kinds))
-    has_clocks = bool(CLOCK & set(kinds))
     target = FaultTarget(
         members=members,
         wires=network,
@@ -196,6 +198,7 @@ async def _stress(
         return Client(name, endpoints, history, random.Random(rng.getrandbits(64)))
 
     def complete_to() -> int:
+        """Return the revision up to which the recorders have seen every event."""
         return recorded.complete_to
 
     load = Load(value_bytes=rng.choice((0, 0, 500, 4000)))
@@ -319,7 +322,7 @@ async def _compare_members(client: Client, endpoints: Sequence[Endpoint], revisi
                 ),
                 FINAL_CALL_S,
             )
-        client.move()
+        client.move()  # to another member
     while True:
         hashes = {endpoint.name: await _hash(endpoint, revision) for endpoint in endpoints}
         if None not in hashes.values() and len(set(hashes.values())) == 1:

@@ -1,4 +1,4 @@
-"""Size limits and timeouts for HTTP clients."""
+"""The size limits and timeouts that our HTTP server imposes on its clients."""
 
 from pybernetes.primitives.dataclass import dataclass
 

@@ -57,6 +57,7 @@ def _admin_access_paths(attributes: Attributes) -> Iterator[str]:
             yield from (field_path for field_path, result in results if result.get("adminAccess"))
         return
     spec = trees.at(attributes.new, SPECS[attributes.resource.plural])
-    for field_path, request in trees.indexed(spec, "devices.requests", "spec."):  # for both kinds
+    # The reported path starts with "spec." for a template too.
+    for field_path, request in trees.indexed(spec, "devices.requests", "spec."):
         if trees.at(request, "exactly.adminAccess"):
             yield field_path

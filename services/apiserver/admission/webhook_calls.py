@@ -49,7 +49,7 @@ class WebhookCalls:
     """Calls the webhooks of one admission stage."""
 
     def __init__(self, settings: WebhookSettings, stage: str) -> None:
-        """`stage` is the `type` label in metrics."""
+        """`stage` is ADMIT or "validating". It is also the `type` label of the metrics."""
         self.views = Views(settings.resources)
         self._settings = settings
         self._stage = stage
@@ -83,12 +83,12 @@ class WebhookCalls:
             conditions = Conditions(hook.config)
             self._conditions[hook.id] = hook, conditions
         request = await self._request(invocation, attributes)
-        outcome = await conditions.are_met(request, attributes, self._settings.authorizers())
-        if not outcome:
+        are_met = await conditions.are_met(request, attributes, self._settings.authorizers())
+        if not are_met:
             self._settings.metrics.count_exclusion(
                 (hook.name, self._stage, attributes.verb.upper())
             )
-        return outcome
+        return are_met
 
     async def invoke(
         self, invocation: Invocation[Hook], attributes: Attributes, index: int
@@ -111,6 +111,7 @@ class WebhookCalls:
             if not verdict.is_allowed:
                 denial = reviews.refusal(hook.name, verdict.status)
                 code = denial.http_code
+                # "no_error" is Kubernetes' label for a denial, as opposed to a failed call.
                 metrics.count_rejection(labels, "no_error", code)
                 raise denial
             code = 200

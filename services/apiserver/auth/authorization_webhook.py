@@ -43,6 +43,7 @@ class AuthorizationWebhook:
         self._settings = settings
         self._clock = clock
         self._cache: BoundedCache[tuple[str, Access], tuple[Verdict, float]] = BoundedCache()
+        """The verdict and its expiry time, by user and requested access."""
 
     async def authorize(self, user: Requester, access: Access) -> Verdict:
         """Return the webhook's decision. Requests that fail the matchConditions are not sent."""
@@ -64,11 +65,9 @@ class AuthorizationWebhook:
         except RemoteError as error:
             log.warning("authorization webhook call failed", why=str(error))
             return self._failure_verdict()
-        verdict = Verdict(
-            status.get("allowed") is True and status.get("denied") is not True,
-            trees.text(status, "reason"),
-            denied=status.get("denied") is True,
-        )
+        is_denied = status.get("denied") is True
+        is_allowed = status.get("allowed") is True and not is_denied
+        verdict = Verdict(is_allowed, trees.text(status, "reason"), denied=is_denied)
         ttl_s = self._settings.allowed_s if verdict.allowed else self._settings.refused_s
         if ttl_s and len(user_key) + len(access.path) + len(access.name) <= CHARACTERS_MAX:
             self._cache.put(key, (verdict, self._clock.monotonic_s() + ttl_s))

@@ -50,19 +50,18 @@ class ClusterIps:
     ) -> str:
         """Return a free address, if possible not in `avoided`. Raises RangeFullError."""
 
-        def is_unwanted(offset: int) -> bool:
+        def is_used(offset: int) -> bool:
+            return self._address(offset) in used
+
+        def is_used_or_avoided(offset: int) -> bool:
             address = self.network.network_address + 1 + offset
             return address in avoided or str(address) in used
 
         if avoided:
             with suppress(RangeFullError):
-                return self._address(
-                    _pick_free_offset(self._size, self._static_size, is_unwanted, rng)
-                )
-        offset = _pick_free_offset(
-            self._size, self._static_size, lambda offset: self._address(offset) in used, rng
-        )
-        return self._address(offset)
+                offset = _pick_free_offset(self._size, self._static_size, is_used_or_avoided, rng)
+                return self._address(offset)
+        return self._address(_pick_free_offset(self._size, self._static_size, is_used, rng))
 
     def contains(self, address: ips.Address) -> bool:
         """Return whether the range can allocate an address."""

@@ -35,7 +35,7 @@ def selectors(query: Query) -> Selectors:
 
 
 def has_initial_events(query: Query) -> bool:
-    """Return whether APF counts a watch as a list."""
+    """Return whether a watch starts with all existing objects, and so costs as much as a list."""
     return query.text("resourceVersion") in ("", "0") or query.flag("sendInitialEvents")
 
 

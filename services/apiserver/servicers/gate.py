@@ -1,6 +1,8 @@
 """The filters that every gRPC call passes, in the same order as a REST request.
 
-Authentication, audit, impersonation, API Priority and Fairness, authorization, and warnings.
+They are authentication, audit, impersonation, API Priority and Fairness (APF) and authorization. A
+servicer runs each handler inside `Gate.call`, which afterwards also sends the warnings. An `Access`
+is what the call asks to do, in RBAC's terms.
 """
 
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -197,9 +199,9 @@ class Gate:
         """Wait for the call's APF seats; return the function that releases them."""
         control = self._flow_control
         flow = control.flow_of(user, access)
-        width = control.width(flow, access)
-        await control.begin(flow, user, access, width)
-        return partial(control.end, flow, width)
+        seats = control.width(flow, access)
+        await control.begin(flow, user, access, seats)
+        return partial(control.end, flow, seats)
 
     def _request_info(self, peer: Peer, headers: Headers, uri: str) -> RequestInfo:
         address = peer.address.rpartition(":")[0].strip("[]")

@@ -14,7 +14,7 @@ from pybernetes.tasks import until_tick_s
 from .etcd import Etcd
 
 HISTORY_BYTES_PER_S = 1 << 20
-"""An interval ends early after this many bytes times its length: 300 MiB by default.
+"""An interval of N seconds ends early once N times this much was written: 300 MiB by default.
 
 Our store keeps its history in memory, and busy writers would fill its quota within two intervals.
 """
@@ -31,6 +31,7 @@ async def retry_after_compaction(
     """Run the writes that startup needs; if the store is full, compact it and run them again.
 
     Otherwise a server that cannot start would never run the compaction that frees the space.
+    `forget` is called with the compacted revision.
     """
     try:
         await write()
@@ -60,7 +61,7 @@ async def compact_regularly(
             previous = revision
             revision = await etcd.current_revision()
             if previous:
-                forget(previous)  # also if this user may not compact
+                forget(previous)  # first, because the store may deny us the compaction
                 await etcd.compact(previous)
                 log.info("compacted", revision=previous)
                 if await etcd.disarm_no_space():

@@ -1,4 +1,7 @@
-"""The connection to one member of the store."""
+"""The connection to one member of the store, which speaks etcd's gRPC API.
+
+Its `Batcher` combines concurrent small calls into one message.
+"""
 
 import re
 from typing import Any

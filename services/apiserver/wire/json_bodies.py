@@ -77,12 +77,13 @@ def _count_nodes(value: Any) -> int:
 
 
 def strict_errors(text: bytes, written: bytes) -> list[str]:
-    """Return the candidate strict errors of a text with duplicate fields, in source order.
+    """Return all errors that strict field validation might report for a text, in source order.
 
-    Every field is listed as unknown, and the repeated ones also as duplicates. A text without
-    duplicates gives []. `written` is the output of `check`: a dropped duplicate lowers the colon
-    count, so most texts need no second parse. Raises JsonError if the dropped fields exceed a
-    limit.
+    Kubernetes reports duplicate and unknown fields mixed, in the order of the text. The schema is
+    not known here, so every field is listed as unknown, and the repeated ones also as duplicates.
+    The caller picks the errors that apply. A text without duplicates gives [].
+    `written` is the output of `check`. Parsing drops duplicates, so if it has as many colons as the
+    text, there were none. Raises JsonError if the dropped fields exceed a limit.
     """
     # An escaped colon (\u003a) would upset the count.
     if text.count(b":") == written.count(b":") and b"\\u003" not in text:
@@ -104,6 +105,7 @@ class _Fields:
 
     def __init__(self) -> None:
         self.errors: dict[str, None] = {}
+        """The messages, as an ordered set."""
         self.duplicates = 0
         self._values = 0
 

@@ -29,6 +29,8 @@ from ..wire.decode import Decoded, FieldValidation, normalised, tree_of
 from ..wire.json_bodies import JsonError
 
 _MANAGED_FIELDS: Final = "metadata.managedFields"
+_EMPTY_LIST_FIELD: Final = b":[]"
+"""How a field with an empty list looks in JSON, which is faster to search than the tree."""
 _GO_OBJECT_TYPE: Final = "map[string]interface {}"
 _STRING_MEMBERS: Final = ("op", "path", "from")
 """The members of a JSON Patch operation that must be strings."""
@@ -131,7 +133,9 @@ class Patch:
         # are null. A JSON patch can refer to those nulls. A merge needs them only in place of an
         # empty list, which would otherwise look as if the client had sent it. `schema/managed.py`
         # makes a similar search, but later, and also in the patched object.
-        if self._type is PatchType.JSON or b":[]" in orjson.dumps(without_managers(tree)):
+        if self._type is PatchType.JSON or _EMPTY_LIST_FIELD in orjson.dumps(
+            without_managers(tree)
+        ):
             tree = with_nulls(self._schema, tree, is_stored=True)
         match self._type:
             case PatchType.JSON:
@@ -180,16 +184,20 @@ def unchanged_members(new: Any, old: Json) -> list[str]:
 def _copy(patched: Any) -> Json:
     """Return a deep copy. Raises BadRequest if the tree is too deep."""
     try:
-        written = json_bodies.check(patched, 0)
+        encoded = json_bodies.check(patched, 0)
     except JsonError as error:
         raise BadRequest(str(error)) from None
-    margin = json_bodies.DEPTH_MARGIN  # the brackets that `check` added
-    copied: Json = orjson.loads(memoryview(written)[margin:-margin])
+    # To test the depth, `check` has encoded the tree inside this many pairs of brackets.
+    margin = json_bodies.DEPTH_MARGIN
+    copied: Json = orjson.loads(memoryview(encoded)[margin:-margin])
     return copied
 
 
 def _parse_patch(request: PatchRequest) -> tuple[Any, list[str]]:
-    """Parse a patch; return it with its strict decoding errors."""
+    """Parse a patch. Also return the messages for its duplicate and unknown fields.
+
+    The request's `fieldValidation` decides later whether those are errors, warnings or ignored.
+    """
     is_json_patch = request.type is PatchType.JSON
     prefix = "" if request.type is PatchType.STRATEGIC else "error decoding patch: "
     try:

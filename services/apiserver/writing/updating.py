@@ -5,6 +5,13 @@ The transactor calls `Update.decide`, and calls it again whenever the stored obj
 For the scale subresource, the client and the admission plugins see a Scale, which is written back
 into its workload before validation.
 
+Each attempt has these steps, in which `Review` runs the admission plugins:
+
+1. `requested_object` applies the change to the current object, and sets defaults.
+2. Mutating admission, if there is any, turns the requested object into the desired one.
+3. `decide` validates that, and returns `Store`, `Leave` (nothing has changed) or `Remove` (the last
+   finalizer of a deleted object is gone). It records the result for validating admission.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/{update,patch}.go.
 """
 
@@ -111,7 +118,7 @@ class Update:
         """Decide what to do with the stored object. Input and result are in the storage version."""
         served = self._served
         version = trees.text(old, "metadata.resourceVersion")
-        if version in self._awaiting_conversion:
+        if version in self._awaiting_conversion:  # see the end of this method
             return Store(versions.to_storage(self._awaiting_conversion[version], served))
         current = None if old is None else versions.from_storage(old, served)
         desired = self._review.take_desired(current, self.requested_object)

@@ -67,7 +67,7 @@ class _LastReport:
     reported_at: datetime | None = None
     reachable: bool = True
     unschedulable: bool = False
-    revision: int = 0
+    poke_count: int = 0
     """The number of `poke` calls that the last successful heartbeat has covered."""
     desired: Json | None = None
     """The status that was last sent."""
@@ -140,6 +140,7 @@ class Heartbeat:
         self._settings = settings
         self._evictions = evictions
         self._fault = ""
+        """The message that `not_ready` has set; "" if it was not called."""
         self._is_registered = False
         self.on_registered: Callable[[], None] = lambda: None
         """Called after the first successful heartbeat, and after each API server outage."""
@@ -154,12 +155,13 @@ class Heartbeat:
         self.has_csi_drivers: Callable[[], bool] = lambda: False
         self._last_check: _Check | None = None
         self._poked = asyncio.Event()
-        self._revision = 0
+        self._poke_count = 0
         """The number of `poke` calls so far."""
         client.progress.add(self)
         self._last_report = _LastReport()
         self._images = _ImageCache()
-        self._underlay: dict[str, str] = {}
+        self._last_neighbors: dict[str, str] = {}
+        """The last result of `_neighbors_annotation`, for when the network cannot be read."""
         self.node_ref = Node(metadata=ObjectMeta(name=config.node_name, uid=config.node_name))
         """The involved object of events; before 1.37, its UID is the node's name."""
         self._port = int(config.listen.rpartition(":")[2])
@@ -170,7 +172,7 @@ class Heartbeat:
         self._recorder.event(self.node_ref, "Normal", "Starting", "Starting kubelet.")
         while True:
             self._poked.clear()
-            revision = self._revision
+            poke_count = self._poke_count
             try:
                 await self.beat()
             except ApiError as error:
@@ -185,7 +187,7 @@ class Heartbeat:
                 if not self._is_registered:
                     self._is_registered = True
                     self.on_registered()
-                self._last_report.revision = revision
+                self._last_report.poke_count = poke_count
                 activation.notify(activation.NODE_READY)
                 self._client.progress.moved()
                 with suppress(TimeoutError):
@@ -197,7 +199,7 @@ class Heartbeat:
 
     def left(self) -> Iterator[str]:
         """Yield a description if a status update is pending."""
-        if self._revision != self._last_report.revision:
+        if self._poke_count != self._last_report.poke_count:
             yield "node status update pending"
 
     def not_ready(self, message: str) -> None:
@@ -207,14 +209,14 @@ class Heartbeat:
 
     def poke(self) -> None:
         """Request an immediate status update."""
-        self._revision += 1
+        self._poke_count += 1
         self._poked.set()
 
     async def beat(self) -> None:
         """Renew the Lease, and first update the Node if it may be out of date. Raises ApiError."""
         check = self._last_check
         self._last_check = None  # after a failure, the next heartbeat checks again
-        inputs = self._revision, self._runtime.fault, self._annotations()
+        inputs = self._poke_count, self._runtime.fault, self._annotations()
         if check is not None and check.inputs == inputs and self._is_current(check):
             node = check.node
             self.on_node(node)
@@ -260,6 +262,7 @@ class Heartbeat:
         faults = [fault for fault in (self._runtime.fault, self._fault) if fault]
         node_conditions = conditions(report.health_of(self._evictions.pressures, faults), node, now)
         last = self._last_report
+        # While the desired status is unchanged, the Node is compared with its stored form.
         stored = last.stored if last.desired == desired else None
         if report.needs_report(node, desired, node_conditions, last.reported_at, now, stored):
             written = await self._client.patch(
@@ -369,10 +372,12 @@ class Heartbeat:
             return {node_agents.NEIGHBORS: str(IPv4Network(address))}
         try:
             with Netlink() as links:
-                self._underlay = {node_agents.NEIGHBORS: str(underlay_of(links, address).network)}
+                self._last_neighbors = {
+                    node_agents.NEIGHBORS: str(underlay_of(links, address).network)
+                }
         except OSError as error:
             log.warning("cannot read the machine's network", error=str(error))
-        return self._underlay
+        return self._last_neighbors
 
     async def _renew(self, node: Node, now: datetime) -> None:
         """Renew the Lease, creating it if necessary."""

@@ -1,5 +1,9 @@
 """Creates the mount points inside ConfigMap and Secret volumes, where a runtime cannot write.
 
+If a container mounts a ConfigMap at /etc/app and another volume at /etc/app/certs, then `certs`
+must exist in the ConfigMap's directory. That is mounted read-only, so the node agent, which writes
+the files of such volumes, creates the entry beforehand.
+
 Source: Kubernetes, pkg/volume/util/nested_volumes.go.
 """
 
@@ -15,11 +19,11 @@ from ..runtime.protocol import BoundMount
 
 
 def find_nested(pod: Pod, container: Container, mounts: Sequence[BoundMount]) -> dict[Path, Path]:
-    """Return the mount points inside agent-written volumes, each with what is mounted on it.
+    """Map each mount point inside an agent-written volume to its source. Both are host paths.
 
     Containers cannot write to these volumes, so no symlink leads out of them.
     """
-    written = {
+    agent_written_volumes = {
         volume.name
         for volume in pod.spec.volumes
         if volume.config_map or volume.secret or volume.projected or volume.downward_api
@@ -27,7 +31,9 @@ def find_nested(pod: Pod, container: Container, mounts: Sequence[BoundMount]) ->
     is_agent_written: dict[PurePosixPath, bool] = {}
     for mount in container.volume_mounts:  # several paths may normalize to one
         path = PurePosixPath(posixpath.normpath(posixpath.join("/", mount.mount_path)))
-        is_written = mount.name in written and not (mount.sub_path or mount.sub_path_expr)
+        is_written = mount.name in agent_written_volumes and not (
+            mount.sub_path or mount.sub_path_expr
+        )
         is_agent_written[path] = is_written and is_agent_written.get(path, True)
     sources = {PurePosixPath(bound.target): Path(bound.source) for bound in mounts}
     points = {}

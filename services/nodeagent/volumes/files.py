@@ -6,8 +6,17 @@
 - `volumes/UID/termination_messages/`: termination messages (pods/termination.py)
 - `csi/`, `plugins/kubernetes.io/csi/`: staged CSI volumes (csi/mounter.py)
 
-These paths are in the node's data directory. `root` is always a pod's `volumes/UID`, a *content*
-describes one volume, and `owners` says whether files have real owners or only records of them.
+These paths are in the node's data directory. For each pod, `prepare` creates the volumes, `bind`
+returns the mounts of one container, and `remove` cleans up.
+
+The functions share these parameters:
+
+- `root`: a pod's directory `volumes/UID`.
+- `content`: the description of one volume. It is `Empty` (emptyDir), `Written` (files that the
+  agent writes, as for a ConfigMap), `Host` (hostPath) or `Local` (a PV on this node).
+- `group`: the pod's fsGroup, and `policy` its fsGroupChangePolicy.
+- `owners`: whether files have real owners, or whether the owners that containers see are only
+  recorded, because the node cannot use chown.
 """
 
 import errno
@@ -89,6 +98,7 @@ def _prepare(
     policy: str,
     owners: OwnerKeeping,
 ) -> Path:
+    """Create or update one volume, and return its path, which need not be `directory`."""
     root = directory.parent
     match content:
         case Empty():
@@ -104,6 +114,7 @@ def _prepare(
                 ownership.set_group(directory, group, owners, read_only=True, deep=False)
                 atomic.write(directory, files, group, owners)
             elif not (directory / atomic.DATA).is_symlink():
+                # An error is fatal only before the first write. Later, the old files stay.
                 raise ConfigError(content.error)
         case Host():
             return paths.prepare_host_path(content, _data_dir(root))
@@ -122,9 +133,13 @@ def bind(
     *,
     owners: OwnerKeeping,
 ) -> list[BoundMount]:
-    """Return a container's bind mounts; `warn` is told of lost propagation. Raises ConfigError."""
+    """Return a container's bind mounts. Raises ConfigError.
+
+    `volume_paths` is the result of `prepare`. `warn` is called with a message for each mount that
+    cannot have the mountPropagation that it asks for.
+    """
     bind_mounts = []
-    nested = []
+    host_log_mounts = []
     data_dir = _data_dir(root)
     outside = [content for content in contents if isinstance(content, Host | Local)]
     provisioned = {pv.name: pv.path for pv in outside if isinstance(pv, Local) and pv.may_create}
@@ -139,7 +154,7 @@ def bind(
             if mount.sub_path.partition("/")[0] in host_entries:
                 source = paths.LOGS
             elif not mount.sub_path:
-                nested += [
+                host_log_mounts += [
                     BoundMount(str(path), f"{mount.target}/{name}", mount.read_only)
                     for name, path in host_entries.items()
                 ]
@@ -161,24 +176,28 @@ def bind(
             )
         )
     targets = {bound.target for bound in bind_mounts}
-    return bind_mounts + [bound for bound in nested if bound.target not in targets]
+    return bind_mounts + [bound for bound in host_log_mounts if bound.target not in targets]
 
 
 def _sources(
     data_dir: Path, container: str, mounts: list[Mount], volume_paths: Mapping[str, Path]
 ) -> Iterator[tuple[Mount, Path]]:
-    """Yield each mount with its volume's path; /var/lib/kubelet consists of several directories."""
+    """Yield each mount with the path of its volume on the host.
+
+    A mount of /var/lib/kubelet becomes several mounts: the node keeps each of `kubelet_dir.ENTRIES`
+    in a directory of its own, and everything else in `kubelet_dir.REST`.
+    """
     for mount in mounts:
         if mount.volume not in volume_paths:
             text = f'cannot find volume "{mount.volume}" to mount into container "{container}"'
             raise ConfigError(text)
         source = volume_paths[mount.volume]
-        first, _, rest = mount.sub_path.partition("/")
+        top_entry, _, path_in_entry = mount.sub_path.partition("/")
         is_kubelet_dir = source == data_dir / kubelet_dir.REST
-        if not is_kubelet_dir or first not in ("", *kubelet_dir.ENTRIES):
+        if not is_kubelet_dir or top_entry not in ("", *kubelet_dir.ENTRIES):
             yield mount, source
-        elif first:  # the subPath is inside one of those directories
-            yield replace(mount, sub_path=rest), data_dir / kubelet_dir.ENTRIES[first]
+        elif top_entry:  # the subPath is inside one of those directories
+            yield replace(mount, sub_path=path_in_entry), data_dir / kubelet_dir.ENTRIES[top_entry]
         else:
             # With propagation, the mounts of its entries would also appear on the host.
             yield replace(mount, propagation=""), source
@@ -245,7 +264,9 @@ def release(root: Path) -> None:
 def _prepare_empty_dir(
     directory: Path, content: Empty, group: int | None, owners: OwnerKeeping
 ) -> None:
+    """Create an emptyDir, and mount memory on it if its medium says so and the agent is root."""
     if not directory.is_dir():
+        # The directory gets its name last, so that it never exists with the wrong mode or group.
         temporary = directory.with_name(f"..{directory.name}")  # no volume can have this name
         temporary.mkdir(parents=True, exist_ok=True)
         is_sticky = content.in_memory and owners.are_recorded  # as the tmpfs that it stands in for
@@ -315,8 +336,8 @@ def _bind_read_only(source: Path, mount: Mount, mount_point: Path) -> Path:
 def _enable_propagation(source: Path, mount: Mount, root: Path, warn: Callable[[str], None]) -> str:
     """Return the propagation that a mount can have. Raises ConfigError.
 
-    A volume in the pod's own directory is made a shared mount if necessary. Differs:
-    HostToContainer on a private mount of the host is a warning, not an error.
+    A volume in the pod's own directory is made a shared mount if necessary. Unlike in Kubernetes,
+    HostToContainer on a private mount of the host is only a warning; the result is then "".
     """
     parent_mount = mounting.mount_of(source)
     only_receives = mount.propagation == "HostToContainer"

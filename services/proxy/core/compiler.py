@@ -1,6 +1,8 @@
 """Builds the proxy's routing table from Services, their EndpointSlices and the nodes.
 
-`sync/follower.py` passes in each change, and then commits the table.
+`sync/follower.py` passes in each change, and then commits the table. The table takes requests for
+listening addresses (fronts) from owners, such as Services. If two want the same front, their ranks
+decide.
 """
 
 from collections.abc import Collection, Iterable, Mapping

@@ -1,8 +1,10 @@
 """The subset of the DNS wire format that a small authoritative server needs.
 
-Names are kept in wire form and lower case (RFC 4343). The question is echoed in its original case,
-for resolvers that randomize case against spoofing (0x20). Source: RFC 1035 (messages), RFC 6891
-(EDNS), RFC 2782 (SRV).
+Names are kept in lower case (RFC 4343) and in wire form: each label follows a byte with its length,
+and a zero byte ends the name. The question is echoed in its original case, for resolvers that
+randomize case against spoofing (0x20).
+
+Source: RFC 1035 (messages), RFC 6891 (EDNS), RFC 2782 (SRV).
 """
 
 import struct
@@ -53,7 +55,7 @@ TCP_BYTES_MAX = 65_535
 LABEL_BYTES_MAX = 63
 NAME_BYTES_MAX = 255
 JUMPS_MAX = 32
-"""Maximum compression pointers followed in one name; more are treated as an attack."""
+"""The allowance for compression pointers in `decode_name`, which must not follow a loop."""
 
 OWNER_IS_QUESTION = b"\xc0\x0c"
 """A pointer to the question's name."""
@@ -222,7 +224,7 @@ def decode_name(message: bytes, offset: int) -> tuple[bytes, int]:
     """Return the name at `offset` without compression, and where it ends. Raises Malformed."""
     wire = bytearray()
     end = 0  # set at the first pointer: the message goes on behind that
-    for _ in range(JUMPS_MAX + LABEL_BYTES_MAX * 2):
+    for _ in range(JUMPS_MAX + LABEL_BYTES_MAX * 2):  # each step reads a pointer or a label
         if offset >= len(message):
             break
         length = message[offset]

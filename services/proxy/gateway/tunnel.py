@@ -1,4 +1,9 @@
-"""Copies bytes both ways between two connections: WebSockets and TLSRoutes."""
+"""Copies bytes both ways between two connections: WebSockets and TLSRoutes.
+
+A tunnel has two ends, which are connected one after the other. If the first receives data or EOF
+before the second is connected, it keeps that and stops reading, and the second catches up in
+`connection_made`. From then on, an end with a full write buffer pauses the other's reading.
+"""
 
 import asyncio
 from collections.abc import Callable
@@ -20,12 +25,17 @@ class Tunnel:
         idle_s: float,
         stall_s: float,
     ) -> None:
-        """`idle_s` may be zero for no limit; `stall_s` applies once an end is closed."""
+        """Add the tunnel to the server's `connections`, where it stays until it is closed.
+
+        It is aborted after `idle_s` seconds without data (0 for no limit), or after `stall_s`
+        seconds if it is closing and cannot flush its buffers.
+        """
         self.client = End(self)
         self.backend = End(self)
         self.client.other = self.backend
         self.backend.other = self.client
         self.active_s = monotonic()
+        """The monotonic time of the last activity."""
         self._connections = connections
         self._on_closed = on_closed
         self._idle_s = idle_s
@@ -43,6 +53,7 @@ class Tunnel:
             self._forget()
 
     def check(self, now_s: float) -> None:
+        """Abort the tunnel if it has timed out. The server calls this periodically."""
         limit_s = self._stall_s if self.is_closing else self._idle_s
         if limit_s and now_s - self.active_s > limit_s:
             self.abort()
@@ -71,7 +82,7 @@ class End(asyncio.Protocol):
     def __init__(self, tunnel: Tunnel) -> None:
         self.transport: asyncio.Transport | None = None
         self._tunnel = tunnel
-        self._early = b""
+        self._early_data = b""
         """Data received before the other end was connected."""
         self._is_eof = False
 
@@ -87,10 +98,10 @@ class End(asyncio.Protocol):
         """Flush the data that the other end has received so far."""
         self.transport = cast("asyncio.Transport", transport)
         other = self.other
-        if other._early and other.transport is not None and not other._is_eof:
+        if other._early_data and other.transport is not None and not other._is_eof:
             other.transport.resume_reading()
-        early = other._early
-        other._early = b""
+        early = other._early_data
+        other._early_data = b""
         if early:
             self.transport.write(early)
         if self._tunnel.is_closing:
@@ -106,7 +117,7 @@ class End(asyncio.Protocol):
             if not target.is_closing():
                 target.write(data)
         elif self.transport is not None:
-            self._early += data
+            self._early_data += data
             self.transport.pause_reading()
 
     def eof_received(self) -> bool:

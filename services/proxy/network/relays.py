@@ -32,6 +32,7 @@ class GatewayRelay:
         self._services = informers.of(Service)
         self._slices = informers.of(EndpointSlice)
         self._addresses: dict[tuple[str, str], list[IPv4Address]] = {}
+        """The addresses of each Service that stands for a gateway, by namespace and name."""
         if not serves_ingress(config):
             self._services.add_handler(self._service_changed)
             self._slices.add_handler(self._slice_changed)
@@ -44,7 +45,7 @@ class GatewayRelay:
     def routes(
         self, paths: Iterable[Path], local_addresses: Collection[IPv4Address]
     ) -> dict[IPv4Network, Path]:
-        """Return the route of each address."""
+        """Return, for each gateway address, the network path to a live control-plane machine."""
         endpoint_slice = self._slices.get(*API_SERVERS)
         if not self._addresses or endpoint_slice is None or endpoint_slice.address_type != "IPv4":
             return {}
@@ -57,14 +58,17 @@ class GatewayRelay:
         if old is not None and self._addresses.pop(key_of(old), None) is not None:
             self._changed()
         if new is not None and new.metadata.labels.get(well_known.PROXY_NAME) == CONTROLLER_NAME:
-            texts = (new.spec.cluster_ip, *(entry.ip for entry in new.status.load_balancer.ingress))
-            ips = (IPv4Address(text) for text in texts if "." in text and ":" not in text)
-            services = self._networks.services
-            load_balancers = self._networks.load_balancers or ()
-            self._addresses[key_of(new)] = [
-                ip for ip in ips if ip in services or ip in load_balancers
-            ]
+            self._addresses[key_of(new)] = self._gateway_addresses(new)
             self._changed()
+
+    def _gateway_addresses(self, service: Service) -> list[IPv4Address]:
+        """Return a Service's cluster and load balancer IPs that are in the cluster's ranges."""
+        load_balancer_ips = (entry.ip for entry in service.status.load_balancer.ingress)
+        texts = (service.spec.cluster_ip, *load_balancer_ips)
+        ipv4_addresses = (IPv4Address(text) for text in texts if "." in text and ":" not in text)
+        service_range = self._networks.services
+        load_balancer_range = self._networks.load_balancers or ()
+        return [ip for ip in ipv4_addresses if ip in service_range or ip in load_balancer_range]
 
     def _slice_changed(self, old: EndpointSlice | None, new: EndpointSlice | None) -> None:
         keys = (key_of(endpoint_slice) for endpoint_slice in (old, new) if endpoint_slice)

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from .enforcer import Enforcer
 
 FILE_NAME: Final = "policies.json"
+"""The file in which the enforcer saves the policies for the proxy's next run."""
 
 
 class Policies:
@@ -64,6 +65,7 @@ class Policies:
 
         self._create: Callable[[], Enforcer] = create
         self._policies = informers.of(NetworkPolicy)
+        # `progress` reports unfinished work, for which it uses `name` and `left`.
         client.progress.add(self)
         if (path is not None and path.exists()) or _has_table(nftables, config):
             self._enforcer = create()
@@ -86,7 +88,7 @@ class Policies:
 
 
 def remove(config: Config) -> None:
-    """Delete the host's table and the saved policies. Raises OSError."""
+    """Delete the policies' nftables tables on the host, and the saved policies. Raises OSError."""
     if config.data_dir is not None:
         (config.data_dir / FILE_NAME).unlink(missing_ok=True)
     if has_host_bridge(config):

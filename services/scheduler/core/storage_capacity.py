@@ -4,6 +4,7 @@ Source: kube-scheduler plugins/volumebinding/binder.go.
 """
 
 from decimal import Decimal
+from typing import NamedTuple
 
 from pybernetes.api.storage_v1 import CSIStorageCapacity, StorageClass
 from pybernetes.machinery import labels, quantity
@@ -11,9 +12,18 @@ from pybernetes.machinery import labels, quantity
 from .framework import NodeInfo
 
 _Key = tuple[str, tuple[str, str] | None]
-"""A StorageClass, and a label that the topology requires, if it has one in matchLabels."""
-_Offer = tuple[labels.Selector, Decimal, Decimal]
-"""A topology, the size of its largest volume, and its free capacity."""
+"""The name of a StorageClass, and one of the topology's matchLabels; None if it has none.
+
+With this index, a node is matched only against the topologies under its own labels and under None.
+"""
+
+
+class _Offer(NamedTuple):
+    """The storage that one CSIStorageCapacity offers to the nodes of its topology."""
+
+    topology: labels.Selector
+    volume_size_max: Decimal
+    free: Decimal
 
 
 class StorageCapacity:
@@ -22,20 +32,21 @@ class StorageCapacity:
     def __init__(self) -> None:
         self.drivers: set[str] = set()
         """The CSIDrivers with `storageCapacity: true`; other provisioners are not limited."""
-        self._limits: dict[_Key, dict[str, _Offer]] = {}  # then by uid
+        self._offers: dict[_Key, dict[str, _Offer]] = {}  # then by uid
 
     def add(self, capacity: CSIStorageCapacity) -> None:
         """Add a CSIStorageCapacity; one without a size offers nothing."""
         size = quantity.parse(capacity.maximum_volume_size or capacity.capacity or "0")
         topology = labels.from_label_selector(capacity.node_topology)
         free = quantity.parse(capacity.capacity) if capacity.capacity else size
-        self._limits.setdefault(_key(capacity), {})[capacity.metadata.uid] = topology, size, free
+        offers = self._offers.setdefault(_key(capacity), {})
+        offers[capacity.metadata.uid] = _Offer(topology, volume_size_max=size, free=free)
 
     def remove(self, capacity: CSIStorageCapacity) -> None:
         key = _key(capacity)
-        del self._limits[key][capacity.metadata.uid]
-        if not self._limits[key]:
-            del self._limits[key]
+        del self._offers[key][capacity.metadata.uid]
+        if not self._offers[key]:
+            del self._offers[key]
 
     def suffices(self, storage_class: StorageClass, size: Decimal, node: NodeInfo) -> bool:
         """Whether a volume of this class and size can be provisioned for a node.
@@ -51,10 +62,10 @@ class StorageCapacity:
             return None
         name = storage_class.metadata.name
         fitting = (
-            free
+            offer.free
             for label in (None, *node.labels.items())
-            for topology, limit, free in self._limits.get((name, label), {}).values()
-            if size <= limit and topology.matches(node.labels)
+            for offer in self._offers.get((name, label), {}).values()
+            if size <= offer.volume_size_max and offer.topology.matches(node.labels)
         )
         return max(fitting, default=None)
 

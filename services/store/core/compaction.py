@@ -68,6 +68,7 @@ class KeepTime:
         self._interval_s = min(keep_s, HOUR_S)
         self._sample_interval_s = self._interval_s / SAMPLES_PER_INTERVAL
         self._samples: deque[int] = deque(maxlen=int(keep_s / self._sample_interval_s) + 1)
+        """The sampled revisions. Once it is full, the oldest is from about `keep_s` ago."""
         self._next_sample_s = float("-inf")
         self._next_s = float("-inf")
 
@@ -79,7 +80,8 @@ class KeepTime:
 
     def due(self, now_s: float) -> int:
         """Return a revision to compact at every hour, or every retention period if shorter."""
-        if len(self._samples) < (self._samples.maxlen or 0) or now_s < self._next_s:
+        has_full_history = len(self._samples) == self._samples.maxlen
+        if not has_full_history or now_s < self._next_s:
             return 0
         self._next_s = now_s + self._interval_s
         return self._samples[0]

@@ -39,7 +39,7 @@ def check_standard_claims(issuer: Issuer, claims: Any, now_s: float) -> None:
     expires_s = _parse_time_s(standard, "exp")
     starts_s = _parse_time_s(standard, "nbf")
     _parse_time_s(standard, "iat")  # unused, but it must be well-formed
-    if claims and claims.get("iat", 0) is None:
+    if claims and "iat" in claims and claims["iat"] is None:
         raise ValueError("iat: not a number")
     if standard.get("iss") != issuer.url:
         raise ValueError(f'oidc: id token issued by a different provider, expected "{issuer.url}"')

@@ -66,33 +66,48 @@ class PersistentVolumeClaims(Strategy):
         if subresource:
             yield from checks.newly_invalid(_validate_status, new, old)
             return
-        # Take the allowed changes out of copies of both specs, and compare what is left.
-        after = dict(trees.members(new, "spec"))
-        before = dict(trees.members(old, "spec"))
-        mode = after.get("volumeMode")
-        size = trees.text(new, _SIZE) or "0"
-        if not before.get("volumeName"):
-            before["volumeName"] = after.get("volumeName", "")
-            after.setdefault("volumeName", "")
-        yield from _validate_class_update(new, old, after, before)
-        if trees.text(new, "status.phase") == "Bound":
-            for spec in (after, before):
-                spec["resources"] = _without_size(spec.get("resources") or {})
-                spec.pop(_ATTRIBUTES_CLASS, None)
-        if after != before:
-            yield checks.forbidden("spec", f"{_IMMUTABLE_SPEC}\n{diffs.unified(before, after)}")
-        if quantity.parse(size) < quantity.parse(trees.text(old, _SIZE) or "0"):
-            capacity = trees.text(old, "status.capacity.storage") or "0"
-            if quantity.parse(size) <= quantity.parse(capacity):
-                yield checks.forbidden(_SIZE, "field can not be less than status.capacity")
+        yield from _validate_spec_update(new, old)
+        yield from _validate_size_update(new, old)
+        mode = trees.at(new, "spec.volumeMode")
         yield from checks.immutable("volumeMode", mode, trees.at(old, "spec.volumeMode"))
-        new_class = trees.at(new, f"spec.{_ATTRIBUTES_CLASS}")
-        old_class = trees.at(old, f"spec.{_ATTRIBUTES_CLASS}")
-        applied = "status.currentVolumeAttributesClassName"
-        if trees.at(old, applied) is not None and new_class != old_class and not new_class:
-            value_text = "nil" if new_class is None else "empty string"
-            text = f"update to {value_text} is forbidden when {applied} is not nil"
-            yield checks.forbidden(f"spec.{_ATTRIBUTES_CLASS}", text)
+        yield from _validate_attributes_class_update(new, old)
+
+
+def _validate_spec_update(new: Json, old: Json) -> Causes:
+    """Take the allowed changes out of copies of both specs, and require the rest to be equal."""
+    after = dict(trees.members(new, "spec"))
+    before = dict(trees.members(old, "spec"))
+    if not before.get("volumeName"):
+        before["volumeName"] = after.get("volumeName", "")
+        after.setdefault("volumeName", "")
+    yield from _validate_class_update(new, old, after, before)
+    if trees.text(new, "status.phase") == "Bound":
+        for spec in (after, before):
+            spec["resources"] = _without_size(spec.get("resources") or {})
+            spec.pop(_ATTRIBUTES_CLASS, None)
+    if after != before:
+        yield checks.forbidden("spec", f"{_IMMUTABLE_SPEC}\n{diffs.unified(before, after)}")
+
+
+def _validate_size_update(new: Json, old: Json) -> Causes:
+    """Allow a lower request only above the volume's capacity, as after a failed expansion."""
+    new_size = quantity.parse(trees.text(new, _SIZE) or "0")
+    old_size = quantity.parse(trees.text(old, _SIZE) or "0")
+    if new_size < old_size:
+        capacity = quantity.parse(trees.text(old, "status.capacity.storage") or "0")
+        if new_size <= capacity:
+            yield checks.forbidden(_SIZE, "field can not be less than status.capacity")
+
+
+def _validate_attributes_class_update(new: Json, old: Json) -> Causes:
+    """Forbid unsetting the VolumeAttributesClass once one has been applied to the volume."""
+    new_class = trees.at(new, f"spec.{_ATTRIBUTES_CLASS}")
+    old_class = trees.at(old, f"spec.{_ATTRIBUTES_CLASS}")
+    applied = "status.currentVolumeAttributesClassName"
+    if trees.at(old, applied) is not None and new_class != old_class and not new_class:
+        value_text = "nil" if new_class is None else "empty string"
+        text = f"update to {value_text} is forbidden when {applied} is not nil"
+        yield checks.forbidden(f"spec.{_ATTRIBUTES_CLASS}", text)
 
 
 def validate_claim_spec(spec: Json, field: str) -> Causes:

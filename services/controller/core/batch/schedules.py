@@ -68,7 +68,7 @@ def due(cronjob: CronJob, now: datetime, set_at: datetime | None = None) -> Due 
             return None
         return Due(newest, missed=-((earliest - newest) // step))  # the division rounds up
     first = next_time(schedule, earliest, zone)
-    if first is None:
+    if first is None:  # the message is Kubernetes' for a schedule that never fires
         raise ValueError("time difference between two schedules is less than 1 second")
     if first > now:
         return None
@@ -88,17 +88,21 @@ def next_start(cronjob: CronJob, now: datetime) -> datetime | None:
 
 
 def _newest(schedule: cron.Schedule, zone: tzinfo, first: datetime, now: datetime) -> datetime:
-    """Binary-search the last scheduled time up to now; `first` is a known one."""
+    """Return the last scheduled time up to now, given an earlier one, `first`.
+
+    A schedule can only tell its next time, and stepping through a long outage would be slow. So
+    this is a binary search: `newest` is a scheduled time, and none lies between `upper_bound` and
+    now.
+    """
     newest = first
-    before = first
-    after = now
-    while after - before >= _MINUTE:
-        middle = before + (after - before) / 2
+    upper_bound = now
+    while upper_bound - newest >= _MINUTE:
+        middle = newest + (upper_bound - newest) / 2
         next_run = next_time(schedule, middle, zone)
         if next_run is None or next_run > now:
-            after = middle
+            upper_bound = middle
         else:
-            newest = before = next_run
+            newest = next_run
     return newest
 
 

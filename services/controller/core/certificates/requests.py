@@ -64,10 +64,10 @@ def names_of(csr: "X509Request") -> Names:
         str(attribute.value) for attribute in subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     ]
     organizations = subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
-    alt_names = subject_alt_names(csr) or ()
+    alternative_names = subject_alt_names(csr) or ()
 
     def of(kind: type["x509.GeneralName"]) -> tuple[str, ...]:
-        return tuple(str(name.value) for name in alt_names if isinstance(name, kind))
+        return tuple(str(name.value) for name in alternative_names if isinstance(name, kind))
 
     return Names(
         common[-1] if common else "",
@@ -90,10 +90,7 @@ def subject_alt_names(csr: "X509Request") -> "SubjectAlternativeName | None":
 
 
 def validation_error(signer: str, names: Names, usages: Sequence[str]) -> str:
-    """Return why the signer rejects these names or usages; empty if they are valid.
-
-    Kubernetes: `isKubeAPIServerClient`.
-    """
+    """Return why the signer rejects these names or usages; empty if they are valid."""
     if signer == well_known.CLIENT_SIGNER:
         return _client_error(usages)
     if signer == well_known.KUBELET_CLIENT_SIGNER:
@@ -120,6 +117,7 @@ def condition(
 
 
 def _client_error(usages: Sequence[str]) -> str:
+    """Validate the usages of a client certificate. Kubernetes: `validAPIServerClientUsages`."""
     for usage in usages:
         if usage != "client auth" and usage not in _OPTIONAL_USAGES:
             return f"invalid usage for client certificate: {usage}"
@@ -129,6 +127,7 @@ def _client_error(usages: Sequence[str]) -> str:
 
 
 def _proxy_error(names: Names, usages: Sequence[str]) -> str:
+    """Validate the CSR of a machine's Service proxy, whose signer is our own."""
     if not names.common_name.startswith(signers.PROXY_USER) or names.organizations:
         return f"the subject must be a common name that begins with {signers.PROXY_USER}"
     other_hosts = {*names.hosts, *names.addresses} - {*signers.PROXY_HOSTS}

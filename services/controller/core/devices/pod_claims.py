@@ -96,6 +96,7 @@ def _create(observed: Observed, entry: PodResourceClaim, name: str) -> Create | 
         return RecordEvent(
             pod, "Warning", FAILED, f'{text}: resource claim template "{name}": {error}'
         )
+    # The pod becomes the controller below; `controller=True` would also set blockOwnerDeletion.
     owner_ref = owners.reference(
         Pod.resource, pod.metadata.name, pod.metadata.uid, controller=False
     )
@@ -108,7 +109,7 @@ def _create(observed: Observed, entry: PodResourceClaim, name: str) -> Create | 
     }
     tree = {"metadata": meta, "spec": tree_of(template.spec.spec)}
     failed = f"{text}: create ResourceClaim : {{error}}"
-    events = WriteEvents(pod, "", "", reason_failed=FAILED, message_failed=failed)
+    events = WriteEvents(pod, reason="", message="", reason_failed=FAILED, message_failed=failed)
     return Create(ResourceClaim, tree, events)
 
 

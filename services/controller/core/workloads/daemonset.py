@@ -4,6 +4,10 @@ Each reconcile stores the template as a ControllerRevision, claims the pods, upd
 syncs each node. When no node needs a change, it replaces old pods within the update strategy's
 limits.
 
+The functions yield the writes to make, and some also return a value through `yield from`. `Daemons`
+has the set's pods by node, and each node's `Fit`: ELIGIBLE if it should run a pod, EXCLUDED if it
+must not, or KEEP_EXISTING if it may only keep the pod that it has.
+
 Source: Kubernetes pkg/controller/daemon (daemon_controller.go, update.go).
 """
 

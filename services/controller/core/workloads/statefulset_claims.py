@@ -67,21 +67,23 @@ def sync_owners(
             continue
         pvc = existing[name]
         refs = pvc.metadata.owner_references
-        managed = [
+        set_or_pod_refs = [
             ref
             for ref in refs
             if _refers_to(ref, StatefulSet, owner.metadata.name)
             or _refers_to(ref, Pod, pod_name(owner, ordinal))
         ]
-        others = [ref for ref in refs if ref not in managed]
-        if any(ref.uid not in current_uids for ref in managed):
+        others = [ref for ref in refs if ref not in set_or_pod_refs]
+        if any(ref.uid not in current_uids for ref in set_or_pod_refs):
             continue
         has_conflict = desired_owner is not None and any(ref.controller for ref in others)
         is_pod_new = pod is None or pod.status.phase in ("", "Pending")
-        if has_conflict and (managed or is_pod_new):
+        # The conflict lasts, so it is reported only when our reference is removed or the pod
+        # starts.
+        if has_conflict and (set_or_pod_refs or is_pod_new):
             yield _conflict_event(owner, name)
         new_owner = None if has_conflict else desired_owner
-        if _is_owned_by(new_owner, managed):
+        if _is_owned_by(new_owner, set_or_pod_refs):
             continue
         trees = [tree_of(ref) for ref in others]
         if new_owner is not None:
@@ -107,13 +109,13 @@ def _desired_owner(owner: StatefulSet, ordinal: int, pod: Pod | None) -> Object 
     return owner if policy.when_deleted == "Delete" else None
 
 
-def _is_owned_by(desired_owner: Object | None, managed: Sequence[OwnerReference]) -> bool:
+def _is_owned_by(desired_owner: Object | None, set_or_pod_refs: Sequence[OwnerReference]) -> bool:
     """Whether the references to the set and the pod name just `desired_owner`, as controller.
 
     Kubernetes: `isClaimOwnerUpToDate`, `ClaimsMatchRetentionPolicy`.
     """
     expected = [] if desired_owner is None else [(desired_owner.metadata.uid, True)]
-    return [(ref.uid, bool(ref.controller)) for ref in managed] == expected
+    return [(ref.uid, bool(ref.controller)) for ref in set_or_pod_refs] == expected
 
 
 def _conflict_event(owner: StatefulSet, pvc: str) -> RecordEvent:

@@ -1,4 +1,8 @@
-"""Performs writes that may fail, and reports the outcome to the reconciler."""
+"""Performs the autoscalers' writes that the API server may refuse, such as an eviction.
+
+A reconciler yields actions, and a failed one normally aborts the reconcile. For TryPatch and
+TryEvict, the error is stored in the action's `outcome` instead, where the reconciler reads it.
+"""
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.objects import ObjectsClient

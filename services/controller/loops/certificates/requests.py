@@ -25,6 +25,7 @@ def csr_approver(context: ControllerContext, config: Config) -> Loop:
         if csr is None or not approval.is_pending(csr):
             return None
         ca = config.cluster_signing_cert
+        # Each permission is a subresource of CSRs, such as `selfnodeclient`; any one is enough.
         sufficient = approval.sufficient_permissions(csr, b"" if ca is None else ca.read_bytes())
         if not sufficient:
             return None
@@ -85,6 +86,7 @@ def csr_signer(context: ControllerContext, config: Config) -> Loop:
             return None
         ca = signing.SigningCa(cert_file.read_bytes(), key_file.read_bytes())
         serial = int(context.ids.uid().replace("-", ""), 16)
+        # TLS peers check a certificate against the real time, even if a test fakes the cluster's.
         return signing.Observed(
             request=csr, ca=ca, serial=serial, now=SystemClock().now(), validity=validity
         )

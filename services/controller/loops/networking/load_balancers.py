@@ -20,6 +20,7 @@ from ...core.networking.load_balancer import is_in, is_managed, owner_of
 from ..parts import ControllerContext, Loop
 
 INDEX = "load-balancer"
+"""The name of two indexes: of IPAddresses by their Service, and of the PENDING Services."""
 PENDING = "pending"
 REMOVALS_MAX = 3
 """How often another client may remove a Service's address before the controller gives up.
@@ -72,11 +73,8 @@ def load_balancers(context: ControllerContext, config: Config) -> Loop:
         elif _is_pending(new) and not _is_pending(old):
             removals[key] += 1
         controller.queue.add(key)
-        if (
-            status_reservations
-            and old
-            and not _published_addresses(old) <= _published_addresses(new)
-        ):
+        # Without IPAddress objects, only a Service's status shows that an address became free.
+        if status_reservations and _published_addresses(old) - _published_addresses(new):
             retry_pending()
 
     def retry_pending() -> None:

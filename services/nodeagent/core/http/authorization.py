@@ -1,5 +1,7 @@
-"""Kubelet API authorization: maps a path to node subresources, any of which suffices. Pure.
+"""Says which RBAC permissions allow a request to the kubelet API. Pure.
 
+A request is authorized as a verb on a subresource of the Node, such as `get nodes/stats`. If a path
+has several subresources, permission for one of them is enough.
 Source: kubelet, pkg/kubelet/server/auth.go.
 """
 
@@ -37,11 +39,13 @@ PROXY: Final = "proxy"
 
 def subresources(path: str) -> tuple[str, ...]:
     """Return the subresources that can authorize a path, in the order to check them."""
-    fine_grained = next(
-        (name for prefix, name in FINE_GRAINED.items() if _is_below(path, prefix)), None
-    )
-    coarse = next((name for prefix, name in COARSE.items() if _is_below(path, prefix)), PROXY)
-    return (coarse,) if fine_grained is None else (fine_grained, coarse)
+    for prefix, subresource in FINE_GRAINED.items():
+        if _is_below(path, prefix):
+            return (subresource, PROXY)
+    for prefix, subresource in COARSE.items():
+        if _is_below(path, prefix):
+            return (subresource,)
+    return (PROXY,)
 
 
 def _is_below(path: str, prefix: str) -> bool:

@@ -14,13 +14,15 @@ def logins_of(secrets: Iterable[Mapping[str, bytes]]) -> dict[str, tuple[Login, 
 
 
 def may_use(keys: Iterable[str], logins: Iterable[Login]) -> bool:
-    """Return whether a pod may use an image that was pulled with these credential hashes.
+    """Return whether a pod with these `logins` may use an image that is already on the node.
 
-    The hash "" stands for an anonymous pull, whose image any pod may use.
+    `keys` are the hashes of the credentials with which the image was pulled, and the pod must have
+    one of them. The key "" stands for an anonymous pull, whose image any pod may use.
 
     Source: Kubernetes, pkg/kubelet/images/pullmanager.
     """
-    return not {"", *map(key_of, logins)}.isdisjoint(keys)
+    pod_keys = {key_of(login) for login in logins}
+    return any(key == "" or key in pod_keys for key in keys)
 
 
 def _entries(data: Mapping[str, bytes]) -> Mapping[str, Any]:

@@ -134,6 +134,8 @@ def expand(text: str, variables: Mapping[str, str], subject: str = "a value") ->
     """
     growth = 0
 
+    too_long = f"{subject} expands to more than {EXPANDED_MAX >> 10} KiB"
+
     def replacement(match: re.Match[str]) -> str:
         nonlocal growth
         value = "$" if match["escaped"] else variables.get(match["name"], match[0])
@@ -142,8 +144,8 @@ def expand(text: str, variables: Mapping[str, str], subject: str = "a value") ->
             raise ConfigError(too_long)
         return value
 
-    too_long = f"{subject} expands to more than {EXPANDED_MAX >> 10} KiB"
-    # The regex skips what follows the last ")": there it would scan to the end for each `$(`.
+    # No reference can follow the last ")". The regex is kept away from that tail, where it would
+    # scan to the end for each `$(`, in quadratic time.
     head, bracket, tail = text.rpartition(")")
     expanded = REFERENCE.sub(replacement, head + bracket) + tail.replace("$$", "$")
     if growth > 0 and len(expanded) > EXPANDED_MAX:

@@ -60,7 +60,7 @@ class Group(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
                 raise ValueError(f"capacity.{name}: Invalid value: {amount!r}: {error}") from error
         if quantity.value(self.full_capacity["pods"]) > PODS_MAX:
             raise ValueError(f"capacity.pods: must be {PODS_MAX} or less: a node has a /24")
-        taints(self.taints, "taints")
+        taints(self.taints, "taints")  # parsed only for its errors
 
     @property
     def node_labels(self) -> dict[str, str]:
@@ -79,7 +79,10 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     nodes: tuple[Group, ...] = ()
     pods: tuple[Rule, ...] = ()
     silence: Seconds = Seconds((3600, 3600))
-    """Time without a heartbeat until a node is NotReady; nodes send three in that time."""
+    """The time without a heartbeat until a node is NotReady; nodes send three in that time.
+
+    `Seconds` is a range, but here both of its ends must be equal.
+    """
 
     @property
     def silence_s(self) -> int:

@@ -30,6 +30,7 @@ API_VERSION = (1, 45)
 NETWORK_POLLS = 50
 NETWORK_POLL_S = 0.1
 UNPROTECTED = {"com.docker.network.bridge.gateway_mode_ipv4": "nat-unprotected"}
+"""The network option ("gateway mode") that lets other machines connect to any port of a pod."""
 UNPROTECTED_SINCE = 28
 """The first Docker version that by default drops connections from other machines to pods."""
 

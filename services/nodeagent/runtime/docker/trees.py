@@ -1,5 +1,6 @@
-"""Builds and parses the Docker API's JSON for sandboxes and containers.
+"""Builds and parses the Docker API's JSON ("trees") for sandboxes and containers.
 
+A sandbox is a pod's pause container, whose namespaces the pod's other containers join.
 Source: Docker Engine API, HostConfig; moby, daemon/daemon_unix.go (parseSecurityOpt).
 """
 
@@ -203,13 +204,13 @@ def limits_of(limits: Limits) -> dict[str, int]:
     }
 
 
-def _parse_limits(host: Mapping[str, Any]) -> Limits:
-    period_us = host["CpuPeriod"] or PERIOD_US
-    shares = host["CpuShares"]
-    quota_milli = host["CpuQuota"] * MILLI // period_us
+def _parse_limits(host_config: Mapping[str, Any]) -> Limits:
+    period_us = host_config["CpuPeriod"] or PERIOD_US
+    shares = host_config["CpuShares"]
+    quota_milli = host_config["CpuQuota"] * MILLI // period_us
     return Limits(
-        cpu_milli=quota_milli or host["NanoCpus"] // NANOS_PER_MILLI,
-        memory_bytes=host["Memory"],
+        cpu_milli=quota_milli or host_config["NanoCpus"] // NANOS_PER_MILLI,
+        memory_bytes=host_config["Memory"],
         cpu_request_milli=ceil(shares * MILLI / SHARES_PER_CPU) if shares > SHARES_MIN else 0,
     )
 

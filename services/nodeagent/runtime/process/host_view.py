@@ -10,7 +10,14 @@ Such a container runs on the host's file system, with three kinds of exceptions,
 - *Masked* paths are never visible: clusters' data directories and the user's credentials.
 
 A *closed* directory is one that other users cannot enter. A *barrier* is a hidden directory, a home
-or a closed directory on the way to a path.
+or a closed directory on the way to a path. A *private* one has a cluster's or a node's data.
+
+What is shared is normally the entry just below the innermost barrier. For a command that names
+
+    /home/ann/shop/src/main.py      /home/ann/shop is shared
+    /home/ann/.pyenv/shims/python   /home/ann/.pyenv is shared, since it is one of TOOLCHAINS
+    /home/ann/.config/app.yaml      nothing is shared: a pod may not ask for other dot directories
+    /usr/bin/env                    nothing needs sharing, since there is no barrier
 """
 
 import os
@@ -74,6 +81,7 @@ TOOLCHAINS: Final = (
 """The only dot directories of a home that a pod can request; others tend to hold credentials."""
 SCRIPTS: Final = (".py", ".pyz", ".sh", ".js", ".rb", ".pl", ".jar")
 PATH_IN_TEXT: Final = re.compile(r"(?<![\w./])/[\w.@+~/-]{2,4095}")
+"""Finds an absolute path inside a longer text, as in `--config=/etc/app.yaml`."""
 NAMED_MAX: Final = 256
 """The limit on paths that are looked up for one container."""
 AGENT_ROOTS_S: Final = 5.0
@@ -92,6 +100,7 @@ def with_host_view(spec: Spec, node: Config, config: ContainerConfig) -> Spec:
     roots = set(_agent_roots(tuple(hidden), time.monotonic() // AGENT_ROOTS_S))
     for path in _named_paths(config, spec.env["PATH"]):
         roots.update(_roots_to_share(path, hidden, is_trusted=False))
+    # On a node that runs as the host's root, a pod gets only what every user of the host may read.
     public_only = spec.mode.is_host_root and not is_privileged
     if public_only:
         roots = set(filter(_is_public, roots))
@@ -144,10 +153,10 @@ def _agent_paths() -> Iterator[Path]:
         yield from _path_variants(path)
 
 
-def _named_paths(config: ContainerConfig, path: str) -> Iterator[Path]:
+def _named_paths(config: ContainerConfig, search_path: str) -> Iterator[Path]:
     """Yield the host paths that a container mentions, and the interpreters of its virtualenvs."""
     words = (*config.command, config.working_dir, *config.args, *config.env.values())
-    program = shutil.which(config.command[0], path=path) or ""
+    program = shutil.which(config.command[0], path=search_path) or ""
     arguments = dict.fromkeys([program, *words[:NAMED_MAX]])
     embedded_paths = (match[0] for word in words for match in PATH_IN_TEXT.finditer(word))
     candidates = arguments | dict.fromkeys(islice(embedded_paths, NAMED_MAX))  # without duplicates

@@ -87,12 +87,16 @@ def format_service(
     for backend in backends:
         by_finding.setdefault(backend._replace(server=""), []).append(backend.server)
     for finding, names in by_finding.items():
-        yield f"  {_abbreviate(names)}, port {finding.port}: {finding.outcome}"
+        yield f"  {_abbreviate_names(names)}, port {finding.port}: {finding.outcome}"
         yield from (f"    {reason}" for reason in finding.reasons)
 
 
 def _explain_verdict(direction: str, verdict: Verdict, pod: End, peer: End) -> tuple[str, str]:
-    """Return the outcome of one pod's policies for a peer, and the reason in words."""
+    """Return the outcome of one pod's policies for a peer, and the reason in words.
+
+    `verdict.isolating` are the policies that restrict the pod in this direction. `verdict.allowing`
+    is the one that admits the peer, with the index of its rule, or None.
+    """
     if pod.policies is None:
         return UNKNOWN, f"you may not list the NetworkPolicies of namespace {pod.namespace}"
     if not verdict.isolating:
@@ -110,11 +114,18 @@ def _explain_verdict(direction: str, verdict: Verdict, pod: End, peer: End) -> t
         f"{policy.name} ({policy.error})" if policy.error else policy.name
         for policy in verdict.isolating
     ]
-    return DENIED, f"denied: isolated by NetworkPolicy {_abbreviate(names)}, and no rule matches"
+    return (
+        DENIED,
+        f"denied: isolated by NetworkPolicy {_abbreviate_names(names)}, and no rule matches",
+    )
 
 
 def _needs_namespace_labels(policies: Sequence[Policy], direction: str) -> bool:
-    """Return whether a rule selects its peers by a namespace label other than the name."""
+    """Return whether a rule selects its peers by a namespace label other than the name.
+
+    In a selector, the key NAMESPACE stands for the pod's namespace, and NAMESPACE + LABEL for
+    a label of that namespace.
+    """
     return any(
         requirement.key.startswith(NAMESPACE)
         and requirement.key not in (NAMESPACE, NAMESPACE + well_known.NAMESPACE_NAME)
@@ -125,6 +136,6 @@ def _needs_namespace_labels(policies: Sequence[Policy], direction: str) -> bool:
     )
 
 
-def _abbreviate(names: Sequence[str]) -> str:
+def _abbreviate_names(names: Sequence[str]) -> str:
     more = len(names) - NAMES_SHOWN
     return ", ".join(names[:NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")

@@ -79,7 +79,10 @@ class TlsSecret:
 
 
 class Cluster(Protocol):
-    """The objects that routes refer to. The shell records each lookup as a dependency."""
+    """Looks up the objects that routes refer to.
+
+    The implementation records each lookup as a dependency of the object that is being compiled.
+    """
 
     def service(self, namespace: str, name: str) -> Service | None:
         """Return a Service, or None if it does not exist."""

@@ -28,7 +28,10 @@ class VolumeBindingForm:
         self._volumes = plugin.volumes
 
     def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
-        """Reject nodes outside a bound PV's node affinity; return False if PVCs are unbound."""
+        """Reject the nodes outside the node affinity of the pod's bound PVs.
+
+        Returns whether that settles it. With unbound PVCs, the plugin must still check each node.
+        """
         if not pod.claims:
             return True
         for volume in self._volumes.bound(pod.pod):
@@ -42,7 +45,11 @@ class VolumeBindingForm:
         return not self._volumes.has_unbound(pod.pod)
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
-        """Score node by node. Only unbound PVCs score, and with those the nodes are sampled."""
+        """Return the plugin's score for each of the nodes in `rows`; 0 if it is 0 for all.
+
+        Only unbound PVCs affect the score. A pod with those gets just a sample of the nodes, so
+        calling the plugin for each is affordable.
+        """
         if not (pod.claims and self._volumes.has_unbound(pod.pod)):
             return 0
         return np.array(

@@ -1,6 +1,12 @@
 """The scheduler's view of DRA devices and ResourceClaims.
 
-An assumed allocation counts immediately, so the next pod does not see its devices as free.
+For each pod, the DynamicResources plugin calls `needs` once, `find` for each node, and `assume`
+for the chosen one. An assumed allocation is not written to the API yet, but counts immediately, so
+the next pod does not see its devices as free. It ends when the allocated ResourceClaim arrives in
+`set_claim`, or with `forget` if the binding fails.
+
+A pod can also ask for devices as an extended resource, without a ResourceClaim. The scheduler then
+creates its "extended claim" during binding: `claim_to_create`, `claim_created`, `claim_recorded`.
 
 Source: kube-scheduler plugins/dynamicresources.
 """
@@ -45,10 +51,12 @@ class Devices:
         self.extended = ExtendedResources()
         self._pools = Pools()
         self._usage = Usage()
-        self._counted: dict[str, AllocationResult] = {}  # by ResourceClaim uid
-        # by ResourceClaim uid, with the pod's uid
+        self._counted: dict[str, AllocationResult] = {}
+        """The written and assumed allocations that `_usage` includes, by ResourceClaim uid."""
         self._assumed: dict[str, tuple[str, AllocationResult]] = {}
-        self._to_create: dict[str, PendingClaim] = {}  # by pod uid
+        """The pod's uid and the assumed allocation, by ResourceClaim uid."""
+        self._to_create: dict[str, PendingClaim] = {}
+        """The extended claims that their pods' statuses do not name yet, by pod uid."""
 
     def set_claim(self, claim: ResourceClaim) -> None:
         """Add or update a ResourceClaim, unless the cached version is newer."""
@@ -56,15 +64,15 @@ class Devices:
         uid = claim.metadata.uid
         if (old := self.claims.get(key)) is not None:
             if old.metadata.uid != uid:
-                self._count(old.metadata.uid, None)
+                self._set_usage(old.metadata.uid, None)
             elif _version(old) > _version(claim):
                 return
         self.claims[key] = claim
         if claim.status.allocation is not None:
             self._assumed.pop(uid, None)
-            self._count(uid, claim.status.allocation)
+            self._set_usage(uid, claim.status.allocation)
         elif self.assumed_allocation(uid) is None:
-            self._count(uid, None)
+            self._set_usage(uid, None)
 
     def apply_write(self, claim: ResourceClaim) -> None:
         """Update a ResourceClaim from a write response, unless it has been deleted since."""
@@ -75,7 +83,7 @@ class Devices:
     def remove_claim(self, claim: ResourceClaim) -> None:
         if (old := self.claims.pop(_key(claim), None)) is not None:
             self._assumed.pop(old.metadata.uid, None)
-            self._count(old.metadata.uid, None)
+            self._set_usage(old.metadata.uid, None)
 
     def set_class(self, device_class: DeviceClass) -> None:
         """Add or update a DeviceClass."""
@@ -102,7 +110,7 @@ class Devices:
             name = device_claims.claim_name(pod, entry)
             if name is None:
                 return f'pod "{meta.namespace}/{meta.name}": ResourceClaim not created yet'
-            if not name:
+            if not name:  # the pod's status says that this entry needs no ResourceClaim
                 continue
             claim = self.claims.get(f"{meta.namespace}/{name}")
             if claim is None:
@@ -160,7 +168,7 @@ class Devices:
         device_class = self.extended.classes_for({resource: 1}).get(resource)
         if device_class is None:
             return 0, 0
-        selectors = (expressions(device_class.spec.selectors), ())
+        selectors = (expressions(device_class.spec.selectors), ())  # the class's, and no request's
         usage = self._usage
         ids = []
         for _, parts in self._pools.at(node):
@@ -203,8 +211,8 @@ class Devices:
             uid = pending.claim.metadata.uid
             result = allocation(pending.claim, allocated, node.name, self._release)
             self._assumed[uid] = info.uid, result
-            self._count(uid, result)
-            if pending.mappings:
+            self._set_usage(uid, result)
+            if pending.mappings:  # only an extended claim has them
                 self._to_create[info.uid] = pending
 
     def forget(self, pod_uid: str) -> bool:
@@ -213,7 +221,7 @@ class Devices:
         uids = [uid for uid, (owner, _) in self._assumed.items() if owner == pod_uid]
         for uid in uids:
             del self._assumed[uid]
-            self._count(uid, None)
+            self._set_usage(uid, None)
         return bool(uids)
 
     def assumed_allocation(self, uid: str) -> AllocationResult | None:
@@ -229,10 +237,10 @@ class Devices:
         """Move the assumed allocation to the newly created ResourceClaim."""
         uid = self._to_create[pod_uid].claim.metadata.uid
         if (assumed := self._assumed.pop(uid, None)) is not None:
-            self._count(uid, None)
+            self._set_usage(uid, None)
             self._assumed[claim.metadata.uid] = assumed
             _, result = assumed
-            self._count(claim.metadata.uid, result)
+            self._set_usage(claim.metadata.uid, result)
 
     def claim_recorded(self, pod_uid: str) -> None:
         """Record that the pod's status now names its extended resource claim."""
@@ -274,8 +282,8 @@ class Devices:
             if claim is not None and device_claims.EXTENDED_CLAIM not in claim.metadata.annotations:
                 yield claim
 
-    def _count(self, uid: str, allocated: AllocationResult | None) -> None:
-        """Replace a ResourceClaim's allocation in the usage counts."""
+    def _set_usage(self, uid: str, allocated: AllocationResult | None) -> None:
+        """Replace a ResourceClaim's allocation in the usage counts; None only removes it."""
         old = self._counted.pop(uid, None)
         if old is not None:
             self._usage.remove(old)

@@ -41,30 +41,31 @@ class BalancedAllocation:
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
         """Score the node's balance with the pod, or by how much the pod improves it.
 
-        A pod without requests changes no balance and is indifferent.
+        The balance is 100 if the same share of each resource is in use, and falls with the standard
+        deviation of the shares. A pod without requests scores 0 on every node.
 
         Kubernetes: `BalancedAllocation.Score`, `balancedResourceScorer`.
         """
-        before = []
-        after = []
+        shares_before = []
+        shares_after = []
         has_requests = False
         for name in self.resources:
             requested = pod.requests.get(name, 0)
             has_requests |= requested > 0
             total = node.allocatable.get(name)
             used = node.requested.get(name, 0)
-            if not total:
+            if not total:  # DRA devices may provide an extended resource
                 total, used = self._count_devices(name, node)
             if total and (requested or name in ALWAYS_SCORED):
-                before.append(used / total if used < total else 1.0)
+                shares_before.append(used / total if used < total else 1.0)
                 used += requested
-                after.append(used / total if used < total else 1.0)
+                shares_after.append(used / total if used < total else 1.0)
         if not has_requests:
             return 0
-        balance = int((1 - _deviation(after)) * SCORE_MAX)
+        balance = int((1 - _deviation(shares_after)) * SCORE_MAX)
         if not self.scores_gain:
             return balance
-        balance_before = int((1 - _deviation(before)) * SCORE_MAX)
+        balance_before = int((1 - _deviation(shares_before)) * SCORE_MAX)
         return HALF + (HALF + balance - balance_before) // 2
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:

@@ -2,6 +2,9 @@
 
 A KubeSchedulerConfiguration can select MostAllocated or RequestedToCapacityRatio instead.
 
+The filter uses real requests (`pod.requests`, `node.requested`). The score uses the `counted` ones,
+in which a container without a CPU or memory request counts with a small default.
+
 Source: kube-scheduler plugins/noderesources.
 """
 
@@ -63,6 +66,7 @@ class NodeResourcesFit:
         reasons = tuple(self._shortages(pod, node))
         if not reasons:
             return None
+        # If the pod would not fit even on the empty node, preemption cannot help.
         is_final = any(
             amount > node.allocatable.get(name, 0)
             for name, amount in pod.requests.items()
@@ -89,7 +93,7 @@ class NodeResourcesFit:
             if not allocatable:
                 continue
             used = min(used + requested, allocatable)
-            score = self._rate(used, allocatable)
+            score = self._score_resource(used, allocatable)
             if score or self._shape is None:  # RequestedToCapacityRatio leaves out zero scores
                 total += score * resource.weight
                 weights += resource.weight
@@ -99,7 +103,7 @@ class NodeResourcesFit:
             return total // weights
         return (2 * total + weights) // (2 * weights)  # rounds to the nearest integer
 
-    def _rate(self, used: int, allocatable: int) -> int:
+    def _score_resource(self, used: int, allocatable: int) -> int:
         """Return the score for one resource's usage with the pod added.
 
         Kubernetes: `leastRequestedScore`, `mostRequestedScore`.
@@ -119,7 +123,10 @@ class NodeResourcesFit:
                 yield _reason(name)
 
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
-        """Yield each insufficient resource, with the missing amount."""
+        """For preemption, yield each insufficient resource and the amount that victims must free.
+
+        Each comes with a function that tells how much of it the eviction of another pod would free.
+        """
         missing = len(node.pods) + 1 - node.allocatable.get(PODS, 0)
         if missing > 0:
             yield Excess(
@@ -171,17 +178,17 @@ def _request_getter(resource: str) -> Callable[[PodInfo], int]:
     return lambda other: other.requests.get(resource, 0)
 
 
-def interpolate(shape: Sequence[Point], used: int) -> int:
+def interpolate(shape: Sequence[Point], used_percent: int) -> int:
     """Return the score for a utilization percentage, interpolated linearly on the shape.
 
     Kubernetes: `BuildBrokenLinearFunction`.
     """
     before = shape[0]
     for point in shape:
-        if used <= point.utilization:
+        if used_percent <= point.utilization:
             rise = point.score - before.score
             run = point.utilization - before.utilization
-            offset = rise * SCALE * (used - before.utilization)
+            offset = rise * SCALE * (used_percent - before.utilization)
             return before.score * SCALE + (int(offset / run) if run else 0)
         before = point
     return before.score * SCALE

@@ -3,6 +3,10 @@
 The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
 call's result, a `Rewrite` of the call, or None to let it run.
 
+`root` translates between the container's paths and the host's. `where` says how a call names its
+file: by PATH, by DESCRIPTOR, or by a path relative to a descriptor (PATH_AT). `find_file` returns
+that file, and the call's arguments with the host's path in place of the container's.
+
 Source: chdir(2), chroot(2), getcwd(2), readlink(2).
 """
 
@@ -45,11 +49,13 @@ def _chdir(where: FileArgument, root: Root, thread: Thread) -> Action:
         path = root.path_of_descriptor(thread, as_int(thread.arguments[0]))
     else:
         path = directory.path
+    # A host directory may be mounted at several paths. getcwd must report the one that was used.
     thread.paths.opened_through[AT_FDCWD] = root.mount_point_of(path)
     return Rewrite(arguments)
 
 
 def _chroot(root: Root, thread: Thread) -> Action:
+    """Only record the new root directory. The tracer applies it when it resolves paths."""
     directory, _ = find_file(root, thread, PATH)
     _require_searchable_directory(thread, directory)
     if not thread.credentials.has(SYS_CHROOT):

@@ -3,6 +3,9 @@
 The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
 call's result, a `Rewrite` of the call, or None to let it run.
 
+A thread's "held" IDs are its real, effective and saved ones, between which it may switch without
+privileges. As an argument, NO_ID (-1) leaves an ID unchanged.
+
 Source: setuid(2), setreuid(2), setresuid(2), setfsuid(2), getgroups(2).
 """
 
@@ -49,6 +52,7 @@ GIDS = _IdKind(
 
 
 def _set_id(kind: _IdKind, thread: Thread) -> Action:
+    """Handle setuid or setgid. Without the capability, only the effective ID changes."""
     new_id = as_unsigned(thread.arguments[0])
     if new_id == NO_ID:
         return -errno.EINVAL
@@ -109,7 +113,7 @@ def _change_ids(kind: _IdKind, thread: Thread, *, real: int, effective: int, sav
 
 
 def _set_file_system_id(kind: _IdKind, thread: Thread) -> Action:
-    """Return the former ID, also if the change is refused."""
+    """Handle setfsuid or setfsgid, which return the former ID even if the change is refused."""
     new_id = as_unsigned(thread.arguments[0])
     old = kind.ids_of(thread.credentials)
     is_allowed = new_id in old.held or thread.credentials.has(kind.capability)
