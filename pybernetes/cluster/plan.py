@@ -4,8 +4,8 @@ The supervisor starts what `processes` returns. A listener is a name for one por
 as store-1-peer; `spec.ports` has the port that was allocated for it.
 
 `spec.machine` is this machine's name in a multi-machine cluster, and otherwise empty. There, a
-machine runs no control plane if it is a `worker`, or is `fenced_by` one that has replaced the store
-from a backup. `spec.unless_patched` drops a flag that the user's kind config sets itself.
+machine runs no control plane if it is a `worker`, or is `fenced_by` one that restored the cluster
+without it. `spec.unless_patched` drops a flag that the user's kind config sets itself.
 """
 
 from collections.abc import Iterator

@@ -4,6 +4,9 @@ A *release* is a new pod template. Its revision is the *candidate* while it roll
 *window* afterwards, and then becomes the *good* revision. If it fails or misses its *deadline*
 first, the controller returns to the previous good revision.
 
+The controller records the digests of the ConfigMaps and Secrets that a revision uses, to tell
+whether they have changed since. The controller, the API server and `pybernetes why` share this.
+
 Differs: Kubernetes has no automatic rollback.
 """
 
@@ -66,7 +69,7 @@ class Rollback(msgspec.Struct, frozen=True, omit_defaults=True):
     restored: str = ""
     """The revision that it returned to."""
     at: datetime | None = None
-    """When it happened. None in a record of data format 4, whose rollback is not watched."""
+    """When it happened. None if an older version wrote the record; its rollback is not watched."""
     since: datetime | None = None
     """When the first release that failed after the good revision began."""
     recovered: bool = False
@@ -113,7 +116,10 @@ class State(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def backoff(self) -> timedelta:
-        """How long after the last rollback the release may be tried again; 0 after the first."""
+        """How long after the last rollback the release may be tried again.
+
+        That is 0 after its first failure and BACKOFF_INITIAL after the second, and then it doubles.
+        """
         doublings = len(self.rejected) - 2
         return timedelta() if doublings < 0 else min(BACKOFF_INITIAL * 2.0**doublings, BACKOFF_MAX)
 

@@ -1,4 +1,4 @@
-"""What describes a container to its shim (`spec.json`), and what the shim records about it.
+"""The description of a container for its shim (`spec.json`), and the shim's records about it.
 
 The shim is the process that starts a container and watches it. The tracer emulates a container with
 ptrace where the host forbids namespaces.
@@ -22,7 +22,11 @@ LOG_FILE = "log"
 
 
 class Mode(NamedTuple):
-    """How a container is isolated; see the package's table. Code asks for a trait, not a name."""
+    """How a container is isolated. Code checks one of these traits, and not the mode's name.
+
+    ROOT has namespaces that the host's root creates, and USER has them inside a user namespace.
+    TRACED emulates them with the tracer. PLAIN is an ordinary process of the host.
+    """
 
     name: str
     has_namespaces: bool = False
@@ -77,7 +81,10 @@ class Spec(NamedTuple):
     runs_once: bool = False
     """The container must not run twice, so the record of its start outlasts a power loss."""
     builder: int = 0
-    """The PID of a build. The container ends with it, and leaves a layer in scratch/upper."""
+    """For a step of an image build, the builder's PID; otherwise 0.
+
+    The container ends when the builder does, and leaves a layer in scratch/upper.
+    """
 
     # --- its user ---
     user: str = ""
@@ -89,7 +96,10 @@ class Spec(NamedTuple):
     strict_groups: bool = False
     """Ignore the memberships in the image's /etc/group."""
     real_ids: bool = False
-    """Rootless, the user is a subordinate ID. Otherwise it is root, under another name."""
+    """Whether the user of a rootless container is one of the host user's subordinate IDs.
+
+    If not, it is really the shim's own user, and only appears under the requested ID.
+    """
 
     # --- its files ---
     scratch: str = ""
@@ -209,7 +219,10 @@ class Started(NamedTuple):
     shim_started: str = ""
     """The shim's start time, which tells it from a later process with its PID."""
     boot: str = ""
-    """The boot ID, because both may repeat after a reboot. Early releases did not record it."""
+    """The host's boot ID, since a PID and its start time may repeat after a reboot.
+
+    Early releases did not record it.
+    """
 
     @classmethod
     def read(cls, directory: str) -> Self:

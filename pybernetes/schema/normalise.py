@@ -8,6 +8,19 @@ field is an error.
 Each type gets one handler, a closure that is built on first use. It walks a dict once and calls the
 handlers of its fields. Defaults that depend on other fields are applied by the API server's code
 for each kind.
+
+For a container, `{"name": "a", "args": [], "workingDir": "", "colour": "red"}` loses `args` and
+`workingDir`, which are empty, and `colour`, which is a problem. It gains `"resources": {}`, since
+Go always writes that struct.
+
+These attributes of the schema (types.py) say how Go treats a value:
+
+- `field.presence`: it is a pointer, so a zero value differs from an absent one.
+- `field.keep`: it lacks `omitempty`, so it is written even when empty.
+- `field.value`: it is a struct and not a pointer to one, so it always exists.
+- `field.json` is the field's key. `type_.json` names a special JSON form, such as "quantity".
+
+This runs for each field of each write. Hence the inlined cases, and `__class__ is` for type checks.
 """
 
 import copy
@@ -27,10 +40,11 @@ def normalise(type_: Type, tree: Json, unchanged: Iterable[str] = ()) -> list[Pr
 
     `unchanged` names members that are as stored. They are skipped, except in custom resources.
     """
-    if type_.handling is not None:
+    if type_.handling is not None:  # a custom resource
         return type_.handling.normalise(tree)
     pending_problems: list[_PendingProblem] = []
     skipped = {name: tree[name] for name in unchanged}
+    # Many objects have equal specs, such as a ReplicaSet's pods, so normalised specs are cached.
     spec_key = _SPECS.key(type_, tree.get("spec")) if type_.kind and "spec" not in skipped else None
     if spec_key is not None and (cached := _SPECS.get(spec_key)) is not None:
         skipped["spec"] = cached
@@ -101,7 +115,7 @@ _GO_NAMES: Final = {
     Scalar.DOUBLE: "float64",
     Scalar.BYTES: "[]uint8",
 }
-_BITS: Final = {Scalar.INT32: 31, Scalar.INT64: 63}
+_MAGNITUDE_BITS: Final = {Scalar.INT32: 31, Scalar.INT64: 63}
 
 
 def _prepend_path(
@@ -243,6 +257,7 @@ def _fill_tables(
     defaults: list[tuple[str, Any]],
     default_factories: list[tuple[str, Callable[[], Any]]],
 ) -> None:
+    """Sort a type's fields into the lookup tables of its normaliser."""
     for field in type_.fields.values():
         if field.single and field.scalar is Scalar.STRING:
             (droppable if _drops_zero(field) else keep_empty).add(field.json)
@@ -259,7 +274,7 @@ def _fill_tables(
 
 
 def _drops_zero(field: Field) -> bool:
-    """Whether the field's zero value is omitted."""
+    """Whether the field's zero value is removed: Go omits it, or a default takes its place."""
     return not field.presence and (not field.keep or _default(field) != ZERO.get(field.scalar))
 
 
@@ -331,7 +346,7 @@ def _item_handler(field: Field) -> _Handler:
         return _normaliser(field.type)
     if field.scalar is Scalar.BYTES:
         return _form_handler(scalars.canonical_bytes)
-    if field.scalar in _BITS:
+    if field.scalar in _MAGNITUDE_BITS:
         return _integer_handler(field.scalar)
     if field.scalar is Scalar.DOUBLE:
         return _double
@@ -347,7 +362,7 @@ def _item_handler(field: Field) -> _Handler:
 
 
 def _integer_handler(scalar: Scalar) -> _Handler:
-    high = 1 << _BITS[scalar]
+    high = 1 << _MAGNITUDE_BITS[scalar]
     low = -high
     go_name = _GO_NAMES[scalar]
 

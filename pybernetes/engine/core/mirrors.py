@@ -33,7 +33,10 @@ class Mirror:
         return self.host + self.api_root.removesuffix(f"/{API_VERSION}")
 
     def own_name(self, image: Reference) -> Reference:
-        """Return the name that an image has at this mirror, to which logins and tokens refer."""
+        """Return the name that an image has at this mirror, to which logins and tokens refer.
+
+        With the API root /v2/cache, docker.io/library/nginx is HOST/cache/library/nginx.
+        """
         _, _, project = f"{self.api_root}/".partition(f"/{API_VERSION}/")
         return replace(image, registry=self.host, path=project + image.path)
 
@@ -90,5 +93,5 @@ def _domain(host: str) -> list[str]:
 
 
 def without_login(text: str) -> str:
-    """Return an address, or any text around one, from after its user and password."""
+    """Return what follows the last `@` of a text, so that it shows no user or password."""
     return text.rpartition("@")[2]

@@ -3,8 +3,9 @@
 They reveal files that were deleted, added, truncated or rewritten, without reading any content.
 A seal is the same for every user who can compute it, inside or outside a user namespace.
 
-Root also *mirrors* a layer while sealing it: each overlay xattr is set under both of its prefixes,
-so that every kind of container sees the same files as deleted.
+Root also *mirrors* a layer while sealing it. Overlayfs marks deleted files (whiteouts) and replaced
+directories (opaque ones) with xattrs: `trusted.overlay.*` for root, and `user.overlay.*` in a user
+namespace. Mirroring sets both, so that every kind of container sees the same files as deleted.
 """
 
 import errno
@@ -30,7 +31,7 @@ class Seal(NamedTuple):
     is_mirrored: bool
     """Whether the opaque directories and whiteouts are marked for root and for other users."""
     opaque: int
-    """The number of directories with USER_OPAQUE_XATTR, which only mirroring may raise."""
+    """The number of directories with USER_OPAQUE_XATTR. Mirroring adds some; fewer mean damage."""
 
     def matches(self, current: "Seal") -> bool:
         """Return whether a layer is still as it was sealed."""
@@ -88,7 +89,8 @@ def _scan_directory(directory: int, *, mirror: bool) -> Iterator[str]:
 
 
 def _describe(name: str, info: os.stat_result) -> str:
-    mode = info.st_mode | stat.S_IRUSR  # the tracer makes files readable for their owner
+    # Ignore this bit: a runtime that emulates containers with ptrace sets it after sealing.
+    mode = info.st_mode | stat.S_IRUSR
     size_and_time = ""
     if stat.S_ISREG(info.st_mode) and info.st_size:
         size_and_time = f"{info.st_size} {info.st_mtime_ns // NS_PER_S}"

@@ -42,7 +42,7 @@ def read(spec: ClusterSpec) -> History:
         valid = {name: value for name, value in content.items() if type(value) is types.get(name)}
         history = History(**valid)
         if history.scheduled_time:
-            timestamps.parse(history.scheduled_time)
+            timestamps.parse(history.scheduled_time)  # only to detect a damaged time
     except (FileNotFoundError, ValueError, AttributeError):
         return History()
     return history

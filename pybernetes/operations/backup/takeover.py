@@ -55,7 +55,11 @@ OTHER_MACHINE_KEYS = (
 def restored_spec(
     original: ClusterSpec, old: ClusterSpec | None, overrides: Mapping[str, Any]
 ) -> ClusterSpec:
-    """Return the backup's spec, changed by that of the stopped cluster and then by flags."""
+    """Return the spec of the restored cluster. Raises ClusterError.
+
+    It starts from `original`, the spec in the backup. `old` is that of the stopped cluster in the
+    data directory, if any, which supplies the MACHINE_FIELDS. `overrides` are the user's flags.
+    """
     if overrides.get("etcd_servers"):
         stores = 0
     elif old is not None and old.stores:
@@ -71,7 +75,7 @@ def restored_spec(
             spec = replace(spec, node_cpu="", node_memory="")
     if "machine" in overrides and not spec.machine:
         raise ClusterError("--machine-name: the backup is of a single-machine cluster")
-    if spec.machine and stores:
+    if spec.machine and stores:  # in a multi-machine cluster, a machine has one store member
         spec = replace(spec, stores=1)
     return replace(spec, **overrides)
 

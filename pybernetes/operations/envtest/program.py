@@ -1,4 +1,8 @@
-"""The startup that envtest's `etcd` and `kube-apiserver` share: check flags, listen, serve."""
+"""The startup that our stand-ins for `etcd` and `kube-apiserver` share: flags, listen, serve.
+
+controller-runtime's envtest starts these two programs for a Go test, and polls them until they are
+healthy.
+"""
 
 import gc
 import os

@@ -1,4 +1,7 @@
-"""Converts a node's kubelet settings to the KubeletConfiguration of our node agent. Pure."""
+"""Converts the kubelet settings of a kind config to our node agent's KubeletConfiguration.
+
+The config's kubeadm patches can set them as fields, or as flags in `kubeletExtraArgs`. Pure.
+"""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -41,13 +44,16 @@ DEFAULTS: dict[str, Any] = {
 """The settings of a node without a config file, where they differ from Kubernetes' defaults."""
 
 _TYPES = {field.encode_name: field.type for field in msgspec.structs.fields(Settings)}
+"""The type of each supported field, by its name in the file, such as `maxPods`."""
 _BY_FLAG = {name.lower(): name for name in _TYPES}
+"""The field for a flag without its dashes: `maxPods` for `--max-pods`."""
 
 
 def configuration(
     settings: kubeadm.Settings, mounts: Sequence[ExtraMount], warn: Warn
 ) -> dict[str, Any]:
     """Return the supported fields; a flag overrides its field. Raises ValueError."""
+    # Each item is the setting's name in warnings, the name of its field, and its value.
     requested = [(f"{KIND}.{name}", name, value) for name, value in settings.kubelet.items()]
     for flag, values in settings.arguments.get(KIND, {}).items():
         name = RENAMED.get(flag) or _BY_FLAG.get(flag.replace("-", ""), "")
@@ -76,6 +82,9 @@ def _flag_value(name: str, values: list[str]) -> Any:
         return kubeadm.parse_pairs(values, "<" if name in ("evictionHard", "evictionSoft") else "=")
     if tuple in types:
         return list(kubeadm.parse_pairs(values))
+    last = values[-1]  # of a repeated flag
     if bool in types:
-        return {"true": True, "false": False}.get(values[-1], values[-1])
-    return int(values[-1]) if int in types and re.fullmatch("-?[0-9]+", values[-1]) else values[-1]
+        return {"true": True, "false": False}.get(last, last)
+    if int in types and re.fullmatch("-?[0-9]+", last):
+        return int(last)
+    return last

@@ -4,9 +4,14 @@ A new machine calls Join. From then on its agent long-polls Sync, to report its 
 receive the addresses of the control-plane machines and, on a worker, new certificates. Leave
 removes the caller, and List serves `pybernetes status`. A machine authenticates with a random
 secret, whose hash is its ID.
+
 The handlers apply the rules of `core` to the roster, a Secret with a record of each machine. The
 epoch is a number that grows with each restore of the cluster. Control-plane machines compare their
 epochs with Fence, and a machine that is behind is fenced: it stops its control plane.
+
+The rules in `core`, such as `register`, `reported` and `fenced`, return the changes that an event
+makes to the roster; none if it is up to date. `roster.change` stores them. A machine's `unfenced`
+is its address while it may still run the control plane of an earlier epoch.
 """
 
 import asyncio
@@ -131,8 +136,8 @@ class Service(MachinesServicer):
                     wait.cancel()
 
     async def _record_node(self, id: str, name: str) -> None:
-        selector = f"metadata.name={name}"
         """Wait until the Node `name` exists, and note that in its machine's record."""
+        selector = f"metadata.name={name}"
         exists = asyncio.Event()
         nodes = Informer(self._client, Node, field_selector=selector, rng=random.Random())
         nodes.add_handler(lambda _old, _new: exists.set())
@@ -210,7 +215,8 @@ class Service(MachinesServicer):
         if not machine.is_control_plane:
             await joining.authorize_proxy(client, id, can_renew=False)
         elif request.token or (machine.state == core.JOINING and fencing.holds_keys(context)):
-            # The roster alone never gives access to keys.
+            # The cluster's keys go only to a caller that has a token, or proves that it has them
+            # already.
             shared = control_plane_files.collect(spec)
             settings = shared.settings
             reply.environment.update(shared.environment)
@@ -226,15 +232,16 @@ class Service(MachinesServicer):
         client = self._client
         before = await roster.read(client)
         node_list = await client.list(Node)
-        nodes = {
+        subnet_by_node = {
             node.metadata.name: _subnet_number(spec, node.spec.pod_cidr) for node in node_list.items
         }
 
         def admit(current: Machines) -> core.Changes:
-            return {id: core.admit(current, id, requested, nodes, is_node=is_node)}
+            return {id: core.admit(current, id, requested, subnet_by_node, is_node=is_node)}
 
-        if id not in before and (replaced := core.replaced_by(before, requested, nodes)):
-            # A join that is refused for another reason must remove nothing.
+        if id not in before and (replaced := core.replaced_by(before, requested, subnet_by_node)):
+            # Try the admission first: a join that is refused for another reason must remove
+            # nothing.
             admit({other: machine for other, machine in before.items() if other not in replaced})
             for other in replaced:
                 log.info("removing a machine whose Node was deleted", name=before[other].name)

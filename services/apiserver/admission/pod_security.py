@@ -1,4 +1,8 @@
-"""Pod Security Admission (PSA): enforces the level that a namespace's labels set."""
+"""Pod Security Admission (PSA): enforces the level that a namespace's labels set.
+
+A `Policy` has a namespace's levels for enforce, audit and warn, and its `faults` are the errors in
+those labels. `request_notes` collects the request's warnings and audit annotations.
+"""
 
 import asyncio
 from typing import Final
@@ -64,7 +68,7 @@ class PodSecurity:
         if attributes.resource.plural == "namespaces":
             await self._validate_namespace(attributes)
             return
-        if self._is_exempt(attributes):
+        if self._annotate_if_exempt(attributes):
             return
         is_pod = attributes.resource.plural == "pods"
         namespace = await namespace_entry(self._objects, attributes.namespace)
@@ -104,11 +108,11 @@ class PodSecurity:
         policy, faults = levels.policy_of(entry.labels, self._default)
         if faults or not policy.is_privileged:
             return None
-        if not self._is_exempt(attributes):
+        if not self._annotate_if_exempt(attributes):
             _annotate_privileged(attributes)
         return ""
 
-    def _is_exempt(self, attributes: Attributes) -> bool:
+    def _annotate_if_exempt(self, attributes: Attributes) -> bool:
         """Return whether the user or namespace is exempt, and add the audit annotation."""
         user = attributes.user
         if attributes.namespace in self._exempt_namespaces:

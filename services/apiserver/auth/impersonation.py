@@ -74,13 +74,13 @@ async def as_service_account(
     account = account_of(name)
     if account is None:
         return None
-    access, account_user = _account(name, *account)
+    access, account_user = _service_account_access(name, *account)
     verdict = await authorizers.authorize(user, access)
     return account_user if verdict.allowed else None
 
 
 @memoized
-def _account(name: str, namespace: str, account: str) -> tuple[Access, User]:
+def _service_account_access(name: str, namespace: str, account: str) -> tuple[Access, User]:
     """Return the permission to impersonate a service account, and its user."""
     access = Access(
         verb="impersonate", resource="serviceaccounts", namespace=namespace, name=account
@@ -99,7 +99,11 @@ async def _check_mode(user: User, mode: Mode, authorizers: Authorizers) -> Forbi
 async def _check_requirement(
     user: User, need: Requirement, authorizers: Authorizers
 ) -> Forbidden | None:
-    """Return the error unless the user has all of a requirement's accesses, or its alternative."""
+    """Return the error unless the user meets a requirement; None if it does.
+
+    The user needs all of `need.accesses`, or else `need.instead`. A requirement with a `refusal`
+    can never be met.
+    """
     if need.refusal:
         return denial_error(user, need.accesses[0], need.refusal)
     if need.instead is not None and (await authorizers.authorize(user, need.instead)).allowed:

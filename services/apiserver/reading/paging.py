@@ -90,6 +90,7 @@ async def read_page(
     With a limit of 0, return all of them. `objects` must not change meanwhile.
     """
     items: list[Entry] = []
+    # Labels and fields are matched in the loop, so that skipped objects count towards a turn.
     scope = Selection(selection.namespace, selection.name)
     for number, entry in enumerate(selected(objects, prefix, scope, prefix + start), 1):
         if number % TURN_OBJECTS == 0:
@@ -99,7 +100,8 @@ async def read_page(
         if limit > 0 and (len(items) == limit or bytes_left <= 0):
             last = items[-1].key
             remaining = objects.count(prefix, last) if selection.selects_all else None
-            return Page(items, last[len(prefix) :] + "\0", remaining)
+            next_start = last[len(prefix) :] + "\0"  # the smallest key after `last`
+            return Page(items, next_start, remaining)
         items.append(entry)
         bytes_left -= len(entry.raw)
     return Page(items, "", None)
@@ -111,7 +113,7 @@ class Snapshots:
     def __init__(self, budget: Budget) -> None:
         self._budget = budget
         self._snapshots: OrderedDict[tuple[Resource, int], tuple[Ordered, int]] = OrderedDict()
-        """Each snapshot, with the budget's `added_bytes` when it was taken."""
+        """Each snapshot, with the total bytes of all watch events up to when it was taken."""
 
     def keep(self, resource: Resource, revision: int, objects: Ordered) -> None:
         """Store a resource's snapshot at a revision."""

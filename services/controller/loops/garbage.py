@@ -1,4 +1,11 @@
-"""The garbage collector controller: keeps a graph of all objects, and reconciles affected ones."""
+"""The garbage collector controller: keeps a graph of all objects, and reconciles affected ones.
+
+One informer for each deletable resource feeds the graph of owners and dependents. The informers are
+shared with other controllers: a "typed" one caches whole objects of a built-in kind, and the others
+only metadata. When CRDs change, informers are started and stopped to match.
+An owner that is missing from the graph may just not have arrived yet, so it is read from the API
+server. The decisions are in `core/garbage/garbage.py`.
+"""
 
 import asyncio
 import random
@@ -127,6 +134,7 @@ class GarbageCollector:
             with suppress(TimeoutError):  # a resource that was removed again never syncs
                 async with asyncio.timeout(SYNC_S):
                     await informer.synced.wait()
+        # An object that the new informer has not replaced was deleted in between.
         for obj in superseded:
             if self._graph.get(obj.metadata.uid) is obj:
                 self._on_change(obj, None)
@@ -142,7 +150,8 @@ class GarbageCollector:
         for key, informer in self._context.caches.unfiltered().items():
             resource = informer.kind.resource
             is_typed = not is_metadata_only(informer.kind)
-            # the quota controller starts informers too, and their CRD may be gone by now
+            # Other controllers' typed informers stay. Their metadata informers, such as the quota
+            # controller's, are checked like ours, because their CRD may be gone.
             if key not in self._informers and is_typed:
                 continue
             is_undeletable = key in self._informers and key not in deletable

@@ -39,6 +39,8 @@ async def wait_until_started(pid: int) -> None:
         # require two idle scans: one scan can miss a child that starts or exits
         if is_idle and was_idle:
             return
+        # A container that has exited must not look ready, so wait for the runtime to report the
+        # exit.
         if loop.time() - started_s > (EXITED_MAX_S if state in EXITED else BUSY_MAX_S):
             return
         was_idle = is_idle

@@ -1,4 +1,8 @@
-"""The autoscaler's writes to pods and nodes: events, taints, evictions and statuses."""
+"""The node autoscaler's writes to pods and nodes: events, taints, evictions and statuses.
+
+The autoscaler works in steps, each of which decides a `ScaleUp` and a `ScaleDown` from the current
+state. A refusal is the reason why a pending pod gets no new node.
+"""
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
@@ -41,7 +45,7 @@ async def write_all(writes: Iterable[Callable[[], Awaitable[None]]]) -> bool:
     """Perform writes concurrently; return whether all succeeded. The next step decides anew."""
     todo = list(writes)
     failures = list[str]()
-    left = iter(todo)
+    left = iter(todo)  # all workers share this iterator
 
     async def work() -> None:
         for write in left:
@@ -69,7 +73,11 @@ class Writer:
         """When each refusal was recorded, by pod uid and reason."""
 
     def report(self, up: ScaleUp, groups: Sequence[NodeGroup], now: datetime) -> None:
-        """Tell pending pods whether they get a node."""
+        """Tell pending pods, with events, whether they get a node."""
+        self._report_scale_ups(up, groups)
+        self._report_refusals(up, now)
+
+    def _report_scale_ups(self, up: ScaleUp, groups: Sequence[NodeGroup]) -> None:
         messages = {}
         for group in groups:
             if group.name not in up.added:
@@ -81,6 +89,9 @@ class Writer:
             log.info("adding nodes", group=change)
         for pod, name in up.triggers[:EVENTS_MAX]:
             self._recorder.event(pod, "Normal", "TriggeredScaleUp", messages[name])
+
+    def _report_refusals(self, up: ScaleUp, now: datetime) -> None:
+        """Record the refusals that are new, or that were last recorded REPEAT_AFTER ago."""
         refused = {(pod.metadata.uid, reason): pod for pod, reason in up.refused}
         self._reported = {
             key: reported_at
@@ -115,7 +126,8 @@ class Writer:
         self._recorder.event(node, "Normal", "ScaleDown", "marked the node as toBeDeleted")
 
     async def _untaint(self, node: Node, down: ScaleDown) -> None:
-        await self._set_taints(with_taints(node), down.workloads)
+        """Abandon a node's removal: take the autoscaler's taint off, and note the failure."""
+        await self._set_taints(with_taints(node), failed=down.workloads)
         message = f"the node stays: {down.statuses[node.metadata.name]}"
         self._recorder.event(node, "Warning", "ScaleDownFailed", message)
 

@@ -1,4 +1,8 @@
-"""Watches PVCs, PVs, StorageClasses, attached volumes and the capacity of CSI drivers."""
+"""Watches PVCs, PVs, StorageClasses, attached volumes and the capacity of CSI drivers.
+
+Each `follow_` function keeps one part of the scheduler's state current, and the tuple before it
+lists the kinds that it watches. `wake` retries the unschedulable pods that a change may help.
+"""
 
 from collections.abc import Callable
 

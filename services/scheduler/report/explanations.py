@@ -74,11 +74,11 @@ class Explainer:
             state = f"{state}; extenders are not included here"
         info = self._cluster.pod(uid) or PodInfo.of(pod)
         profile = self._profiles[scheduler_of(pod)]
-        context = self._cluster, self._nominations, self._evaluator
         try:
-            return node_name, state, explain(info, profile, *context)
+            explanation = explain(info, profile, self._cluster, self._nominations, self._evaluator)
         except PluginError as error:
             return node_name, str(error), None
+        return node_name, state, explanation
 
 
 def serve_explanations(explainer: Explainer, client: ObjectsClient, rpc: RpcServer) -> None:

@@ -61,7 +61,7 @@ class Stream:
         self._wake = asyncio.Event()
         self._next_id = 0
         self._watchers: dict[int, Watcher] = {}
-        self._unsynced: dict[Watcher, None] = {}
+        self._unsynced: dict[Watcher, None] = {}  # an ordered set; they catch up in turns
         self._sent_to: set[int] = set()  # the watch IDs with events since the last progress check
         self._wants_progress = False
 
@@ -146,7 +146,11 @@ class Stream:
     # Calls from the hub.
 
     def push(self, watcher: Watcher, records: list[KeyValue], shared: "SharedEvents") -> None:
-        """Send or queue new writes for a watcher."""
+        """Send or queue new writes for a watcher, or make it unsynced if the outbox is full.
+
+        `shared` has the writes already encoded. It serves if the watcher wants all of them as they
+        are, in one response.
+        """
         can_share = watcher.is_unfiltered and watcher.next_revision <= records[0].mod_revision
         if watcher.may_fragment and shared.size > FRAGMENT_BYTES:
             can_share = False
@@ -390,7 +394,7 @@ class Hub:
             for watcher in islice(watchers, remaining):
                 remaining -= 1
                 stream = streams.get(watcher)
-                # otherwise the watcher was cancelled, or reads these writes from the history
+                # Without a stream, it was cancelled, or reads these writes from the history.
                 if stream is not None:
                     stream.push(watcher, matched, shared)
             if not remaining:

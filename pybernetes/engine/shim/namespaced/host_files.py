@@ -1,8 +1,15 @@
 """The root of a container without an image: the host's files, less those that its spec hides.
 
-A "clone" is the descriptor of a copied mount that is not attached anywhere yet.
+The root is an overlay of the host's files, whose writes go to a tmpfs in `spec.scratch`. It is
+built in two steps, because the host's paths are out of reach after pivot_root:
 
-Writes go to a tmpfs. `mount_root` runs before pivot_root, and `complete_root` after it.
+1. Before it, `mount_root` mounts the overlay, and clones whatever else is needed from the host. A
+   "clone" is the descriptor of a copied mount that is not attached anywhere yet.
+2. After it, `complete_root` attaches the clones, replaces the *hidden* directories by empty ones,
+   puts the *shared* paths back inside those, and covers the *masked* ones.
+
+With `spec.public_only`, the host's files are seen through one more overlay, which lets even the
+container's root read only what is world-readable.
 """
 
 import os
@@ -125,7 +132,8 @@ def _mount_top_directory(source: str, spec: Spec) -> None:
 
 def _clone_host_mounts(spec: Spec, host_mounts: Sequence[Mounted]) -> dict[str, int]:
     """Clone the host's other file systems read-only, each without the mounts in it."""
-    excluded = [*spec.hidden, *spec.masked, *spec.files]  # if the host is a container, /etc/hosts
+    # `spec.files` has /etc/hosts, which is a mount of its own if the host is itself a container.
+    excluded = [*spec.hidden, *spec.masked, *spec.files]
     types = {mount.path: mount.type for mount in host_mounts if mount.type not in SKIPPED_TYPES}
     types.pop("/", None)
     clones = {}

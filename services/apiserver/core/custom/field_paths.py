@@ -10,7 +10,9 @@ from typing import Final
 from pybernetes.machinery.resource import Json
 
 _STEP: Final = re.compile(
-    r"\.(?P<name>[^.\[\]'][^.\[\]]*)|\['(?P<quoted>(?:[^'\\]|\\.)*)'\]", re.DOTALL
+    r"\.(?P<name>[^.\[\]'][^.\[\]]*)"  # .name
+    r"|\['(?P<quoted>(?:[^'\\]|\\.)*)'\]",  # ['name'], which may have backslash escapes
+    re.DOTALL,
 )
 _ESCAPE: Final = re.compile(r"\\(.)", re.DOTALL)
 _ESCAPES: Final = {
@@ -38,13 +40,15 @@ def resolve(path: str, schema: Json) -> str | None:
         if step is None:
             return None
         name = _field_name(step)
+        if name is None:
+            return None
         position = step.end()
         properties = schema.get("properties")
         additional = schema.get("additionalProperties")
-        if name is not None and properties and name in properties:
+        if properties and name in properties:
             schema = properties[name]
             resolved += f".{name}" if resolved else name
-        elif name is not None and not properties and isinstance(additional, dict):
+        elif not properties and isinstance(additional, dict):  # a key of a map
             schema = additional
             resolved += f"[{name}]"
         else:

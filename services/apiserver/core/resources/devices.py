@@ -85,41 +85,14 @@ class ResourceClaims(Strategy):
         yield from checks.immutable("spec", new.get("spec"), old.get("spec"))
         if subresource != "status":
             return
-        after = trees.members(new, "status")
-        before = trees.members(old, "status")
-        allocation = after.get("allocation")
-        old_allocation = before.get("allocation")
-        field = "status.reservedFor"
-        consumers = trees.items(after, "reservedFor")
-        yield from device_rules.validate_list(
-            field, consumers, _validate_consumer, key="uid", items_max=CONSUMERS_MAX
-        )
-        if consumers and allocation is None:
-            yield checks.forbidden(field, "may not be specified when `allocated` is not set")
-        elif trees.text(new, "metadata.deletionTimestamp"):
-            old_consumers = trees.items(before, "reservedFor")
-            if any(consumer not in old_consumers for consumer in consumers):
-                yield checks.forbidden(
-                    field,
-                    "new entries may not be added while `deallocationRequested` or "
-                    "`deletionTimestamp` are set",
-                )
+        yield from _validate_reserved_for(new, old)
+        allocation = trees.at(new, "status.allocation")
+        old_allocation = trees.at(old, "status.allocation")
         if old_allocation is not None and allocation is not None:
             yield from checks.immutable("status.allocation", allocation, old_allocation)
         elif allocation is not None:
             yield from _validate_allocation(new)
-        allocated = _allocated_devices(new)
-        seen = set()
-        for path, device_status in trees.indexed(new, "status.devices"):
-            identity = _identity(device_status)
-            device_id = "/".join(filter(None, identity))
-            yield from device_rules.identity(path, device_status)
-            if identity not in allocated:
-                yield checks.invalid(path, device_id, "must be an allocated device in the claim")
-            yield from _validate_device_status(path, device_status)
-            if identity in seen:
-                yield checks.duplicate(path, device_id)
-            seen.add(identity)
+        yield from _validate_device_statuses(new)
 
 
 class ResourceClaimTemplates(Strategy):
@@ -156,6 +129,25 @@ def _default_requests(spec: Json) -> None:
                 exact_request["count"] = exact_request.get("count") or 1
 
 
+def _validate_reserved_for(new: Json, old: Json) -> Causes:
+    """Only an allocated ResourceClaim may have consumers, and a deleted one no new ones."""
+    field = "status.reservedFor"
+    consumers = trees.items(new, field)
+    yield from device_rules.validate_list(
+        field, consumers, _validate_consumer, key="uid", items_max=CONSUMERS_MAX
+    )
+    if consumers and trees.at(new, "status.allocation") is None:
+        yield checks.forbidden(field, "may not be specified when `allocated` is not set")
+    elif trees.text(new, "metadata.deletionTimestamp"):
+        old_consumers = trees.items(old, field)
+        if any(consumer not in old_consumers for consumer in consumers):
+            yield checks.forbidden(
+                field,
+                "new entries may not be added while `deallocationRequested` or "
+                "`deletionTimestamp` are set",
+            )
+
+
 def _validate_allocation(claim: Json) -> Causes:
     requests = device_rules.names_of(trees.items(claim, "spec.devices.requests"))
     field = "status.allocation.devices.results"
@@ -172,6 +164,22 @@ def _validate_allocation(claim: Json) -> Causes:
     field = "status.allocation.nodeSelector"
     if (selector := trees.at(claim, field)) is not None:
         yield from validate_node_selector(selector, field)
+
+
+def _validate_device_statuses(claim: Json) -> Causes:
+    """Validate status.devices, which may have one entry for each allocated device."""
+    allocated = _allocated_devices(claim)
+    seen = set()
+    for path, device_status in trees.indexed(claim, "status.devices"):
+        identity = _identity(device_status)
+        device_id = "/".join(filter(None, identity))
+        yield from device_rules.identity(path, device_status)
+        if identity not in allocated:
+            yield checks.invalid(path, device_id, "must be an allocated device in the claim")
+        yield from _validate_device_status(path, device_status)
+        if identity in seen:
+            yield checks.duplicate(path, device_id)
+        seen.add(identity)
 
 
 def _validate_device_status(path: str, status: Json) -> Causes:

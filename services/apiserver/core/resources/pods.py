@@ -115,7 +115,10 @@ class Pods(Strategy):
         """
         if "resources" not in spec:
             keep(spec, before, "resources")
-        elif not before or (ctx.subresource and spec["resources"] != before.get("resources")):
+            return
+        is_create = not before
+        is_resized = ctx.subresource and spec["resources"] != before.get("resources")
+        if is_create or is_resized:
             spec["resources"] = pod_resources(spec, derives_limits=True)
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
@@ -309,9 +312,8 @@ def _has_pod_level_resources(pod: Json) -> bool:
 
 def _check_pod_level_resize(pod: Json, release: Release) -> None:
     """Raise Invalid, with no other cause, if the release cannot resize such a pod."""
-    if release.disables("InPlacePodLevelResourcesVerticalScaling") and _has_pod_level_resources(
-        pod
-    ):
+    is_gate_off = release.disables("InPlacePodLevelResourcesVerticalScaling")
+    if is_gate_off and _has_pod_level_resources(pod):
         cause = checks.forbidden(checks.WHOLE, "pods with pod-level resources cannot be resized")
         raise errors.invalid(PODS, trees.name_of(pod), [cause])
 
@@ -319,9 +321,9 @@ def _check_pod_level_resize(pod: Json, release: Release) -> None:
 def _drop_gated_sources(spec: Json, before: Json, release: Release) -> None:
     """Drop projected sources whose feature gate is off, unless the stored spec has some.
 
-    In other releases, `emulation.writes` does this, from the `drops` in `releases.toml`. A release
-    that `keeps_gated_fields` skips those. This rule is narrower: it spares pod templates and
-    optional sources.
+    Normally `emulation.writes` drops all fields whose gates are off. A release that
+    `keeps_gated_fields` does not, but its nodes still cannot provide these two sources. So they
+    are dropped here, though only from pods, and only if they are not optional.
     """
     if not release.keeps_gated_fields:
         return

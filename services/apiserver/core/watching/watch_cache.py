@@ -2,6 +2,11 @@
 
 Pure: a single writer applies the store's changes in order, and everything else reads. An object's
 JSON is built once per change and shared by all lists and watchers.
+
+An `Entry` is one cached object. Entries are kept in key order, in `Segments`: runs that cache their
+encodings for lists. The history's `floor` is the oldest revision from which a watch can start. A
+watch is *cut* to end it at once, or *finished* to end it after its pending events.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/cacher.
 """
 
@@ -227,8 +232,9 @@ class WatchCache:
             listener()
 
     def forget_encodings(self, *, of_objects: bool) -> None:
-        """Drop the lists' cached encodings after a CRD changed; with `of_objects`, the objects'
-        too.
+        """Drop the cached encodings of lists, after a CRD has changed.
+
+        With `of_objects`, drop those of the single objects too.
         """
         entries = self.select("", Selection())
         self._objects = Segments(map(Entry.bare, entries) if of_objects else entries)

@@ -1,7 +1,8 @@
 """The CronJob reconciler: creates one Job for each scheduled time, never two.
 
 A Job's name and an annotation record its scheduled time, so the controller recognizes the Job after
-a crash.
+a crash. A new Job is "unrecorded" until the next reconcile, which finds it and adds it to the
+CronJob's `status.active` and `status.lastScheduleTime`.
 
 Source: Kubernetes pkg/controller/cronjob (cronjob_controllerv2.go, utils.go).
 """

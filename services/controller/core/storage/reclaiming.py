@@ -56,13 +56,14 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     ref = volume.spec.claim_ref
     if ref is None or not ref.uid:
         yield from set_phase(volume, "Available", is_versioned=True)
-    elif pvc is None or pvc.metadata.uid != ref.uid:
+    elif pvc is None or pvc.metadata.uid != ref.uid:  # its PVC was deleted
         yield from _release(observed)
-    elif not pvc.spec.volume_name:
+    elif not pvc.spec.volume_name:  # the PVC's reconcile completes the binding, if it can
         if not volumes.has_same_mode(volume, pvc):
             yield from _report_mode_mismatch(volume, pvc)
     elif pvc.spec.volume_name == volume.metadata.name:
         yield from set_phase(volume, "Bound", is_versioned=True)
+    # In the remaining cases, the PVC is bound to another PV.
     elif _is_provisioned(volume) and volume.spec.persistent_volume_reclaim_policy == "Delete":
         yield from _release(observed)
     else:
@@ -144,7 +145,7 @@ def _scrub(observed: Observed) -> Iterator[Action]:
     elif pod.metadata.deletion_timestamp is not None:
         return  # an earlier recycler; its removal triggers a reconcile
     elif pod.metadata.annotations.get(_RELEASED_BY) != _claim_uid(volume):
-        yield Delete(pod)
+        yield Delete(pod)  # it scrubbed after an earlier PVC
     elif pod.status.phase == "Succeeded":
         yield Delete(pod)  # delete it first, so that it is not mistaken for the next recycler
         if should_delete:

@@ -20,12 +20,13 @@ _UNESCAPED: Final = "/!$&'()*+,;=:@"
 is_plain: Final = re.compile(r"(?:/[\w~-][\w.~-]*)*/?", re.ASCII).fullmatch
 """Matches paths that are normalized, and that every backend reads in the same way."""
 
-_MALFORMED: Final = re.compile(r"%(?![0-9A-Fa-f]{2})|%00")
-_ESCAPE_OR_RAW: Final = re.compile(r"%[0-9A-Fa-f]{2}|[^!-~]")
+_MALFORMED: Final = re.compile(r"%(?![0-9A-Fa-f]{2})|%00")  # "%" without two hex digits, or NUL
+_ESCAPE_OR_RAW: Final = re.compile(r"%[0-9A-Fa-f]{2}|[^!-~]")  # %XX, or not visible ASCII
 _UNRESERVED: Final = re.compile(r"[\w.~-]", re.ASCII)
-_PARAMETERS: Final = re.compile(rb";[^/]*")
+_PARAMETERS: Final = re.compile(rb";[^/]*")  # as in /cart;jsessionid=1
 
 has_dot_segment: Final = re.compile(r"/(?:\.|%2[eE]){1,2}(?:/|$)").search
+"""Finds a segment `.` or `..`, even if its dots are escaped."""
 
 
 def check_length(path: str) -> None:

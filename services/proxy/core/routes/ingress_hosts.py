@@ -10,6 +10,16 @@
   locations too, and passes none of its requests on to another host. Only its oldest Ingress
   provides a default backend.
 - A host or path is *closed*, and responds with an error, if we cannot enforce its restriction.
+
+Several Ingresses can name one host, and one must not open a way around another's restriction. If
+Ingress A requires a password for shop.example/admin, and B serves shop.example/ without one, then
+A is the host's *protector*. Each `Host` is built in three steps:
+
+1. `__init__` finds what applies to the whole host: TLS, a protector, and whether it is closed.
+2. `add` collects each Ingress's entries, resolves conflicts, and attaches the canaries.
+3. `finish` turns the entries into ordered rules, once for HTTP and once for HTTPS.
+
+DEFAULT_HOST, whose name is empty, serves the requests for unknown hosts.
 """
 
 from collections.abc import Callable, Iterable, Iterator

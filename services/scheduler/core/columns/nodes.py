@@ -1,7 +1,8 @@
 """The NodeName and NodeAffinity plugins for large clusters: they handle all nodes at once.
 
 Each array has one entry per row of the node `Table`. `table.domains(key)` gives every node's value
-of a label as an integer code, which is 0 if the node lacks the label.
+of a label as an integer code, which is 0 if the node lacks the label, and the mapping from values
+to codes. `reject` returns True to say that the plugin need not also check node by node.
 """
 
 import numpy as np
