@@ -68,7 +68,7 @@ class PodSecurity:
         if attributes.resource.plural == "namespaces":
             await self._validate_namespace(attributes)
             return
-        if self._annotate_if_exempt(attributes):
+        if self._is_exempt(attributes):
             return
         is_pod = attributes.resource.plural == "pods"
         namespace = await namespace_entry(self._objects, attributes.namespace)
@@ -108,11 +108,11 @@ class PodSecurity:
         policy, faults = levels.policy_of(entry.labels, self._default)
         if faults or not policy.is_privileged:
             return None
-        if not self._annotate_if_exempt(attributes):
+        if not self._is_exempt(attributes):
             _annotate_privileged(attributes)
         return ""
 
-    def _annotate_if_exempt(self, attributes: Attributes) -> bool:
+    def _is_exempt(self, attributes: Attributes) -> bool:
         """Return whether the user or namespace is exempt, and add the audit annotation."""
         user = attributes.user
         if attributes.namespace in self._exempt_namespaces:
