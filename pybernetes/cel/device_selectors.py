@@ -2,6 +2,7 @@
 
 A device is a `pybernetes.api.resource_v1.Device`. It is annotated as `Any`, because this lower
 layer must not import that package.
+
 Source: Kubernetes staging/src/k8s.io/dynamic-resource-allocation/cel/compile.go.
 """
 

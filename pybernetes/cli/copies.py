@@ -52,6 +52,7 @@ def _unpack_in_child(
 
     A child process does this, because the services are later forked from this one, and must not
     inherit the archive in memory.
+
     Returns the pods that were Ready, as namespace and name, and the sockets that reserve the copy's
     networks and ports. The child sends the sockets first, and then the pickled pods or its error.
     """

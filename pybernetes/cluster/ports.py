@@ -4,6 +4,7 @@ Each port belongs to a named listener, such as `scheduler`, `store-1-peer` or `n
 The kernel assigns the ephemeral ports of `ip_local_port_range` to outgoing connections. A service
 that is restarting could lose such a port for as long as a connection lasts, so chosen ports lie
 below that range.
+
 A cluster listens seconds after it has chosen its ports. To keep other clusters from choosing them
 meanwhile, a caller passes a list as `claims`. It gets a socket for each port, which reserves that
 port until the caller closes it.

@@ -1,6 +1,7 @@
 """Go's rules for a server certificate that is in a CA bundle, or signed directly by one of its CAs.
 
 `peer_tls.py` applies them to a certificate that OpenSSL has refused.
+
 Source: Go crypto/x509/verify.go.
 """
 

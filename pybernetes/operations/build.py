@@ -4,6 +4,7 @@
 straight into their image store; Docker and CRI runtimes load it from a temporary archive.
 `build_for_user` keeps it among the user's own images, which belong to no cluster. `build_archive`
 writes it to a file.
+
 A build may move this process into new namespaces, so only a command's own process calls these.
 """
 

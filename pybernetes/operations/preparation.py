@@ -50,6 +50,7 @@ def prepare(
     `saved` is the spec from cluster.json, or None for a new cluster. `overrides` has the settings
     that flags gave. The cluster stops when the process `owner` exits. `reserved` has the sockets of
     a caller that has chosen the CIDRs and ports already.
+
     Returns the spec, and the sockets that reserve its CIDRs and ports. If the cluster was not
     stopped with `down`, its settings are restored to the environment. Raises ClusterError.
     """

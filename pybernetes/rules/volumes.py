@@ -152,6 +152,7 @@ def best_match(
     With `only_reserved`, only a pre-bound PV is returned. PVs with fewer access modes come first,
     unless `by_size`. Ties are ordered differently for each PVC, so that concurrent PVCs do not all
     choose the same PV.
+
     Differs: Kubernetes' binder prefers a free PV to a pre-bound one that has more access modes.
     """
     selector = claim.spec.selector

@@ -4,6 +4,7 @@ Two JSON objects may differ where Kubernetes sees no difference. So that validat
 special comparison, an update first "aligns" the old and the new object, after which `==` matches
 Kubernetes' semantic equality. For example, if the old object has `memory: 1e9` and the new one
 `memory: 1G`, the aligned old object has `1G` too.
+
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/api/equality/semantic.go.
 """
 

@@ -17,7 +17,7 @@ from .admission.settings import Settings
 from .config import Config
 from .controllers.flow_control import ConfigController
 from .controllers.housekeeping import restart_on_error
-from .core.flow_control.defaults import plain
+from .core.flow_control.defaults import max_in_flight_objects
 from .core.served_resources import ServedResources
 from .filters.flow_control import FlowControl
 from .reading.watches import Watches
@@ -86,7 +86,7 @@ def start_flow_control(
     writes = math.ceil(config.max_mutating_requests_inflight / config.workers)
     control = FlowControl(reads + writes, caches.count)
     if not config.enable_priority_and_fairness:
-        control.use(*plain(reads, writes))
+        control.use(*max_in_flight_objects(reads, writes))
         return control
     controller = ConfigController(control, served, registry, caches, watches, clock)
     tasks.create_task(restart_on_error("flow-control", controller.run), name="flow-control")

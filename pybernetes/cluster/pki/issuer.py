@@ -133,6 +133,7 @@ def issue(
 
     `sans` are host names and IP addresses. An existing certificate for the same hosts is kept until
     it is due for renewal.
+
     With `keep_key` only the certificate is replaced, in one rename, so that the two files match at
     every moment. If the CA has changed, the key is replaced anyway, because it may have leaked.
     With `is_rsa` the key is RSA in PKCS#1, as kubeadm writes it: the only form that every version

@@ -2,6 +2,7 @@
 
 There are two gRPC implementations: h2, which is our own and needs the library ngh2, and grpcio. The
 enum `Pair` names them, since each is a pair of a server and a client channel.
+
 A port that serves only gRPC uses the one that the process has selected. A port that also serves
 HTTP belongs to a "front end" (`transport/http/front.py`), which hands its gRPC calls to h2, since
 grpc.aio cannot share a connection with REST. See ADR 47.

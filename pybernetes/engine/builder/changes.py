@@ -3,6 +3,7 @@
 If the container ran in namespaces, these files are the overlay's upper directory, which has only
 the changes. Where the host forbids namespaces, the "tracer" emulates a container with ptrace. Its
 files are a full copy of the image, so they are compared with the image.
+
 In both cases the engine has created mount points, which do not belong in the layer.
 """
 

@@ -1,6 +1,7 @@
 """Fits the stored objects of a cluster to a copy of it, which has other addresses and paths.
 
 Pure.
+
 Clusters that run at the same time need different networks, so 127.96.3.4 may become 127.97.3.4. The
 functions change *records*: the store's key-value pairs, each of which holds one object. A *doubt*
 is a value that could not be moved safely, and is reported to the user instead.

@@ -3,6 +3,7 @@
 A rotation replaces a cluster's keys in several phases (see `cluster.pki.phases`). Each phase, with
 its private keys, reaches the other machines through a Secret. It is "sealed" first, so that access
 to that Secret reveals no keys.
+
 The encryption key is derived from the private key of the CA that signs in that phase. Only
 control-plane machines have that key, and they have had it since the previous phase. After a
 rotation, the old CA's key can neither decrypt nor forge a phase.

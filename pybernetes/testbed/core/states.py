@@ -3,6 +3,7 @@
 `Ignores.fields` flattens an object into fields, each with a sorted tuple of values, so the order of
 lists does not matter. For example, `{"spec": {"ids": [2, 1]}}` becomes `{("spec", "ids", ()): ("1",
 "2")}`. Fields that match an ignore pattern, KIND[/NAME][:FIELD], are left out.
+
 What differs between any two runs is masked, that is, replaced by MASK: UIDs, times, addresses and
 random words. A word is a run of letters and digits, and a random word is a generated part of an
 object's name, such as `x7k2p` in `web-x7k2p`.

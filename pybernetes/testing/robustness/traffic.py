@@ -2,6 +2,7 @@
 
 Every value is written only once, so a value identifies its write. A client stays with one member of
 the store as long as that member responds.
+
 KEYS get all kinds of requests; the range from `key/` to `key0` covers them all. REGISTER_KEYS are
 only read, written and swapped one at a time, so that a search can check their linearizability.
 """

@@ -26,6 +26,7 @@ class Filters:
         """Return the user that a request impersonates, or `user` if none.
 
         Raises Forbidden, BadRequest.
+
         With `accounts_first`, the plain `impersonate` permission on a ServiceAccount is checked
         before the constrained modes. That is a shortcut for the controllers, which use it for every
         call.

@@ -31,7 +31,7 @@ from .static_documents import NO_CACHE, DocumentCache
 if TYPE_CHECKING:
     from .openapi import OpenApi
 
-RESOURCE_METRICS = "metrics.k8s.io"
+RESOURCE_METRICS_GROUP = "metrics.k8s.io"
 _EMULATION_SINCE = 33
 """The first release whose /version names the emulated and the oldest compatible release."""
 
@@ -77,7 +77,7 @@ class Documents:
         self._discovery = Discovery(
             served
             for served in resources.all()
-            if config.resource_metrics_discovery or served.resource.group != RESOURCE_METRICS
+            if config.resource_metrics_discovery or served.resource.group != RESOURCE_METRICS_GROUP
         )
         self._clock = clock
         self._started = clock.now()

@@ -53,7 +53,7 @@ from ..wire.negotiate import PARTIAL, PARTIAL_LIST, PROTOBUF_TYPE, TABLE, form
 from ..writing.patches import PatchRequest, patch_type
 from ..writing.registry import Written
 from . import request_options, watch_socket
-from .documents import RESOURCE_METRICS, Documents
+from .documents import RESOURCE_METRICS_GROUP, Documents
 from .openid import OpenId
 from .paths import ResourcePath, parse, verb_of
 from .render import Renderer
@@ -70,7 +70,7 @@ _CONVERSION_ERRORS = {
 _TRUE = ("1", "t", "T", "TRUE", "true", "True")
 """The texts that Go parses as true."""
 _INTERACTIVE_AGENTS = ("curl", "Wget", "Mozilla/5.0")
-REPLACEABLE_GROUPS = frozenset({RESOURCE_METRICS})
+REPLACEABLE_GROUPS = frozenset({RESOURCE_METRICS_GROUP})
 """Groups served built-in only while no available APIService is registered for them."""
 
 

@@ -3,6 +3,7 @@
 Events queue up in `_pending`. `take` returns those at the front whose objects are converted
 already. At the first that is not, a task calls the webhook for all pending objects, and then wakes
 the sender, which calls `take` again.
+
 A field selector may name fields that only the converted object has. That part of it (`_fields`) is
 applied here, after the conversion, and the rest by the watch cache.
 """

@@ -3,6 +3,7 @@
 One informer for each deletable resource feeds the graph of owners and dependents. The informers are
 shared with other controllers: a "typed" one caches whole objects of a built-in kind, and the others
 only metadata. When CRDs change, informers are started and stopped to match.
+
 An owner that is missing from the graph may just not have arrived yet, so it is read from the API
 server. The decisions are in `core/garbage/garbage.py`.
 """

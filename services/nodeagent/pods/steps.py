@@ -2,6 +2,7 @@
 
 A plan is the list of steps, such as "create the sandbox" or "start this container", that
 `core/pods/decide.py` derives from the pod's spec and the runtime's observed state.
+
 Each pod worker has a `StepRunner`. A failed start or resize does not stop the other steps. It is
 recorded with a time to retry, which the next plan takes into account.
 """

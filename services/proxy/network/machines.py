@@ -5,6 +5,7 @@ makes a `Plan`: the next hop (`Path`) for each remote pod CIDR. `KernelRoutes` a
 also keeps an nftables table that admits only the other machines to the tunnel, and installs the
 *relays*: routes by which a worker passes Ingress and Gateway addresses on to a control-plane
 machine.
+
 The routes and the tunnel outlive the process. A single-machine cluster needs no changes.
 """
 

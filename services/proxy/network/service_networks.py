@@ -4,6 +4,7 @@ Each gets a `local` route, so that the proxy can listen on all its addresses. Th
 with an owner number, the cluster's first Service network, so that a later process finds them. The
 firewall isolates additional ServiceCIDRs from other machines, like the first; the load balancer
 range is public.
+
 A ServiceCIDR that overlaps a network in use gets no route. `PortRules` routes the single ports of
 its Services instead.
 """

@@ -2,6 +2,7 @@
 
 A machine's MAC address follows from its IP address. So the forwarding and neighbor entries are
 static, and nothing is learned, flooded or stored.
+
 Source: linux/if_link.h, linux/neighbour.h.
 """
 

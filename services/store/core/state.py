@@ -1,11 +1,14 @@
 """The replicated state of the store (our etcd): what each command does to keys and leases.
 
 No I/O.
+
 `apply` never raises for a bad request: the error is returned as the result, the same on every
 member. All checks run before the first write. `mvcc.begin` starts the next revision, so a command
 calls it once, and only if it writes.
+
 Each type of command has a handler in `_HANDLERS`. While an alarm is active or authentication is
 enabled, the handlers are wrapped in checks; otherwise those cost nothing.
+
 A transaction's *path* lists whether its comparisons hold, followed by the same for each nested
 transaction that runs. `[True, False]` takes the success branch, and the failure branch of the one
 transaction in there. The path is decided before any operation runs.

@@ -202,7 +202,7 @@ LEVELS: Final = (
 )
 
 
-def plain(read_only: int, mutating: int) -> tuple[Sequence[Json], Sequence[Json]]:
+def max_in_flight_objects(read_only: int, mutating: int) -> tuple[Sequence[Json], Sequence[Json]]:
     """Return FlowSchemas and levels that only limit read-only and mutating requests in flight.
 
     Source: Kubernetes staging/src/k8s.io/apiserver/pkg/server/filters/maxinflight.go.

@@ -56,10 +56,10 @@ class DeviceTaintRules(Strategy):
         if (driver := selector.get("driver")) is not None:
             yield from checks.driver(f"{_SELECTOR}.driver", driver)
         if (pool := selector.get("pool")) is not None:
-            yield from device_rules.pool(f"{_SELECTOR}.pool", pool)
+            yield from device_rules.validate_pool_name(f"{_SELECTOR}.pool", pool)
         if (device := selector.get("device")) is not None:
             yield from checks.named(f"{_SELECTOR}.device", device, names.dns1123_label)
-        yield from device_rules.taint(_TAINT, trees.members(obj, _TAINT))
+        yield from device_rules.validate_taint(_TAINT, trees.members(obj, _TAINT))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Validate the conditions."""

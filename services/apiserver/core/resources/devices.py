@@ -36,8 +36,8 @@ class DeviceClasses(Strategy):
     def validate(self, obj: Json) -> Causes:
         """Validate the selectors, driver configuration and extendedResourceName."""
         spec = trees.members(obj, "spec")
-        yield from device_rules.selectors("spec.selectors", trees.items(spec, "selectors"))
-        yield from device_rules.configurations("spec.config", trees.items(spec, "config"))
+        yield from device_rules.validate_selectors("spec.selectors", trees.items(spec, "selectors"))
+        yield from device_rules.validate_configurations("spec.config", trees.items(spec, "config"))
         extended = spec.get("extendedResourceName")
         if extended is not None and not is_extended(extended):
             detail = "must be a valid extended resource name"
@@ -78,7 +78,7 @@ class ResourceClaims(Strategy):
 
     def validate_create(self, obj: Json) -> Causes:
         """Validate the device requests."""
-        yield from device_rules.claim("spec", trees.members(obj, "spec"))
+        yield from device_rules.validate_claim_spec("spec", trees.members(obj, "spec"))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The spec and an existing allocation are immutable; validate status changes."""
@@ -115,7 +115,7 @@ class ResourceClaimTemplates(Strategy):
         for key in trees.without(trees.members(template, "metadata"), "labels", "annotations"):
             name = "uID" if key == "uid" else key  # as Kubernetes spells it
             yield checks.forbidden(f"spec.metadata.{name}", "cannot be set")
-        yield from device_rules.claim("spec.spec", trees.members(template, "spec"))
+        yield from device_rules.validate_claim_spec("spec.spec", trees.members(template, "spec"))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The spec is immutable, since existing ResourceClaims would not be updated."""
@@ -154,13 +154,15 @@ def _validate_allocation(claim: Json) -> Causes:
     yield from device_rules.validate_list(
         field,
         trees.items(claim, field),
-        lambda path, result: device_rules.result(path, result, requests),
+        lambda path, result: device_rules.validate_allocation_result(path, result, requests),
     )
     field = "status.allocation.devices.config"
     for path, config in trees.indexed(claim, field):
         yield from checks.required_one_of(f"{path}.source", config.get("source"), _CONFIG_SOURCES)
     configs_max = len(_CONFIG_SOURCES) * device_rules.REQUESTS_MAX
-    yield from device_rules.configurations(field, trees.items(claim, field), requests, configs_max)
+    yield from device_rules.validate_configurations(
+        field, trees.items(claim, field), requests, configs_max
+    )
     field = "status.allocation.nodeSelector"
     if (selector := trees.at(claim, field)) is not None:
         yield from validate_node_selector(selector, field)
@@ -173,7 +175,7 @@ def _validate_device_statuses(claim: Json) -> Causes:
     for path, device_status in trees.indexed(claim, "status.devices"):
         identity = _identity(device_status)
         device_id = "/".join(filter(None, identity))
-        yield from device_rules.identity(path, device_status)
+        yield from device_rules.validate_device_identity(path, device_status)
         if identity not in allocated:
             yield checks.invalid(path, device_id, "must be an allocated device in the claim")
         yield from _validate_device_status(path, device_status)

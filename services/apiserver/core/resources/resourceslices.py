@@ -66,7 +66,7 @@ class ResourceSlices(Strategy):
         spec = trees.members(obj, "spec")
         yield from checks.driver("spec.driver", spec.get("driver") or "")
         pool = trees.members(spec, "pool")
-        yield from device_rules.pool("spec.pool.name", pool.get("name") or "")
+        yield from device_rules.validate_pool_name("spec.pool.name", pool.get("name") or "")
         count = pool.get("resourceSliceCount") or 0
         generation = pool.get("generation") or 0
         if count <= 0:
@@ -146,19 +146,19 @@ def _validate_device(path: str, device: Json, *, per_device: bool) -> Causes:
         detail = f"the total number of attributes and capacities must not exceed {ATTRIBUTES_MAX}"
         yield checks.invalid(path, total, detail)
     for name, value in attributes.items():
-        yield from device_rules.qualified_name(f"{path}.attributes", name)
+        yield from device_rules.validate_attribute_name(f"{path}.attributes", name)
         yield from _validate_attribute(f"{path}.attributes[{name}]", value)
     is_shared = bool(device.get("allowMultipleAllocations"))
     for name, value in capacity.items():
-        yield from device_rules.qualified_name(f"{path}.capacity", name)
+        yield from device_rules.validate_attribute_name(f"{path}.capacity", name)
         yield from device_amounts.capacity(f"{path}.capacity[{name}]", value, is_shared=is_shared)
     taints = trees.items(device, "taints")
     yield from device_rules.validate_list(
-        f"{path}.taints", taints, device_rules.taint, items_max=TAINTS_MAX
+        f"{path}.taints", taints, device_rules.validate_taint, items_max=TAINTS_MAX
     )
     consumed = trees.items(device, "consumesCounters")
     yield from device_amounts.consumptions(f"{path}.consumesCounters", consumed)
-    yield from device_rules.binding_conditions(path, device)
+    yield from device_rules.validate_binding_conditions(path, device)
     set_fields = _fields_that_are_set(device, _DEVICE_NODE_SELECTIONS)
     if per_device and len(set_fields) != 1:
         detail = (

@@ -33,7 +33,7 @@ RequestNames = Mapping[str, set[str]]
 """The request names of a ResourceClaim, each with its subrequest names."""
 
 
-def claim(path: str, spec: Json) -> Causes:
+def validate_claim_spec(path: str, spec: Json) -> Causes:
     """Validate the spec of a ResourceClaim or ResourceClaimTemplate."""
     devices = trees.members(spec, "devices")
     requests = trees.items(devices, "requests")
@@ -45,7 +45,7 @@ def claim(path: str, spec: Json) -> Causes:
         constraints,
         lambda item_path, constraint: _validate_constraint(item_path, constraint, request_names),
     )
-    yield from configurations(
+    yield from validate_configurations(
         f"{path}.devices.config", trees.items(devices, "config"), request_names
     )
 
@@ -84,7 +84,7 @@ def validate_list(
         seen.add(name)
 
 
-def selectors(field: str, items: list[Any]) -> Causes:
+def validate_selectors(field: str, items: list[Any]) -> Causes:
     """Validate CEL device selectors: their length, compilation and cost."""
 
     def rule(item_path: str, selector: Json) -> Causes:
@@ -109,7 +109,7 @@ def selectors(field: str, items: list[Any]) -> Causes:
     yield from validate_list(field, items, rule)
 
 
-def configurations(
+def validate_configurations(
     field: str,
     items: list[Any],
     request_names: RequestNames | None = None,
@@ -134,7 +134,7 @@ def configurations(
     yield from validate_list(field, items, rule, items_max=items_max)
 
 
-def pool(field: str, name: str) -> Causes:
+def validate_pool_name(field: str, name: str) -> Causes:
     """Validate a pool name: DNS subdomains separated by slashes."""
     if not name:
         yield checks.required(field)
@@ -144,7 +144,7 @@ def pool(field: str, name: str) -> Causes:
         yield from checks.named(field, part, names.dns1123_subdomain)
 
 
-def qualified_name(field: str, name: str, *, needs_domain: bool = False) -> Causes:
+def validate_attribute_name(field: str, name: str, *, needs_domain: bool = False) -> Causes:
     """Validate an attribute name: a C identifier with an optional domain prefix."""
     domain, slash, identifier = name.rpartition("/")
     if slash and not domain:
@@ -161,14 +161,14 @@ def qualified_name(field: str, name: str, *, needs_domain: bool = False) -> Caus
         yield checks.invalid(field, name, detail)
 
 
-def taint(path: str, taint_spec: Json) -> Causes:
+def validate_taint(path: str, taint_spec: Json) -> Causes:
     """Validate a device taint's key, value and effect."""
     yield from checks.named(f"{path}.key", taint_spec.get("key"), names.qualified_name)
     yield from checks.named(f"{path}.value", taint_spec.get("value"), names.label_value)
     yield from checks.required_one_of(f"{path}.effect", taint_spec.get("effect"), _EFFECTS)
 
 
-def binding_conditions(path: str, device: Json) -> Causes:
+def validate_binding_conditions(path: str, device: Json) -> Causes:
     """Validate bindingConditions and bindingFailureConditions."""
     conditions = trees.items(device, "bindingConditions")
     failures = trees.items(device, "bindingFailureConditions")
@@ -190,19 +190,21 @@ def binding_conditions(path: str, device: Json) -> Causes:
         yield checks.invalid(f"{path}.bindingFailureConditions", None, detail)
 
 
-def result(path: str, allocation_result: Json, request_names: RequestNames) -> Causes:
+def validate_allocation_result(
+    path: str, allocation_result: Json, request_names: RequestNames
+) -> Causes:
     """Validate a device allocation result."""
     yield from _validate_reference(
         f"{path}.request", allocation_result.get("request") or "", request_names
     )
-    yield from identity(path, allocation_result)
-    yield from binding_conditions(path, allocation_result)
+    yield from validate_device_identity(path, allocation_result)
+    yield from validate_binding_conditions(path, allocation_result)
 
 
-def identity(path: str, device: Json) -> Causes:
+def validate_device_identity(path: str, device: Json) -> Causes:
     """Validate the fields that identify an allocated device."""
     yield from checks.driver(f"{path}.driver", device.get("driver") or "")
-    yield from pool(f"{path}.pool", device.get("pool") or "")
+    yield from validate_pool_name(f"{path}.pool", device.get("pool") or "")
     yield from checks.named(f"{path}.device", device.get("device") or "", names.dns1123_label)
     if (share := device.get("shareID")) is not None and not re.fullmatch(_UUID, share):
         detail = "uid must be in RFC 4122 normalized form"
@@ -236,7 +238,7 @@ def _validate_request_fields(path: str, request: Json) -> Causes:
     """Validate the fields that an exact request and a subrequest have in common."""
     name = request.get("deviceClassName")
     yield from checks.required_name(f"{path}.deviceClassName", name, names.dns1123_subdomain)
-    yield from selectors(f"{path}.selectors", trees.items(request, "selectors"))
+    yield from validate_selectors(f"{path}.selectors", trees.items(request, "selectors"))
     mode = request.get("allocationMode")
     count = request.get("count") or 0
     if mode == "All" and count:
@@ -275,7 +277,7 @@ def _validate_constraint(path: str, constraint: Json, request_names: RequestName
     yield from _validate_references(path, constraint, request_names)
     for key in ("matchAttribute", "distinctAttribute"):
         if constraint.get(key) is not None:
-            yield from qualified_name(f"{path}.{key}", constraint[key], needs_domain=True)
+            yield from validate_attribute_name(f"{path}.{key}", constraint[key], needs_domain=True)
             return
     yield checks.required(
         path,

@@ -149,6 +149,7 @@ def _distribute(
 
     Existing slices are filled first; None stands for a slice to create. `desired` has the endpoints
     by pod uid, and is None if the group is no longer needed.
+
     Kubernetes: `reconcileByPortMapping`.
     """
     unassigned = dict(desired or {})

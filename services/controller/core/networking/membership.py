@@ -135,6 +135,7 @@ def trigger_time(
     `old` and `new` hold each pod's readiness by uid, and `transitions` comes from
     `transition_times`. The result is the earliest transition among the pods whose readiness
     differs.
+
     Kubernetes: `ComputeEndpointLastChangeTriggerTime`.
     """
     changed = [transitions[uid] for uid in new if uid in transitions and old.get(uid) != new[uid]]

@@ -4,6 +4,7 @@ It wraps the reconciler of the "owner": a Deployment, StatefulSet or DaemonSet. 
 an annotation of the owner. `state.good` names the revision that is fit to roll back to, and
 `state.last` describes the last rollback. To "rewrite" is to store another revision's pod template
 in the owner's spec.
+
 The state is written first, so a revision is recorded as good before the status reports it as
 complete, and before the next rollout touches its pods.
 """

@@ -2,6 +2,7 @@
 
 A request is authorized as a verb on a subresource of the Node, such as `get nodes/stats`. If a path
 has several subresources, permission for one of them is enough.
+
 Source: kubelet, pkg/kubelet/server/auth.go.
 """
 

@@ -3,6 +3,7 @@
 `inits` are the statuses of a pod's init containers and sidecars, and `mains` are those of its
 regular containers. A "run" is one start of a container. An "ending" is the agent's own reason to
 fail a pod, such as an eviction.
+
 Source: kubelet, pkg/kubelet/status/generate.go.
 """
 

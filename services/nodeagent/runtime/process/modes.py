@@ -34,6 +34,7 @@ def mode_of(
     `has_own_root` means that the container needs a root file system of its own. `can_trace` means
     that the tracer is available in place of namespaces. Raises StartError for a container that
     needs more than this agent is allowed to do.
+
     Differs: a PLAIN container gets no service account token.
     """
     if not node.is_rootless:

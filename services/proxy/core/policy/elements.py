@@ -8,6 +8,7 @@
 
 The kernel walks a pod's groups, and a frontend's backends, as linked lists: a map leads from each
 item to the next. Its position among the groups is the *cursor*.
+
 For a pod in the groups 3 and 7, the map has (pod IP, START) -> 3 and (pod IP, 3) -> 7. At each
 group, the kernel looks for a grant of (group, peer prefix, port prefix).
 """

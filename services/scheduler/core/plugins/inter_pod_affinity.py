@@ -3,6 +3,7 @@
 The matching pods are counted once for each term and topology domain. Such a `Tally` maps the values
 of the term's topology key to counts, as in `{"zone-a": 2}`, and omits domains without a match.
 Checking a node is then one lookup of its label for each term.
+
 Source: kube-scheduler plugin of the same name.
 """
 

@@ -3,9 +3,11 @@
 The tracer emulates a container with ptrace where the host forbids namespaces. Each handler here
 performs the call itself, and returns its result. `where` says which arguments name the file. Before
 a change, `copy_up` copies a file that is shared with an image layer.
+
 The tracer has attributes of its own, whose names start with PREFIX and which the container never
 sees. STAT, the "record", holds a file's emulated owner and mode. A `security.` attribute is also
 stored under PREFIX, because only real root could set it.
+
 Source: xattr(7).
 """
 

@@ -8,7 +8,7 @@ import pytest
 from pybernetes.machinery.errors import TooManyRequests
 from pybernetes.services.apiserver.auth.authn import User
 from pybernetes.services.apiserver.core.auth.grants import Access
-from pybernetes.services.apiserver.core.flow_control.defaults import plain
+from pybernetes.services.apiserver.core.flow_control.defaults import max_in_flight_objects
 from pybernetes.services.apiserver.filters.flow_control import Flow, FlowControl
 
 AUTHENTICATED = "system:authenticated"
@@ -95,7 +95,7 @@ async def test_priority_level_borrows_idle_seats() -> None:
 
 async def test_without_apf_reads_and_writes_have_separate_limits() -> None:
     server = FakeServer(3)
-    server.control.use(*plain(2, 1))
+    server.control.use(*max_in_flight_objects(2, 1))
     write = Access(verb="create", resource="pods", namespace="a")
     for access in (POD, write, POD, write, POD):
         await server.request(BOB, access)
