@@ -82,7 +82,7 @@ def main(argv: Sequence[str]) -> int:
         if arguments.command is not _version and sudo.is_needed():
             return sudo.run(argv)
         if arguments.verbosity:
-            _log(arguments, "WARNING: --verbosity is ignored: `kind export logs` has the details")
+            _warn(arguments, "--verbosity is ignored: `kind export logs` has the details")
         with activity.reporting("" if arguments.quiet else "working"):
             arguments.command(arguments)
     except ClusterError as error:
@@ -214,8 +214,13 @@ def _add_global_flags(parser: argparse.ArgumentParser, *, is_listed: bool = Fals
 
 
 def _log(arguments: Arguments, text: str) -> None:
-    if not arguments.quiet or text.startswith("WARNING"):
+    if not arguments.quiet:
         print(hints.for_cluster(text, arguments.data_dir), file=sys.stderr, flush=True)
+
+
+def _warn(arguments: Arguments, text: str) -> None:
+    """Print a warning, even with --quiet."""
+    print(hints.for_cluster(f"WARNING: {text}", arguments.data_dir), file=sys.stderr, flush=True)
 
 
 def _name(arguments: Arguments, configured: str = "") -> str:
@@ -254,7 +259,7 @@ def _select_cluster(arguments: Arguments) -> ClusterSpec:
     if spec is None:
         raise ClusterError(f'no nodes found for cluster "{name}"')
     if getattr(arguments, "nodes", None):
-        _log(arguments, "WARNING: --nodes is ignored: all nodes share their images")
+        _warn(arguments, "--nodes is ignored: all nodes share their images")
     return spec
 
 
@@ -284,12 +289,13 @@ def _create(arguments: Arguments) -> None:
         raise ClusterError(f"failed to create cluster: {text}")
     kubeconfigs.read(target)  # reject a damaged kubeconfig before anything starts
     _log(arguments, f'Creating cluster "{name}" ...')
-    overrides = create.release_fields(cluster, arguments.image, partial(_log, arguments))
+    warn = partial(_warn, arguments)
+    overrides = create.release_fields(cluster, arguments.image, warn)
     for text in config.warnings(cluster, is_privileged=preflight.is_privileged()):
-        _log(arguments, f"WARNING: {text}")
+        _warn(arguments, text)
     for variable in filter(os.environ.get, IGNORED_VARIABLES):
-        _log(arguments, f"WARNING: {variable} is ignored: nodes are not containers")
-    overrides |= create.spec_fields(name, cluster, partial(_log, arguments))
+        _warn(arguments, f"{variable} is ignored: nodes are not containers")
+    overrides |= create.spec_fields(name, cluster, warn, log=partial(_log, arguments))
     # Creating the directory acts as a lock: only one of two concurrent commands may clean up.
     directory.mkdir(mode=0o700, parents=True)
     try:
@@ -312,7 +318,7 @@ def _report_created(arguments: Arguments, spec: ClusterSpec) -> None:
         notes.append(note)
     notes += containerd.runtime_warnings(spec)
     for note in notes:
-        _log(arguments, f"WARNING: {pasting.with_program(hints.for_cluster(note, spec.data_dir))}")
+        _warn(arguments, pasting.with_program(hints.for_cluster(note, spec.data_dir)))
     flag = f" --kubeconfig {arguments.kubeconfig}" if arguments.kubeconfig else ""
     _log(arguments, f'Set kubectl context to "{spec.context}"\nYou can now use your cluster with:')
     _log(arguments, f"\nkubectl cluster-info --context {spec.context}{flag}")
@@ -369,7 +375,7 @@ def _print_names(arguments: Arguments, names: list[str], if_none: str) -> None:
 
 def _kubeconfig_tree(arguments: Arguments, spec: ClusterSpec) -> Json:
     if arguments.internal:
-        return internal.kubeconfig_tree(spec, lambda text: _log(arguments, f"WARNING: {text}"))
+        return internal.kubeconfig_tree(spec, partial(_warn, arguments))
     return kubeconfig.admin_tree(spec)
 
 
@@ -465,7 +471,7 @@ def _write_logs(arguments: Arguments, spec: ClusterSpec, directory: Path) -> Non
     (directory / "status.txt").write_text(f"{status_text}\n")
     problems = export(spec, directory) if cluster_status else ["the cluster is down"]
     for problem in problems:
-        _log(arguments, f"WARNING: pod logs are missing: {problem}")
+        _warn(arguments, f"pod logs are missing: {problem}")
 
 
 def _build_image(arguments: Arguments) -> None:
@@ -477,7 +483,7 @@ def _build_image(arguments: Arguments) -> None:
         raise ClusterError(f"cannot build a node image: {error}") from error
     if minor_of(arguments.image) != minor:
         raise ClusterError(f"the tag of --image chooses the version: it must be {arguments.source}")
-    _log(arguments, "WARNING: nothing was built: `kind create cluster` reads only the image's tag")
+    _warn(arguments, "nothing was built: `kind create cluster` reads only the image's tag")
 
 
 def _version(arguments: Arguments) -> None:

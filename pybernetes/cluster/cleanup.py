@@ -8,6 +8,7 @@ from pathlib import Path
 
 from . import forks, networks, programs, rootless, run_dir
 from .children import STOP_BEFORE_PODS
+from .errors import with_log_path
 from .plan import Process, node_flags, proxy_flags
 from .spec import NODES_MAX, ClusterError, ClusterSpec
 
@@ -106,7 +107,7 @@ def _run_cleanups(
         if code != 0:
             reason = programs.exit_reason(log, code)
             flag = process.flags[-1].removesuffix("=true")
-            failures.append(f"{process.program} {flag}: {reason}; its log: {log}")
+            failures.append(with_log_path(f"{process.program} {flag}: {reason}", log))
     if failures:
         raise ClusterError("\n".join(failures))
 

@@ -37,6 +37,7 @@ from pybernetes.primitives.dataclass import dataclass
 
 from . import data_dirs, networks, platforms, ports, preflight
 from .children import STOP_ORDER
+from .errors import with_log_path
 from .kubeconfig import render
 from .listeners import Listeners
 from .pki.subjects import certificates
@@ -230,8 +231,8 @@ class _Service:
                 await serve(self._drain_on_crash(start), self.settings(config_class), self.stop)
             except Exception as error:
                 logs.get_logger("run").exception("crashed")
-                reason = f"{self.plan.name} crashed: {_reason(error)}; its log: {self.log}"
-                crashes.note(ClusterError(reason))
+                reason = f"{self.plan.name} crashed: {_reason(error)}"
+                crashes.note(ClusterError(with_log_path(reason, self.log)))
 
     def _drain_on_crash(self, start: Any) -> Any:
         """Wrap `start`, so that a crashed service is drained.

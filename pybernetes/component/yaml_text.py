@@ -26,6 +26,7 @@ def parse(text: str | bytes, *, strict: bool = True) -> Any:
             (line, value) for line, value in yaml_values.documents(raw) if value is not None
         ]
     except yaml_values.YamlError as error:
+        # A syntax error has the prefix of Go's YAML library, which would be redundant here.
         raise ValueError(f"not YAML: {str(error).removeprefix('yaml: ')}") from None
     if len(documents) > 1:
         line, _ = documents[1]

@@ -59,7 +59,12 @@ def dump(value: Any, *, sort_keys: bool = False, for_editing: bool = False) -> s
 def duplicates(text: bytes) -> str:
     """Return the strict-decoding error for duplicate keys; "" if there are none."""
     problems = duplicate_keys(text)
-    return "\n  ".join(["yaml: unmarshal errors:", *problems]) if problems else ""
+    return format_duplicates(problems) if problems else ""
+
+
+def format_duplicates(messages: list[str]) -> str:
+    """Join the messages of `duplicate_keys` into one strict-decoding error."""
+    return "\n  ".join(["yaml: unmarshal errors:", *messages])
 
 
 def duplicate_keys(text: bytes) -> list[str]:

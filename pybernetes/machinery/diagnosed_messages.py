@@ -1,7 +1,7 @@
-"""The parts of our own status messages that `pybernetes why` recognizes.
+"""The parts of our own status messages that `pybernetes why` or another service recognizes.
 
-The Kubernetes API has no fields for these facts, so a message is all that reaches a diagnosis. The
-component that writes a message and the rule that reads it both take its wording from here.
+The Kubernetes API has no fields for these facts, so a message is all that reaches the reader. The
+component that writes a message and the code that reads it both take its wording from here.
 """
 
 import re
@@ -11,6 +11,10 @@ NO_IMAGE_COMMAND: Final = "no image provides a command"
 """Part of the start error of a container without a command, on a node that ignores images."""
 NO_IMAGE_VOLUMES: Final = "this node does not use images"
 """Part of the start error of a container with an image volume, on a node that ignores images."""
+CERTIFICATE_NOT_ISSUED: Final = "credential bundle is not issued yet"
+"""The end of the status message of a container that waits for a `podCertificate` projection."""
+NO_POD_ADDRESS: Final = "has no address"
+"""Part of a node agent's refusal to connect the API server to a pod without an IP address."""
 TRANSIENT_MIGRATION_ERROR: Final = "transient error"
 """Part of the Running condition of a StorageVersionMigration that is retrying a failed write."""
 

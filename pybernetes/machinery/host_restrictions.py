@@ -169,6 +169,12 @@ def parse_waiting(message: str) -> Restriction | None:
     return None
 
 
+def parse_requirement(message: str) -> str:
+    """Return the clause of a message of `format_waiting` that says what the container needs."""
+    requirement, _, _ = message.partition(", but ")
+    return requirement
+
+
 def parse_traced(message: str) -> tuple[str, Restriction] | None:
     """Split an event message "TEXT, because RESTRICTION"; return None for any other message.
 

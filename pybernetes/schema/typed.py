@@ -25,6 +25,14 @@ def faults(type_: Type, value: Any) -> list[str]:
     return [f"{path}: {reason}" if path else reason for path, reason in _check_object(type_, value)]
 
 
+def faults_with_paths(type_: Type, value: Any) -> Sequence[tuple[str, str]]:
+    """Return the path and the reason of each violation of a built-in type's schema.
+
+    The path of the value itself is "".
+    """
+    return _check_object(type_, value)
+
+
 def listed(messages: list[str]) -> str:
     """Join errors into one message."""
     return messages[0] if len(messages) == 1 else "\n  ".join(["errors:", *messages])

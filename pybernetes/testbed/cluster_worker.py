@@ -20,7 +20,7 @@ from tempfile import mkdtemp
 import uvloop
 
 from pybernetes.cluster import forks, preload, programs
-from pybernetes.cluster.spec import ClusterError
+from pybernetes.cluster.errors import ClusterError, without_log_path
 from pybernetes.component.run import DESCRIPTORS, GC_THRESHOLDS
 from pybernetes.engine.host.container_files import remove
 from pybernetes.linux.descriptors import raise_descriptor_limit
@@ -68,7 +68,7 @@ async def _serve(descriptor: int, directory: Path) -> int:
         await host.close()
     except Exception as error:
         # The log file that the message may name is removed with the cluster's directory.
-        cause, _, _log_path = cause_of(error).partition("; its log: ")
+        cause = without_log_path(cause_of(error))
         pool.send(ClusterError(cause))
         return 1
     return 0

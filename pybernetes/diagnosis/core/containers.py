@@ -52,8 +52,7 @@ def check(inquiry: Inquiry, run: ContainerRun) -> Cause | None:
     end = status.state.terminated
     restriction = host_restrictions.parse_waiting(waiting.message) if waiting else None
     if waiting and restriction:
-        # `parse_waiting` has checked that the message has the form of `format_waiting`.
-        requirement, _, _ = waiting.message.partition(", but ")
+        requirement = host_restrictions.parse_requirement(waiting.message)
         summary = f"{run.title} cannot start on its node: {restriction.cause}."
         evidence = [requirement, f"{host_restrictions.WITHOUT_PRIVILEGES}."]
         next_steps = steps.lift_restriction("Lift the restriction on the node's host", restriction)

@@ -64,7 +64,8 @@ def explain(inquiry: Inquiry, run: ContainerRun, reason: str, message: str) -> C
         return _pull_failure(inquiry, run, message)
     if cause := missing_configuration(pod, message) or check_needs_root(inquiry, pod, message):
         return cause
-    if reason == "ContainerCreating" and message.endswith("credential bundle is not issued yet"):
+    awaits_certificate = message.endswith(diagnosed_messages.CERTIFICATE_NOT_ISSUED)
+    if reason == "ContainerCreating" and awaits_certificate:
         return _pending_certificate(inquiry, pod, message)
     if reason == "ContainerCreating":
         next_steps = steps.kubectl("Check the volume and its source", "describe", ref)

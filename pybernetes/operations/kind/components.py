@@ -94,7 +94,7 @@ def environment(settings: Settings, mounts: Sequence[ExtraMount], warn: Warn) ->
             field = _find_field(subject, name, fields_by_flag, warn)
             if field is None:
                 continue
-            value = _convert_value(subject, field, values, config, warn)
+            value = _convert_value(subject, name, field, values, config, warn)
             if Path in get_args(field.type) or field.name == "audit_log_path":
                 path = host_path(subject, value, volumes, mounts, warn)
                 if path is None:
@@ -125,9 +125,17 @@ def _find_field(
 
 
 def _convert_value(
-    subject: str, field: dataclasses.Field[Any], values: list[str], config: Any, warn: Warn
+    subject: str,
+    name: str,
+    field: dataclasses.Field[Any],
+    values: list[str],
+    config: Any,
+    warn: Warn,
 ) -> str:
-    """Convert a flag's values to the text for a `Config` field. `subject` names it in messages."""
+    """Convert the values of the flag `name` to the text for a `Config` field.
+
+    `subject` is the flag's path in kind's config, for messages.
+    """
     if field.name == "controllers":
         entries = ",".join(values).replace(",", " ").split()
         return ",".join(
@@ -137,7 +145,7 @@ def _convert_value(
         return ",".join(values)
     if len(values) > 1:
         warn(f"{subject} takes one value: using {values[0]}")
-    is_go_duration = field.name.endswith("_s") and not subject.endswith(("-s", "-seconds"))
+    is_go_duration = field.name.endswith("_s") and not name.endswith(("-s", "-seconds"))
     if not is_go_duration:
         return values[0]
     try:

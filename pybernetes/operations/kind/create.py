@@ -45,7 +45,7 @@ PATCHED_FIELDS = ("cluster_domain", "certificate_lifetime", "cloud_provider")
 
 
 def release_fields(
-    cluster: config.Cluster, image: str, log: Callable[[str], None]
+    cluster: config.Cluster, image: str, warn: Callable[[str], None]
 ) -> dict[str, str]:
     """Return the version and the feature gates, as fields of ClusterSpec. Raises ClusterError."""
     choice = release.choose(cluster, image, _default_version())
@@ -56,9 +56,9 @@ def release_fields(
                 f" Kubernetes version, from {releases.SUPPORTED}. If no tag names a version,"
                 f" set {VERSION_VARIABLE}"
             )
-        log(f"WARNING: {warning}")
+        warn(warning)
     for text in choice.warnings:
-        log(f"WARNING: {text}")
+        warn(text)
     return {"kubernetes_version": choice.version, "feature_gates": choice.feature_gates}
 
 
@@ -82,11 +82,16 @@ def _default_version() -> release.Default:
     return release.Default(minor, warning=warning)
 
 
-def spec_fields(name: str, cluster: config.Cluster, log: Callable[[str], None]) -> dict[str, Any]:
-    """Return the fields of ClusterSpec for a config. Raises ClusterError."""
+def spec_fields(
+    name: str, cluster: config.Cluster, warn: Callable[[str], None], log: Callable[[str], None]
+) -> dict[str, Any]:
+    """Return the fields of ClusterSpec for a config. Raises ClusterError.
+
+    `warn` receives the warnings, and `log` the progress messages.
+    """
     names = config.node_names(name, cluster)
     try:
-        kubelets, patched_fields = _patched_fields(cluster, log)
+        kubelets, patched_fields = _patched_fields(cluster, warn)
     except ValueError as error:
         raise ClusterError(f"kubeadmConfigPatches: {error}") from error
     registries = containerd.parse(cluster.containerd_config_patches)
@@ -98,7 +103,7 @@ def spec_fields(name: str, cluster: config.Cluster, log: Callable[[str], None]) 
             "mirrors": index == config.api_server_node(cluster),  # whether it has the mirror pods
             "addons": True,
             "mounts": [mount.flag for mount in node.extra_mounts],
-            "port_mappings": list(_port_mappings(names[index], node, log)),
+            "port_mappings": list(_port_mappings(names[index], node, warn, log)),
             "kubelet": kubelets[index],
             "registries": [registries.mirrors, registries.insecure],
         }
@@ -127,7 +132,7 @@ def spec_fields(name: str, cluster: config.Cluster, log: Callable[[str], None]) 
 
 
 def _patched_fields(
-    cluster: config.Cluster, log: Callable[[str], None]
+    cluster: config.Cluster, warn: Callable[[str], None]
 ) -> tuple[list[dict[str, Any]], dict[str, Any]]:
     """Return each node's KubeletConfiguration, and ClusterSpec fields, from kubeadmConfigPatches.
 
@@ -157,7 +162,7 @@ def _patched_fields(
             for node, node_mounts in zip(nodes, mounts, strict=True)
         ]
         for text in dict.fromkeys(warnings):
-            log(f"WARNING: kubeadmConfigPatches: {text}")
+            warn(f"kubeadmConfigPatches: {text}")
     if domain := fields.get("cluster_domain"):
         if problems := dns1123_subdomain(domain):
             raise ValueError(f"networking.dnsDomain: {domain}: {problems[0]}")
@@ -167,7 +172,9 @@ def _patched_fields(
     return kubelets, fields
 
 
-def _port_mappings(name: str, node: config.Node, log: Callable[[str], None]) -> Iterator[list[Any]]:
+def _port_mappings(
+    name: str, node: config.Node, warn: Callable[[str], None], log: Callable[[str], None]
+) -> Iterator[list[Any]]:
     """Yield address, host port, node port and protocol of each mapping that needs a route."""
     for mapping in node.extra_port_mappings:
         port = mapping.host_port if mapping.host_port > 0 else ports.free_port()
@@ -175,7 +182,7 @@ def _port_mappings(name: str, node: config.Node, log: Callable[[str], None]) -> 
         if protocol == "SCTP":
             continue
         if not ports.is_free(port, mapping.address, is_udp=protocol == "UDP"):
-            log(f"WARNING: hostPort {port} is in use or needs root: {name} cannot listen there")
+            warn(f"hostPort {port} is in use or needs root: {name} cannot listen there")
         else:
             target = f"{name}:{mapping.container_port}"
             log(f" • Port {mapping.address}:{port}/{protocol} leads to {target}")

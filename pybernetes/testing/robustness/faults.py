@@ -34,7 +34,7 @@ def _names(members: Sequence[Member]) -> str:
 async def kill(target: FaultTarget) -> None:
     """Kill members simultaneously, then restart them."""
     members = await target.pick_members()
-    async with target.injecting(f"kill {_names(members)}"):
+    async with target.injecting("kill", _names(members)):
         for member in members:
             if member.process is not None and not member.is_stopping:
                 member.process.send_signal(signal.SIGKILL)
@@ -48,7 +48,7 @@ async def kill(target: FaultTarget) -> None:
 async def term(target: FaultTarget) -> None:
     """Stop a member gracefully, then restart it."""
     member = await target.pick_member()
-    async with target.injecting(f"term {member.name}"):
+    async with target.injecting("term", member.name):
         await asyncio.to_thread(member.signal, signal.SIGTERM)
         member.start()
 
@@ -56,7 +56,7 @@ async def term(target: FaultTarget) -> None:
 async def pause(target: FaultTarget) -> None:
     """Pause members with SIGSTOP, then resume them."""
     members = await target.pick_members()
-    async with target.injecting(f"pause {_names(members)}"):
+    async with target.injecting("pause", _names(members)):
         for member in members:
             member.pause()
         await asyncio.sleep(target.rng.choice((0.3, 1.2, 3)))
@@ -77,7 +77,7 @@ async def cut(target: FaultTarget) -> None:
         "one-way": [(first, other)],
     }
     kind = target.rng.choice(list(links))
-    async with target.network(f"cut-{kind} {first.name} {other.name}") as network:
+    async with target.network(f"cut-{kind}", f"{first.name} {other.name}") as network:
         for sender, receiver in links[kind]:
             await asyncio.to_thread(network.cut, sender.name, receiver.name)
         await asyncio.sleep(target.rng.choice((0.5, 1.5, 4)))
@@ -86,7 +86,7 @@ async def cut(target: FaultTarget) -> None:
 async def lossy(target: FaultTarget) -> None:
     """Drop a share of the packets between members."""
     share = target.rng.choice((0.05, 0.2, 0.4))
-    async with target.network(f"lossy {share}") as network:
+    async with target.network("lossy", str(share)) as network:
         for member in target.members:
             await asyncio.to_thread(network.lose, member.name, share)
         await asyncio.sleep(target.rng.uniform(0.5, 3))
@@ -96,7 +96,7 @@ async def slow(target: FaultTarget) -> None:
     """Limit a member's outgoing bandwidth."""
     member = await target.pick_member()
     rate = target.rng.choice((64, 256, 1024))
-    async with target.network(f"slow {member.name} {rate} kbit/s") as network:
+    async with target.network("slow", f"{member.name} {rate} kbit/s") as network:
         await asyncio.to_thread(network.slow, member.name, rate)
         await asyncio.sleep(target.rng.uniform(0.5, 3))
 
@@ -105,7 +105,7 @@ async def full(target: FaultTarget) -> None:
     """Fill members' disks, then free the space; members that exited are restarted."""
     members = await target.pick_members()
     left_bytes = target.rng.choice((0, 4096, 100_000))
-    async with target.injecting(f"full {_names(members)} {left_bytes} bytes left"):
+    async with target.injecting("full", f"{_names(members)} {left_bytes} bytes left"):
         for member in members:
             member.expected_exit_faults += 1
             member.disk_full_faults += 1
@@ -124,7 +124,7 @@ async def clock(target: FaultTarget) -> None:
     """Make a member's wall clock jump or change its rate."""
     member = await target.pick_member()
     text = target.rng.choice(("+2h", "-2h", "+40d", "-40d", "+0 x3", "+0 x0.3"))
-    async with target.injecting(f"clock {member.name} {text}"):
+    async with target.injecting("clock", f"{member.name} {text}"):
         member.set_clock(text)
         await asyncio.sleep(target.rng.uniform(0.5, 3))
         member.set_clock("+0")
@@ -133,7 +133,7 @@ async def clock(target: FaultTarget) -> None:
 async def behind(target: FaultTarget) -> None:
     """Keep a member down until the others have compacted the log entries that it needs."""
     member = await target.pick_member()
-    async with target.injecting(f"behind {member.name}"):
+    async with target.injecting("behind", member.name):
         member.kill()
         await asyncio.sleep(target.rng.uniform(2, 4))
         member.start()

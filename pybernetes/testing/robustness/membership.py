@@ -37,7 +37,7 @@ async def replace(target: FaultTarget) -> None:
     async with target.replacing:
         victim = await target.pick_member()
         others = [endpoint for endpoint in target.endpoints if endpoint.name != victim.name]
-        async with target.injecting(f"replace {victim.name}"):
+        async with target.injecting("replace", victim.name):
             deadline_s = time.monotonic() + REPLACED_S
             old = await _retry(deadline_s, lambda: _find_member(target, others, victim))
             assert old is not None
@@ -124,7 +124,7 @@ async def _ensure_promoted(target: FaultTarget, others: Sequence[Endpoint], id: 
 async def move(target: FaultTarget) -> None:
     """Transfer leadership to a random member."""
     new_leader = target.rng.choice(target.members)
-    async with target.injecting(f"move {new_leader.name}"):
+    async with target.injecting("move", new_leader.name):
         for endpoint in target.endpoints:
             try:
                 status = await endpoint.maintenance.Status(pb.StatusRequest(), timeout=1)

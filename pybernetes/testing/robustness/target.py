@@ -65,20 +65,20 @@ class FaultTarget:
         self.history.notes.append((time.monotonic(), text))
 
     @asynccontextmanager
-    async def injecting(self, description: str) -> AsyncIterator[None]:
-        """Count a fault, and note its start and end."""
-        self.injected[description.split()[0]] += 1
-        self.note(f"break: {description}")
+    async def injecting(self, kind: str, details: str) -> AsyncIterator[None]:
+        """Count a fault by its kind, and note its start and end."""
+        self.injected[kind] += 1
+        self.note(f"break: {kind} {details}")
         try:
             yield
         finally:
-            self.note(f"mend: {description}")
+            self.note(f"mend: {kind} {details}")
 
     @asynccontextmanager
-    async def network(self, description: str) -> AsyncIterator[MemberNetwork]:
+    async def network(self, kind: str, details: str) -> AsyncIterator[MemberNetwork]:
         """Wrap a network fault; the network is repaired when the last such fault ends."""
         assert self.wires is not None
-        async with self.injecting(description):
+        async with self.injecting(kind, details):
             self._active_network_faults += 1
             try:
                 yield self.wires

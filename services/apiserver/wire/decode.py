@@ -28,7 +28,7 @@ from pybernetes.schema.types import Problem, Type
 from pybernetes.schema.wire import WireError
 
 from . import json_bodies, protobuf
-from .json_bodies import JsonError
+from .json_bodies import JsonError, StrictError
 
 JSON_TYPE = "application/json"
 YAML_TYPE = "application/yaml"
@@ -73,7 +73,7 @@ class RequestBody:
     tree: Json
     text: bytes
     """The body re-encoded as JSON, whatever its original format."""
-    repeated: Sequence[str] = ()
+    repeated: Sequence[StrictError] = ()
     """Possible strict decoding errors, such as duplicate fields."""
 
 
@@ -222,7 +222,7 @@ def normalised(
     tree: Json,
     type_: Type,
     validation: FieldValidation,
-    repeated: Sequence[str] = (),
+    repeated: Sequence[StrictError] = (),
     make_error: Callable[[str], ApiError] | None = None,
     unchanged: Iterable[str] = (),
 ) -> Decoded:
@@ -256,19 +256,19 @@ def _cannot_handle_error(type_: Type, reason: str) -> BadRequest:
     )
 
 
-def strict_message(problems: Iterable[Problem], repeated: Sequence[str] = ()) -> str:
+def strict_message(problems: Iterable[Problem], repeated: Sequence[StrictError] = ()) -> str:
     """Return the message of a strict decoding error."""
     return "strict decoding error: " + ", ".join(_strict_errors(problems, repeated))
 
 
-def _strict_errors(problems: Iterable[Problem], candidates: Sequence[str]) -> list[str]:
+def _strict_errors(problems: Iterable[Problem], candidates: Sequence[StrictError]) -> list[str]:
     """Return the errors for unknown and duplicate fields, in the order of the source text.
 
     To convey that order, `candidates` has an "unknown field" error for every field of the text.
     Only those that `problems` confirms are kept.
     """
     unknown = dict.fromkeys(problem.message for problem in problems)
-    errors = [text for text in candidates if text in unknown or not text.startswith("unknown")]
+    errors = [error.message for error in candidates if error.is_certain or error.message in unknown]
     return list(dict.fromkeys((*errors, *unknown)))
 
 
@@ -296,7 +296,9 @@ def read(body: bytes, media_type: str, type_: Type, validation: FieldValidation)
         ) from None
 
 
-def _read_json(body: bytes, validation: FieldValidation) -> tuple[Any, bytes, Sequence[str]]:
+def _read_json(
+    body: bytes, validation: FieldValidation
+) -> tuple[Any, bytes, Sequence[StrictError]]:
     """Parse JSON; return the values for the three fields of a `RequestBody`."""
     try:
         value = json_bodies.load(body)
@@ -308,14 +310,16 @@ def _read_json(body: bytes, validation: FieldValidation) -> tuple[Any, bytes, Se
     return value, text, json_bodies.strict_errors(body, text)
 
 
-def _read_yaml(body: bytes, validation: FieldValidation) -> tuple[Any, bytes, Sequence[str]]:
+def _read_yaml(
+    body: bytes, validation: FieldValidation
+) -> tuple[Any, bytes, Sequence[StrictError]]:
     """Parse YAML; return the values for the three fields of a `RequestBody`."""
     value = yaml_values.load(body)
     text = json_bodies.check(value, len(body))
     if validation is FieldValidation.IGNORE:
         return value, text, ()
     repeated = yaml_values.duplicates(body)
-    return value, text, [repeated] if repeated else ()
+    return value, text, [StrictError(repeated, is_certain=True)] if repeated else ()
 
 
 def _as_object(value: Any) -> Json:

@@ -8,7 +8,7 @@ Source: sigs.k8s.io/json and Go's encoding/json/scanner.go.
 
 import json
 import re
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import orjson
 
@@ -76,7 +76,15 @@ def _count_nodes(value: Any) -> int:
     return count
 
 
-def strict_errors(text: bytes, written: bytes) -> list[str]:
+class StrictError(NamedTuple):
+    """An error that strict field validation may report."""
+
+    message: str
+    is_certain: bool
+    """False for an error that applies only if the schema turns out to lack the field."""
+
+
+def strict_errors(text: bytes, written: bytes) -> list[StrictError]:
     """Return all errors that strict field validation might report for a text, in source order.
 
     Kubernetes reports duplicate and unknown fields mixed, in the order of the text. The schema is
@@ -93,7 +101,9 @@ def strict_errors(text: bytes, written: bytes) -> list[str]:
         fields.visit(json.loads(text, object_pairs_hook=_Pairs), "")
     except RecursionError:
         raise JsonError("exceeded max depth") from None
-    return list(fields.errors) if fields.duplicates else []
+    if not fields.duplicates:
+        return []
+    return [StrictError(message, is_certain) for message, is_certain in fields.errors.items()]
 
 
 class _Pairs(list[tuple[str, Any]]):
@@ -104,8 +114,8 @@ class _Fields:
     """Collects the possible strict errors of a text, within the limits above."""
 
     def __init__(self) -> None:
-        self.errors: dict[str, None] = {}
-        """The messages, as an ordered set."""
+        self.errors: dict[str, bool] = {}
+        """For each message, in source order, whether the error is certain."""
         self.duplicates = 0
         self._values = 0
 
@@ -127,10 +137,10 @@ class _Fields:
             if key not in seen:
                 seen.add(key)
                 if len(self.errors) < ORDERED_FIELDS_MAX:
-                    self.errors[f'unknown field "{field_path}"'] = None
+                    self.errors[f'unknown field "{field_path}"'] = False
             elif self.duplicates < DUPLICATES_MAX:
                 self.duplicates += 1
-                self.errors[f'duplicate field "{field_path}"'] = None
+                self.errors[f'duplicate field "{field_path}"'] = True
             self.visit(inner, field_path)
 
 

@@ -39,11 +39,12 @@ def parse_configuration(body: bytes, type_: Type, validation: FieldValidation) -
         )
     if is_protobuf or validation is FieldValidation.IGNORE:
         return Decoded(config)
-    duplicates = yaml_values.duplicates(body)
+    duplicates = yaml_values.duplicate_keys(body)
     if duplicates and validation is FieldValidation.STRICT:
-        raise BadRequest(f"error strict decoding YAML: error converting YAML to JSON: {duplicates}")
-    # The report of duplicate keys has a heading, and then one line for each key.
-    warnings = [line.strip() for line in duplicates.splitlines()[1:]]
+        report = yaml_values.format_duplicates(duplicates)
+        raise BadRequest(f"error strict decoding YAML: error converting YAML to JSON: {report}")
+    # A key may contain line breaks, and each line becomes a warning.
+    warnings = [line.strip() for message in duplicates for line in message.splitlines()]
     return Decoded(config, warnings)
 
 

@@ -26,7 +26,7 @@ from ..core.rules import checks
 from ..core.writing.patch_errors import invalid_patch, reword_mismatch
 from ..wire import json_bodies
 from ..wire.decode import Decoded, FieldValidation, normalised, tree_of
-from ..wire.json_bodies import JsonError
+from ..wire.json_bodies import JsonError, StrictError
 
 _MANAGED_FIELDS: Final = "metadata.managedFields"
 _EMPTY_LIST_FIELD: Final = b":[]"
@@ -121,8 +121,10 @@ class Patch:
             make_error=make_error,
             unchanged=unchanged,
         )
-        if is_strategic:  # Kubernetes sorts its unknown fields
-            decoded.warnings.sort(key=lambda text: text if text.startswith("unknown") else "")
+        if is_strategic and decoded.warnings:
+            # Kubernetes sorts its unknown fields. The duplicates stay first, in their own order.
+            duplicates = {error.message for error in strict_errors}
+            decoded.warnings.sort(key=lambda text: "" if text in duplicates else text)
         if keeps_managed_fields:
             decoded.tree["metadata"]["managedFields"] = managed_fields
         return decoded
@@ -193,8 +195,8 @@ def _copy(patched: Any) -> Json:
     return copied
 
 
-def _parse_patch(request: PatchRequest) -> tuple[Any, list[str]]:
-    """Parse a patch. Also return the messages for its duplicate and unknown fields.
+def _parse_patch(request: PatchRequest) -> tuple[Any, list[StrictError]]:
+    """Parse a patch. Also return the errors for its duplicate and unknown fields.
 
     The request's `fieldValidation` decides later whether those are errors, warnings or ignored.
     """
@@ -213,14 +215,13 @@ def _parse_patch(request: PatchRequest) -> tuple[Any, list[str]]:
     if not isinstance(changes, expected):
         actual = json_bodies.go_type(changes)
         raise BadRequest(f"{prefix}json: cannot unmarshal {actual} into Go value of type {go_type}")
-    strict_errors = [message for message in candidates if message.startswith("duplicate")]
+    duplicates = [error for error in candidates if error.is_certain]
     if not is_json_patch:
-        return changes, strict_errors
+        return changes, duplicates
+    messages = [error.message for error in duplicates]
     for index, operation in enumerate(changes):
-        strict_errors += [
-            f'unknown field "[{index}].{name}"' for name in _unknown_members(operation)
-        ]
-    return changes, [f"json patch {message}" for message in strict_errors]
+        messages += [f'unknown field "[{index}].{name}"' for name in _unknown_members(operation)]
+    return changes, [StrictError(f"json patch {message}", is_certain=True) for message in messages]
 
 
 def _unknown_members(operation: Any) -> list[str]:

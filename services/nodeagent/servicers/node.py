@@ -16,7 +16,7 @@ import grpc
 from pybernetes.api.core_v1 import ContainerStatus, Pod
 from pybernetes.component.clock import Clock, SystemClock
 from pybernetes.component.rpc.server import peer_identity
-from pybernetes.machinery import timestamps
+from pybernetes.machinery import diagnosed_messages, timestamps
 from pybernetes.machinery.errors import (
     ApiError,
     BadRequest,
@@ -212,7 +212,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
             return await self._runtime.dial(uid, start.port)
         sandbox = (await self._runtime.inspect(uid)).sandbox
         if sandbox is None:
-            raise ConnectionRefusedError("the pod has no address")
+            raise ConnectionRefusedError(f"the pod {diagnosed_messages.NO_POD_ADDRESS}")
         if sock := await self._runtime.socket_for(sandbox.ip):
             return await localhost.connect_or_close(sock, sandbox.ip, start.port)
         return await localhost.dial_first((sandbox.ip,), start.port)

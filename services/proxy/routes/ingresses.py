@@ -163,7 +163,7 @@ class Ingresses:
 
     def _warn_forbidden(self, owner: str, message: str) -> None:
         """Record an Event about a request whose backend resolved to a forbidden address."""
-        namespace, _, name = owner.removeprefix("Ingress ").partition("/")
+        namespace, name = ingress.parse_rule_owner(owner)
         key = ("Ingress", namespace, name)
         obj = self._ingresses.get(namespace, name)
         if obj is not None and monotonic() >= self._warned_s.get(key, -inf) + REPEAT_S:

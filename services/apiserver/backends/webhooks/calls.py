@@ -18,7 +18,7 @@ import orjson
 from pybernetes.component.clock import Clock
 from pybernetes.component.peer_tls import PeerTls
 from pybernetes.component.trust import WRONG_USAGE
-from pybernetes.machinery import labels, well_known
+from pybernetes.machinery import diagnosed_messages, labels, well_known
 from pybernetes.machinery.errors import ApiError, Unavailable
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.memo import BoundedCache, memoized
@@ -44,7 +44,9 @@ _CONTEXT_BYTES_PER_CHAR = 4
 JSON_TYPE = "application/json"
 AGENT = "kube-apiserver-admission"
 _UNREACHABLE_PREFIX = "error trying to reach service: "
-_REFUSAL_PHRASES = ("Connect call failed", "Connection refused", "has no address")
+"""Kubernetes' prefix for a failed proxy request, which the error of a webhook call lacks."""
+_REFUSAL_PHRASES = ("Connect call failed", "Connection refused", diagnosed_messages.NO_POD_ADDRESS)
+"""How asyncio, the OS and the node agent word a refusal. Only text arrives from a node."""
 _EXPIRED = (9, 10)
 """OpenSSL verify codes: the certificate is not yet valid, or has expired."""
 _HOSTNAME_MISMATCH = (62, 64)

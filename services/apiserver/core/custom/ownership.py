@@ -153,12 +153,8 @@ def _check_fields(
         if is_api_object and name in ("apiVersion", "kind"):
             continue
         if is_api_object and name == "metadata":
-            for fault in typed.faults(metadata_type(), part):
-                if fault[0] in ".[":  # it starts with a path within the metadata
-                    subpath, _, message = fault.partition(": ")
-                    yield child_path + subpath, message
-                else:
-                    yield child_path, fault
+            for subpath, reason in typed.faults_with_paths(metadata_type(), part):
+                yield child_path + subpath, reason
         elif name in properties:
             yield from _check_value(
                 properties[name], part, child_path, preserves_unknown=preserves_unknown

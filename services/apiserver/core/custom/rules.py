@@ -278,6 +278,7 @@ def _evaluation_error(
         message = "no further validation rules will be run due to call cost exceeds limit for rule"
         raise _stop_error(node, location, f"'{error}': {message}: {rule.name}")
     detail = f"{error} evaluating rule: {rule.name}"
+    # This is cel-go's wording, by which Kubernetes also recognizes the error.
     if str(error).startswith("no such overload"):
         message = "call arguments did not match a supported operator, function or macro signature"
         detail = f"'{error}': {message} for rule: {rule.name}"

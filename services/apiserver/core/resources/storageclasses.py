@@ -53,6 +53,7 @@ class StorageClasses(Strategy):
 
     def arrange(self, rows: list[Json]) -> None:
         """Of several default classes, mark only the one that PVCs get: the newest."""
+        # The cell is tested, because a client may request rows without their objects.
         marked = [row for row in rows if row["cells"][0].endswith(_DEFAULT_SUFFIX)]
         marked.sort(
             key=lambda row: trees.text(row, "object.metadata.creationTimestamp"), reverse=True

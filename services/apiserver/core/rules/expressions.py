@@ -159,6 +159,8 @@ class Expression:
     program: Program | None
     fault: str = ""
     """The compile error, worded as in Kubernetes' policy validation."""
+    issues: str = ""
+    """What the CEL compiler itself has reported; empty if it accepted the expression."""
 
 
 class Compiler:
@@ -212,7 +214,7 @@ class Compiler:
         try:
             program = environment.compile(text)
         except CompileError as error:
-            return Expression(text, None, f"compilation failed: {error}")
+            return Expression(text, None, f"compilation failed: {error}", issues=str(error))
         if expected_types and program.type not in expected_types:
             names = [*map(_type_name, expected_types)]
             expected = names[0] if len(names) == 1 else f"one of [{' '.join(names)}]"

@@ -12,13 +12,13 @@ from typing import Final
 
 from pybernetes.api.certificates_v1 import PodCertificateRequest
 from pybernetes.api.core_v1 import Node, Pod, PodCertificateProjection, ServiceAccount
+from pybernetes.machinery.diagnosed_messages import CERTIFICATE_NOT_ISSUED
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from ..pods.environment import Credentials
 from .trust_bundles import normalize_certificates
 
-NOT_ISSUED: Final = "credential bundle is not issued yet"
 OVERDUE_AFTER: Final = timedelta(minutes=10)
 
 Warnings = list[tuple[str, str]]
@@ -60,7 +60,7 @@ class State:
         """What to project, or why there is nothing."""
         if self.issued:
             return self.issued.credentials
-        return self.refusal or NOT_ISSUED
+        return self.refusal or CERTIFICATE_NOT_ISSUED
 
     def needs_request(self, now: datetime) -> bool:
         """Whether to create a PodCertificateRequest."""

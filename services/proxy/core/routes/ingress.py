@@ -124,12 +124,23 @@ def compile_ingress(
     return replace(compiled, certificates=certificates, problems=tuple(dict.fromkeys(problems)))
 
 
+def format_rule_owner(namespace: str, name: str) -> str:
+    """Return the `Rule.owner` of an Ingress's rules, which identifies them in metrics."""
+    return f"{OWNER} {namespace}/{name}"
+
+
+def parse_rule_owner(owner: str) -> tuple[str, str]:
+    """Return the namespace and the name in a result of `format_rule_owner`."""
+    namespace, _, name = owner.removeprefix(f"{OWNER} ").partition("/")
+    return namespace, name
+
+
 def _settings(
     ingress: Ingress, destinations: Destinations, secrets: Secrets, problems: list[Problem]
 ) -> Settings:
     """Return an Ingress's settings, which close it if its annotations cannot be honoured."""
     meta = ingress.metadata
-    owner = f"Ingress {meta.namespace}/{meta.name}"
+    owner = format_rule_owner(meta.namespace, meta.name)
     try:
         settings = annotations.parse(owner, meta, destinations, secrets)
     except Unread:  # a Secret that it needs has not been read yet
@@ -147,7 +158,7 @@ def _settings(
 def _closed_settings(ingress: Ingress) -> Settings:
     """Return settings that respond with 503, and keep the annotations' path matching mode."""
     meta = ingress.metadata
-    owner = f"Ingress {meta.namespace}/{meta.name}"
+    owner = format_rule_owner(meta.namespace, meta.name)
     is_protected = ingress_annotations.asks_for_protection(meta.annotations)
     return Settings(
         template=Rule(owner=owner, status=503, is_protected=is_protected),

@@ -60,6 +60,7 @@ class SelectorError:
         """Return the message, which names the device from 1.37 on."""
         if release.disables("1.37") or not self.is_runtime_error:
             return f"selector #{self.index}: {self.error}"
+        # "no such key:" is cel-go's wording for a missing map entry or field.
         hint = _OPTIONAL_HINT if "no such key:" in self.error else ""
         return f"selector #{self.index} on device {'/'.join(self.candidate.id)}: {self.error}{hint}"
 

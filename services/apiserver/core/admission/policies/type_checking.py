@@ -63,8 +63,8 @@ def _type_errors(
         compiler = Compiler(params=has_params, types=types)
         for variable in trees.items(policy, "spec.variables"):
             compiler.define(variable["name"], variable["expression"])
-        if fault := compiler.compile(text).fault:
-            errors.append(f"{name}: {fault.removeprefix('compilation failed: ')}\n")
+        if issues := compiler.compile(text).issues:
+            errors.append(f"{name}: {issues}\n")
     return "\n".join(errors)
 
 

@@ -15,19 +15,22 @@ def parse(text: str) -> config.Cluster:
 def fields_of(cluster: config.Cluster) -> tuple[dict[str, Any], list[str]]:
     """Return the fields of ClusterSpec, and the warnings without their prefix."""
     warnings = list(config.warnings(cluster, is_privileged=True))
-    fields = create.spec_fields("a", cluster, warnings.append)
+    fields = create.spec_fields("a", cluster, warn=warnings.append, log=warnings.append)
     return fields, [text.partition("ConfigPatches: ")[2] for text in warnings]
 
 
 def test_nodes_are_named_and_tainted_as_by_kind() -> None:
     cluster = parse("nodes: [{role: worker}, {}, {role: worker}]")
-    nodes = create.spec_fields("a", cluster, print)["kind_nodes"]
+    nodes = create.spec_fields("a", cluster, warn=print, log=print)["kind_nodes"]
     assert [(each["name"], each["taints"], each["mirrors"]) for each in nodes] == [
         ("a-worker", [], False),
         ("a-control-plane", [config.TAINT], True),
         ("a-worker2", [], False),
     ]
-    assert create.spec_fields("a", parse("nodes:"), print)["kind_nodes"][0]["taints"] == []
+    assert (
+        create.spec_fields("a", parse("nodes:"), warn=print, log=print)["kind_nodes"][0]["taints"]
+        == []
+    )
 
 
 def test_a_patch_replaces_the_taints_of_its_nodes() -> None:
@@ -63,7 +66,7 @@ nodes:
         "ingress-ready": "true",
         "ssd": "true",
     }
-    (node,) = create.spec_fields("a", cluster, print)["kind_nodes"]
+    (node,) = create.spec_fields("a", cluster, warn=print, log=print)["kind_nodes"]
     assert node["port_mappings"] == [["127.0.0.1", 8443, 443, "TCP"]]
     assert list(config.warnings(cluster, is_privileged=False)) == []
 

@@ -21,7 +21,12 @@ kind: Cluster
 apiVersion: kind.x-k8s.io/v1alpha4
 nodes: [{{extraPortMappings: [{{containerPort: 53, hostPort: {port}, protocol: {protocol}}}]}}]
 """
-        create.spec_fields("a", config.parse(text.encode()), messages.append)
+        create.spec_fields(
+            "a",
+            config.parse(text.encode()),
+            warn=lambda text: messages.append(f"WARNING: {text}"),
+            log=messages.append,
+        )
     assert messages == [
         f"WARNING: hostPort {port} is in use or needs root: a-control-plane cannot listen there"
     ]
@@ -34,4 +39,4 @@ apiVersion: kind.x-k8s.io/v1alpha4
 nodes: [{extraPortMappings: [{containerPort: 80, listenAddress: 203.0.113.9}]}]
 """
     with pytest.raises(ClusterError, match="is not an address of this machine"):
-        create.spec_fields("a", config.parse(text), print)
+        create.spec_fields("a", config.parse(text), warn=print, log=print)

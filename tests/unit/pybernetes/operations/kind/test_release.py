@@ -18,7 +18,9 @@ def choose(text: str = "", image: str = "") -> release.Choice:
 
 def version_and_messages(image: str = "") -> tuple[str, list[str]]:
     messages: list[str] = []
-    fields = create.release_fields(config.DEFAULT, image, messages.append)
+    fields = create.release_fields(
+        config.DEFAULT, image, lambda text: messages.append(f"WARNING: {text}")
+    )
     return fields["kubernetes_version"], messages
 
 

@@ -91,7 +91,7 @@ def _refuse(name: str) -> None:
 
 def duplicates(text: bytes) -> list[str]:
     errors = strict_errors(text, check(load(text), len(text)))
-    return [each.split('"')[1] for each in errors if each.startswith("duplicate")]
+    return [error.message.split('"')[1] for error in errors if error.is_certain]
 
 
 def test_duplicate_fields_are_reported_by_path() -> None:
@@ -101,7 +101,8 @@ def test_duplicate_fields_are_reported_by_path() -> None:
 
 def test_strict_errors_are_reported_in_document_order() -> None:
     text = b'{"b":{"c":1},"a":1,"a":2,"d":1}'
-    assert strict_errors(text, check(load(text), len(text))) == [
+    errors = strict_errors(text, check(load(text), len(text)))
+    assert [error.message for error in errors] == [
         'unknown field "b"',
         'unknown field "b.c"',
         'unknown field "a"',

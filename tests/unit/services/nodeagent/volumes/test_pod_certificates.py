@@ -19,7 +19,6 @@ from pybernetes.component.rpc.channel import dial
 from pybernetes.formats.certificates import key_of
 from pybernetes.machinery.releases import NEWEST
 from pybernetes.services.nodeagent.core.volumes.pod_certificates import (
-    NOT_ISSUED,
     Pending,
     State,
     apply_response,
@@ -89,7 +88,7 @@ async def bench():
 async def test_pod_always_has_a_valid_certificate_with_its_key(bench, seed):
     rng = random.Random(seed)
     serials = set()
-    assert await bench.sync() == NOT_ISSUED
+    assert await bench.sync() == "credential bundle is not issued yet"
     await bench.answer()
     end = bench.clock.now() + timedelta(hours=3)
     while (now := bench.clock.now()) < end:
