@@ -387,14 +387,14 @@ def flag_of(name: str) -> str:
 
 
 def format_flags(values: Mapping[str, Any]) -> list[str]:
-    """Return the flags of `up` that give settings these values. None leaves a setting out."""
+    """Return the flags of `up` that give settings these values."""
     flags = []
     for name, value in values.items():
         if value is True:
             flags.append(flag_of(name))
         elif value is False:
             flags.append(flag_of(f"no_{name}"))
-        elif value is not None:
+        else:
             flags.append(f"{flag_of(name)}={value}")
     return flags
 

@@ -228,12 +228,14 @@ class Clusters:
                 "rootless_network": rootless_network,
                 "node_cpu": node_cpu,
                 "node_memory": node_memory,
-                "simulated_config": simulated_config,
                 "max_nodes": max_nodes,
                 "scale_down_delay": scale_down_delay,
                 "scale_down_threshold": scale_down_threshold,
-                "simulated_nodes": simulated_nodes,
             }
+            if simulated_config is not None:
+                settings["simulated_config"] = simulated_config
+            if simulated_nodes is not None:
+                settings["simulated_nodes"] = simulated_nodes
             flags += format_flags(settings)
         with reserved_port() as port:  # the default port is left to the user's own cluster
             if is_new:

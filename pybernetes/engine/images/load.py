@@ -35,7 +35,8 @@ def load(directory: Path, archive: Path, name: str) -> list[str]:
 def load_in_user_namespace(directory: Path, archive: Path, name: str) -> list[str]:
     """Call `load` in a child process, where the files can keep their owners. Raises ImageError."""
     command = (*PROGRAM, str(directory), str(archive), name)
-    return run_program(command, activity="unpacking").split()
+    # Inherited descriptors stay open, since an archive's path may be /dev/fd/N.
+    return run_program(command, activity="unpacking", close_fds=False).split()
 
 
 def main(directory: str, archive: str, name: str) -> None:

@@ -6,13 +6,14 @@ from collections.abc import Sequence
 from ..core.manifests import ImageError
 
 
-def run_program(command: Sequence[str], *, activity: str) -> str:
+def run_program(command: Sequence[str], *, activity: str, close_fds: bool = True) -> str:
     """Run a program to its end, and return its output. Raises ImageError with its error output.
 
     `activity`, such as "unpacking", describes a program that fails without a message.
     """
-    # Inherited descriptors stay open, since an archive's path may be /dev/fd/N.
-    result = subprocess.run(command, capture_output=True, text=True, check=False, close_fds=False)
+    result = subprocess.run(
+        command, capture_output=True, text=True, check=False, close_fds=close_fds
+    )
     if result.returncode != 0:
         raise ImageError(result.stderr.strip() or f"{activity} ended with {result.returncode}")
     return result.stdout

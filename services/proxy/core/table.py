@@ -85,8 +85,10 @@ class Clients:
 
         These are the backends of all clients, and this object, or None if all clients are alike.
         """
-        are_all_alike = all(backends == self.others for backends in self.by_node.values())
-        if are_all_alike and self.source_ranges is None:
+        are_all_alike = self.source_ranges is None and all(
+            backends == self.others for backends in self.by_node.values()
+        )
+        if are_all_alike:
             return self.others, None
         return tuple(sorted(set(self.others).union(*self.by_node.values()))), self
 

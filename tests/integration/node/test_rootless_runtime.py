@@ -46,7 +46,7 @@ with tempfile.TemporaryDirectory() as name:
 """
 SWITCH_USER_SCRIPT = """
 import asyncio, json, pathlib, shutil, sys, tempfile
-from pybernetes.linux.pids import gone
+from pybernetes.linux.pids import wait_until_gone
 from pybernetes.engine.client import Engine
 from pybernetes.engine.spec import USER, Spec
 
@@ -62,7 +62,7 @@ async def main(directory):
     spec = Spec(USER, argv=["sh", "-c", script], env={"PATH": "/bin"}, layers=[str(layer)])
     server = Engine(directory)
     await server.start(container := await server.create(run, spec))
-    await gone(container.started().shim)
+    await wait_until_gone(container.started().shim)
     await server.close()
     print((run / "log").read_text())
 

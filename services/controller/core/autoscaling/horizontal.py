@@ -217,7 +217,8 @@ def _scale(
         reason = _BELOW_MIN
     else:
         proposal = yield from _compute_replicas(observed, scale, builder)
-        if proposal.replicas is None:
+        # A negative metric gives a negative count, which is no reason to scale.
+        if proposal.replicas is None or proposal.replicas < 0:
             yield from builder.write_counts(current, hpa.status.desired_replicas, proposal.metrics)
             return history
         reason = proposal.reason

@@ -286,3 +286,10 @@ def test_scaled_to_zero_is_written_before_the_scale_so_that_a_crash_cannot_stran
 def test_an_hpa_without_a_generation_scales(release: Release, expected: int | None) -> None:
     result = actions(observed(hpa(CPU), scale(1), settings=replace(SETTINGS, release=release)))
     assert (replicas(result), status(result).get("observedGeneration")) == (2, expected)
+
+
+def test_a_negative_external_metric_does_not_scale() -> None:
+    history = History(((NOW - timedelta(hours=1), 6),))
+    reading = Reading(values_milli=[-20_000])
+    result = actions(observed(hpa(LENGTH), scale(6), reading, history=history))
+    assert replicas(result) is None

@@ -117,7 +117,7 @@ def test_replicas_for_a_per_pod_average_value_target(
         (5, "", 1.7, 9),  # 5 * 1.7 = 8.5
         (5, "", 1.08, 5),  # within the tolerance
         (5, "unready ready unready", 2.4, 8),  # 3 * 2.4 = 7.2
-        (0, "", 2.6, 3),  # from zero, as if there were one pod
+        (0, "", 2.3, 3),  # from zero, as if there were one pod
         (5, "", math.inf, REPLICAS_MAX),
     ],
 )
