@@ -16,8 +16,8 @@ A service that sends no heartbeat through that pipe is killed and restarted. The
 free disk space.
 
 Crash-only: a supervisor that was killed leaves its processes behind; the next one replaces them.
-Each client of the control socket gets a JSON status line on connecting and at every change. On
-SIGUSR1 it reloads cluster.json, and starts, stops or restarts processes to match.
+On SIGUSR1 it reloads cluster.json, and starts, stops or restarts processes to match.
+`status_watchers.py` serves the clients of its control socket.
 """
 
 import gc
@@ -46,6 +46,7 @@ from .pki.certificates import Issuing
 from .pki.renewal import Renewal
 from .plan import NETWORK, processes, uses_network
 from .spec import ClusterError, ClusterSpec, load
+from .status_watchers import StatusWatchers
 
 STOP_GRACE_S = 8.0
 """The grace period between SIGTERM and SIGKILL; longer than a service's own drain."""
@@ -53,6 +54,7 @@ CLOSED_FROM_S = 0.5
 """From this restart delay on, a child's listeners are closed, so that its clients fail over."""
 PIPE_BYTES = 65_536
 STATES = {activation.SERVING: "ready", activation.NOT_SERVING: "starting"}
+"""A child's state, by the report that it has sent through its pipe."""
 
 
 class Backups(Protocol):
@@ -86,9 +88,7 @@ class Supervisor:
         self._selector = selectors.PollSelector()  # an epoll would be shared with forks
         self._pipes: dict[str, int] = {}
         """The read end of each child's pipe, by name."""
-        self._watchers: list[socket.socket] = []
-        """The clients of the control socket."""
-        self._last_status = b""
+        self._watchers = StatusWatchers(self._selector, self._processes.encode)
         self._must_stop = False
         self._must_reload = False
         self._check_due_s = 0.0
@@ -109,8 +109,9 @@ class Supervisor:
         if owner is not None:
             self._watch_owner(owner)
         self._control.setblocking(False)
-        self._selector.register(self._control, selectors.EVENT_READ, self._accept)
+        self._selector.register(self._control, selectors.EVENT_READ, self._watchers.accept)
         self._start_all(issuing)
+        # Startup is over. Exempt its objects from garbage collection, and release spare memory.
         gc.freeze()
         gc.enable()
         unused_memory.release()
@@ -133,21 +134,26 @@ class Supervisor:
         # The processes start in two waves, so that the slowest step runs while the other programs
         # load: the stores' election, or with a single store the API server's bootstrap.
         early_count = max(self._spec.stores, 2)
-        early = others[:early_count]
-        rest = others[early_count:]
-        for to_fork, to_preload in ((early, early), (rest, self._processes.children.values())):
-            preload.load(child.plan.program for child in to_preload)
-            issuing.wait_for_services()
-            preload.prepare_fork(self._spec.pki / "ca.crt")
-            for child in to_fork:
-                self._start(child)
-                self._poll_once(wait_s=0)
+        first_wave = others[:early_count]
+        second_wave = others[early_count:]
+        preload.load(child.plan.program for child in first_wave)
+        self._start_wave(first_wave, issuing)
+        preload.load(child.plan.program for child in self._processes.children.values())
+        self._start_wave(second_wave, issuing)
         try:
             issuing.wait()  # before the last one, so that a ready cluster has its kubeconfig
         except ClusterError:
             self._stop_all()
             raise
         self._start(last)
+
+    def _start_wave(self, children: Sequence[Child], issuing: Issuing) -> None:
+        """Wait for the services' certificates, then fork children whose programs are loaded."""
+        issuing.wait_for_services()
+        preload.prepare_fork(self._spec.pki / "ca.crt")
+        for child in children:
+            self._start(child)
+            self._poll_once(wait_s=0)
 
     # --- the loop ---
 
@@ -164,8 +170,8 @@ class Supervisor:
         if time.monotonic() >= self._check_due_s:
             self._check_due_s = time.monotonic() + CHECK_INTERVAL_S
             self._check_liveness()
-        if self._watchers:
-            self._publish()
+        if self._watchers.sockets:
+            self._watchers.publish()
 
     def _poll_backups(self) -> None:
         if self._backups is None and self._spec.backup_to:
@@ -188,6 +194,7 @@ class Supervisor:
                 os.kill(child.pid, signal.SIGKILL)
 
     def _handle_signals(self) -> None:
+        """Install handlers that only set a flag; a pipe wakes the loop, which acts on it."""
         wake, notify = nonblocking_pipe()
         signal.set_wakeup_fd(notify)
         for number in (signal.SIGTERM, signal.SIGINT):
@@ -237,6 +244,7 @@ class Supervisor:
         self._fork(child, {})
 
     def _fork(self, child: Child, connections: dict[str, socket.socket]) -> None:
+        """Fork a child with its listeners and `connections`, and watch for its reports and exit."""
         plan = child.plan
         run_dir.remove_marker(run_dir.pause_marker(self._spec.run, plan.name))
         try:
@@ -323,7 +331,7 @@ class Supervisor:
         for key in list(self._selector.get_map().values()):
             if isinstance(key.fileobj, int):
                 os.close(key.fileobj)
-        for inherited_socket in (*self._held_sockets, *self._watchers):
+        for inherited_socket in (*self._held_sockets, *self._watchers.sockets):
             inherited_socket.close()
         self._listeners.close_others(name)
         run_dir.close_inherited_lock()
@@ -402,16 +410,16 @@ class Supervisor:
         for name in desired.keys() - children.keys():
             children[name] = Child(desired[name])
             self._start(children[name])
-        self._publish()
+        self._watchers.publish()
         self._stop(leaving)
         for child in leaving:
             del children[child.plan.name]
-        self._publish()
+        self._watchers.publish()
 
     def _stop_all(self) -> None:
         """Stop all processes and pods, dependencies last; undo their changes to the host."""
         self._processes.stopping = True
-        self._publish()
+        self._watchers.publish()
         before_pods, *after_pods = self._processes.to_stop()
         self._stop(before_pods)
 
@@ -434,44 +442,10 @@ class Supervisor:
             running = [child for child in group if child.pid]
             for child in running:
                 os.kill(child.pid, number)
-                os.kill(child.pid, signal.SIGCONT)
+                os.kill(child.pid, signal.SIGCONT)  # a paused child cannot handle SIGTERM
             until_s = time.monotonic() + STOP_GRACE_S
             while any(child.pid for child in running) and time.monotonic() < until_s:
                 self._poll_once(max(0.0, until_s - time.monotonic()))
-
-    # --- status watchers ---
-
-    def _accept(self, _: object) -> None:
-        with suppress(BlockingIOError):
-            watcher, _address = self._control.accept()
-            watcher.setblocking(False)
-            self._publish()
-            self._watchers.append(watcher)
-            # Watchers send nothing: one that is readable has disconnected.
-            self._selector.register(watcher, selectors.EVENT_READ, self._drop)
-            self._send_status(watcher, self._last_status)
-
-    def _publish(self) -> None:
-        status = self._processes.encode()
-        if status == self._last_status:
-            return
-        self._last_status = status
-        for watcher in list(self._watchers):
-            self._send_status(watcher, status)
-
-    def _send_status(self, watcher: socket.socket, status: bytes) -> None:
-        """Send a status. Drop a watcher that has disconnected or does not read."""
-        try:
-            if watcher.send(status) == len(status):
-                return
-        except OSError:
-            pass
-        self._drop(watcher)
-
-    def _drop(self, watcher: socket.socket) -> None:
-        self._selector.unregister(watcher)
-        watcher.close()
-        self._watchers.remove(watcher)
 
 
 def _report_state(pipe: int, state: str) -> None:

@@ -9,6 +9,9 @@ controller falls into one of four groups:
 - Unsupported, and it may restrict access. To ignore it could expose a backend, so all requests to
   the Ingress get 403.
 
+Examples of the four, in that order, are ingress-nginx's `rewrite-target: /`,
+`proxy-http-version: "1.1"`, `load-balance: ewma` and `enable-modsecurity: "true"`.
+
 The API server gives the warnings on write, and the proxy in Events. Below, a *key* is a whole
 annotation key, and a *name* is the part after its slash.
 """
@@ -93,7 +96,12 @@ _BOOLEAN_NAME: Final = (
     r"|enable-cors|cors-allow-credentials|canary|session-cookie-secure|auth-always-set-cookie"
 )
 
-# `[!-~]` is all of visible ASCII. Similar classes leave characters out: `[!-#%-~]` lacks `$`.
+_VISIBLE_EXCEPT_DOLLAR: Final = r"[!-#%-~]"
+_VISIBLE_EXCEPT_DOLLAR_AND_HASH: Final = r'[!"%-~]'
+_VISIBLE_EXCEPT_HASH_AND_QUESTION_MARK: Final = r'[!"$->@-~]'
+_VISIBLE_EXCEPT_SEMICOLON: Final = r"[!-:<-~]"
+_COOKIE_CHARACTER: Final = r"[\w.!#%&*+^|~-]"
+
 _VALUE_FORMS: Final = {
     _BOOLEAN_NAME: (r"(?i)true|t|1|false|f|0", "true or false"),
     r".*-(timeout|max-age|expires)": (r"[0-9]{1,9}s?", "a number of seconds"),
@@ -104,11 +112,14 @@ _VALUE_FORMS: Final = {
     r"(permanent|temporal)-redirect|auth-url": (_URL, "an http or https URL in visible ASCII"),
     r"auth-signin": (rf"/.*|{_URL}|", "a path, or an http or https URL in visible ASCII"),
     r"rewrite-target": (
-        r'(?=[/$])([!"%-~]|\$[1-9])+',
+        rf"(?=[/$])({_VISIBLE_EXCEPT_DOLLAR_AND_HASH}|\$[1-9])+",
         "a path in visible ASCII that starts with '/'; it may use $1 to $9, but no nginx variables",
     ),
-    r"app-root": (r'/(?!/)[!"$->@-~]+', "a path below '/' in visible ASCII, without '?' or '#'"),
-    r"x-forwarded-prefix": (r"[!-#%-~]*", "a path without '$'"),
+    r"app-root": (
+        rf"/(?!/){_VISIBLE_EXCEPT_HASH_AND_QUESTION_MARK}+",
+        "a path below '/' in visible ASCII, without '?' or '#'",
+    ),
+    r"x-forwarded-prefix": (rf"{_VISIBLE_EXCEPT_DOLLAR}*", "a path without '$'"),
     r"satisfy": (r"all|any", "all or any"),
     r"auth-type": (r"basic", "basic"),
     r"auth-secret-type": (r"auth-file|auth-map", "auth-file or auth-map"),
@@ -116,9 +127,12 @@ _VALUE_FORMS: Final = {
     r"auth-method": (r"[A-Z]+", "an HTTP method"),
     r"auth-signin-redirect-param": (r"[\w.-]+", "a name"),
     r"affinity": (r"cookie", "cookie"),
-    r"session-cookie-name": (r"[\w.!#%&*+^|~-]+", "a cookie name"),
-    r"canary-by-cookie": (r"[\w.!#%&*+^|~-]*", "a cookie name"),
-    r"session-cookie-(path|domain)": (r"[!-:<-~]+", "visible ASCII without ';'"),
+    r"session-cookie-name": (rf"{_COOKIE_CHARACTER}+", "a cookie name"),
+    r"canary-by-cookie": (rf"{_COOKIE_CHARACTER}*", "a cookie name"),
+    r"session-cookie-(path|domain)": (
+        rf"{_VISIBLE_EXCEPT_SEMICOLON}+",
+        "visible ASCII without ';'",
+    ),
     r"session-cookie-samesite": (r"(?i)none|lax|strict", "None, Lax or Strict"),
 }
 """Maps a pattern of names to the pattern of their valid values, and its description."""
@@ -129,9 +143,12 @@ _CONTROLLER_PREFIX: Final = (
 """Matches the start of every key that belongs to a well-known Ingress controller."""
 
 _RESTRICTING_NAME: Final = (
-    r"auth(?!-cache|-keepalive)|(allow|white|deny|black)-?list|source-range|inbound-cidrs|snippet"
-    r"|satisfy|modsecurity|owasp|jwt|middlewares|plugins|tls\.options|ssl-passthrough"
-    r"|proxy-ssl-(secret|verify)|client-ca|^config-|^waf|^methods$|^headers\.|router\.entrypoints"
+    r"auth(?!-cache|-keepalive)"  # authentication, but not its tuning
+    r"|(allow|white|deny|black)-?list|source-range|inbound-cidrs"  # the client's address
+    r"|snippet|satisfy"  # raw configuration, and how checks combine
+    r"|modsecurity|owasp|jwt|middlewares|plugins"  # filters for requests
+    r"|tls\.options|ssl-passthrough|proxy-ssl-(secret|verify)|client-ca"  # certificates
+    r"|^config-|^waf|^methods$|^headers\.|router\.entrypoints"  # other controllers' rules
 )
 """Occurs in the names of annotations that may restrict access."""
 
@@ -160,10 +177,13 @@ _SATISFIED_VALUES: Final = {
 """Maps a pattern of names to the pattern of values that ask for what the controller does anyway."""
 
 _HARMLESS_DIRECTIVE: Final = (
-    r"(add_header|more_(set|clear)_headers|proxy_(hide|pass)_header|expires|charset|server_tokens"
-    r"|gzip\w*|\w{1,20}_timeout|\w{1,20}_buffer\w{0,9}|client_max_body_size|proxy_http_version|access_log"
-    r"|proxy_cache_bypass|proxy_set_header\s+(upgrade|connection|host|x-real-ip"
-    r"|x-forwarded-(for|host|port|proto)))\s[^{}]*|"
+    r"(add_header|more_(set|clear)_headers|proxy_(hide|pass)_header"  # response headers
+    r"|expires|charset|server_tokens"
+    r"|gzip\w*|\w{1,20}_timeout|\w{1,20}_buffer\w{0,9}|client_max_body_size"  # tuning
+    r"|proxy_http_version|access_log|proxy_cache_bypass"
+    r"|proxy_set_header\s+(upgrade|connection|host|x-real-ip|x-forwarded-(for|host|port|proto)))"
+    r"\s[^{}]*"  # the directive's arguments, but no block
+    r"|"  # or nothing
 )
 """Matches an nginx directive that cannot restrict access, or the empty text after the last one."""
 

@@ -82,6 +82,8 @@ class Differences:
 def compare(shape: Shape, old: Any, new: Any, *, nulls: bool = False) -> Differences:
     """Return the fields in which two values of a granular (non-atomic) shape differ.
 
+    From `{"a": 1, "b": 2}` to `{"a": 5, "c": 3}`, `a` and `c` are changed, and `b` is removed.
+
     Equal subtrees, which are most of an object, are skipped. So an item without keys, or a non-list
     where a list belongs, raises ValueError only if it changed. With `nulls`, both values are
     compared as if they had the nulls that Go writes for unset fields (`nulls.py`).
@@ -90,6 +92,7 @@ def compare(shape: Shape, old: Any, new: Any, *, nulls: bool = False) -> Differe
     removed: Fields = {}
     item_shape = shape.items
     children = shape.children
+    # Lists and objects are compared alike, as dictionaries: by step, or by member name.
     before = _items_by_step(shape, old) if item_shape else members(old)
     after = _items_by_step(shape, new) if item_shape else members(new)
     if nulls and shape.type and (unset := own_nulls(shape.type)):
@@ -206,37 +209,43 @@ def _merge_lists(shape: Shape, live: list[Any], config: list[Any]) -> list[Any]:
     duplicated in the live list is replaced, since its merge would be ambiguous.
     """
     assert shape.items is not None
-    live_steps = steps(shape, live)
-    applied_steps = steps(shape, config)
+    live_pairs = steps(shape, live)
+    applied_pairs = steps(shape, config)
     live_items: dict[str, Any] = {}
-    for step, item in live_steps:
+    for step, item in live_pairs:
         live_items[step] = None if step in live_items else item
-    applied = {step for step, _ in applied_steps}
-    # Both lists are walked together. A shared item is one that both have.
-    shared = iter([step for step, _ in applied_steps if step in live_items])
+    applied_steps = {step for step, _ in applied_pairs}
+    # Both lists are walked together. Each round first looks at the next live item, and then, unless
+    # it ends early, adds the next applied item. A shared item is one that both lists have. The walk
+    # of the live list waits at `next_shared` until the applied list has reached it.
+    shared = iter([step for step, _ in applied_pairs if step in live_items])
     next_shared = next(shared, None)
-    done: set[str] = set()  # the applied items that are in the result
+    added_steps: set[str] = set()  # the applied items that are in the result
     result: list[Any] = []
     live_index = applied_index = 0
-    while live_index < len(live_steps) or applied_index < len(applied_steps):
-        if live_index < len(live_steps):
-            step, item = live_steps[live_index]
-            is_next = applied_index < len(applied_steps) and applied_steps[applied_index][0] == step
-            if step not in applied:  # only the live list has it, so it keeps its position
+    while live_index < len(live_pairs) or applied_index < len(applied_pairs):
+        if live_index < len(live_pairs):
+            step, item = live_pairs[live_index]
+            is_next_applied = (
+                applied_index < len(applied_pairs) and applied_pairs[applied_index][0] == step
+            )
+            if step not in applied_steps:  # only the live list has it, so it keeps its position
                 result.append(item)
                 live_index += 1
                 continue
-            if step in done or is_next:  # its merged form is in the result, or is added below
+            if (
+                step in added_steps or is_next_applied
+            ):  # its merged form is in the result, or is added below
                 live_index += 1
             elif next_shared not in (None, step):
                 live_index += 1  # it comes later in the applied list
                 continue
-        if applied_index < len(applied_steps):
-            step, item = applied_steps[applied_index]
+        if applied_index < len(applied_pairs):
+            step, item = applied_pairs[applied_index]
             if step in live_items:
                 item = merge(shape.items, live_items[step], item)
             result.append(item)
-            done.add(step)
+            added_steps.add(step)
             applied_index += 1
             if step == next_shared:
                 next_shared = next(shared, None)
@@ -287,7 +296,8 @@ def with_parents(shape: Shape, fields: Fields) -> Fields:
             result[step] = children
             continue
         inner = with_parents(_shape_at(shape, step), children)
-        if step[0] == "f" and shape.names(step.removeprefix("f:")):
+        is_declared_member = step[0] == "f" and shape.names(step.removeprefix("f:"))
+        if is_declared_member:
             inner = {SELF: LEAF, **inner}
         result[step] = node(inner)
     return result

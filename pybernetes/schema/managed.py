@@ -40,7 +40,7 @@ from .types import Type
 BEFORE_APPLY: Final = "before-first-apply"
 """The manager assigned to the fields of an object that has no managedFields."""
 
-_SYSTEM: Final[Fields] = {
+_SYSTEM_FIELDS: Final[Fields] = {
     "f:apiVersion": LEAF,
     "f:kind": LEAF,
     "f:metadata": {
@@ -57,6 +57,9 @@ _SYSTEM: Final[Fields] = {
     },
 }
 """Server-managed fields, which have no manager."""
+
+_EMPTY_LIST_MEMBER: Final = b":[]"
+"""Occurs in the compact JSON of any object that has an empty list as a member, at any depth."""
 
 
 Convert = Callable[[Json, str], tuple[Type, Json] | None]
@@ -83,7 +86,7 @@ def created(type_: Type, new: Json, manager: Manager, now: str, ignored: Fields)
     """Return the managers of a new object: its creator owns every field that is set."""
     new = with_nulls(type_, without_managers(new))
     changed = apply.compare(of_type(type_), empty(type_), new).changed
-    fields = fieldsets.without(fieldsets.difference(changed, _SYSTEM), ignored)
+    fields = fieldsets.without(fieldsets.difference(changed, _SYSTEM_FIELDS), ignored)
     return {manager: Owned(fields, now)} if fields else {}
 
 
@@ -119,11 +122,12 @@ def updated(
     managers = _reconcile_with_schemas(versions, old, managers)
     comparison = versions.compare(old, new, manager.api_version)
     assert comparison is not None
-    changed = fieldsets.difference(comparison.changed, _SYSTEM)
+    changed = fieldsets.difference(comparison.changed, _SYSTEM_FIELDS)
     if not changed and not comparison.removed:
         return managers
     others = {key: owned for key, owned in managers.items() if key != manager}
-    result, _ = _after_write(versions, old, new, others, {manager.api_version: comparison})
+    # An update takes fields from the others without a conflict.
+    result, _ = _take_changed_fields(versions, old, new, others, {manager.api_version: comparison})
     before = managers.get(manager)
     owned_fields = fieldsets.difference(before.fields, comparison.removed) if before else {}
     if changed:
@@ -156,6 +160,8 @@ def applied(
     config = without_managers(config)
     applied_fields = fieldsets.without(apply.fields_of(shape, config), ignored)
     merged = apply.merge(shape, live, config)
+
+    # Remove what the manager has stopped applying.
     others = dict(managers)
     # The manager's previous apply may have used another API version.
     previous_manager = next((key for key in managers if key.identity == manager.identity), None)
@@ -163,14 +169,20 @@ def applied(
     if previous_manager is not None and previous is not None and previous.fields:
         owners = {**others, manager: Owned(applied_fields, now)}
         merged = _prune(versions, merged, previous_manager.api_version, previous.fields, owners)
-    # Only a conversion adds nulls, so an atomic value that omits one differs from the stored one.
+
+    # Take the changed fields from the other managers. No nulls are added for this comparison:
+    # only a conversion adds them, so an atomic value that omits one differs from the stored one.
     changes = None
     if others:
         changes = versions.compare(live, merged, manager.api_version, adds_nulls=False)
-    result, conflicts = _after_write(versions, live, merged, others, {manager.api_version: changes})
+    result, conflicts = _take_changed_fields(
+        versions, live, merged, others, {manager.api_version: changes}
+    )
     if conflicts and not force:
         raise Conflicts(conflicts)
-    owned_fields = fieldsets.difference(applied_fields, _SYSTEM)
+
+    # The manager owns exactly what it has applied.
+    owned_fields = fieldsets.difference(applied_fields, _SYSTEM_FIELDS)
     if owned_fields:
         time = now
         if equal(merged, live):  # an apply that changes nothing keeps its timestamp
@@ -216,7 +228,7 @@ class _Versions:
         nulls = adds_nulls and has_nulls(type_)
         # `apply.compare` adds Go's nulls as it goes, which is cheap. That does not cover an empty
         # old object, or an empty list, which is null once it is stored.
-        if nulls and (not old or b":[]" in orjson.dumps((old, new))):
+        if nulls and (not old or _EMPTY_LIST_MEMBER in orjson.dumps((old, new))):
             old = with_nulls(type_, old, is_stored=True) if old else old
             new = with_nulls(type_, new)
             nulls = False
@@ -249,7 +261,7 @@ def _reconcile_with_schemas(versions: _Versions, live: Json, managers: Managers)
     return result
 
 
-def _after_write(
+def _take_changed_fields(
     versions: _Versions,
     old: Json,
     new: Json,
@@ -289,15 +301,12 @@ def _prune(
     view = versions.in_version(merged, version)
     if view is None:
         return merged
-    by_version: dict[str, Fields] = {version: {}}
-    for manager, owned in owners.items():
-        by_version[manager.api_version] = fieldsets.union(
-            by_version.get(manager.api_version, {}), owned.fields
-        )
+    by_version = _owned_by_version(owners, first_version=version)
     if not fieldsets.difference(last_applied, by_version[version]):
-        return merged
+        return merged  # all of them still have an owner
     type_, tree = view
     shape = of_type(type_)
+    # On a trial copy, remove all previous fields, and add back those that have an owner.
     last_applied = apply.with_parents(shape, last_applied)
     pruned = apply.remove(shape, tree, last_applied) or {}
     for owner_version, fields in by_version.items():
@@ -305,6 +314,7 @@ def _prune(
     remaining = versions.in_version(pruned, version)
     assert remaining is not None
     _, remaining_tree = remaining
+    # Prune from the real object only the previous fields that the trial copy lacks.
     removed = fieldsets.difference(
         _fields_with_parents(type_, tree), _fields_with_parents(type_, remaining_tree)
     )
@@ -314,6 +324,15 @@ def _prune(
         return merged
     _, result = converted
     return result
+
+
+def _owned_by_version(owners: Managers, first_version: str) -> dict[str, Fields]:
+    """Return all owned fields of each API version, beginning with `first_version`."""
+    by_version: dict[str, Fields] = {first_version: {}}
+    for manager, owned in owners.items():
+        version = manager.api_version
+        by_version[version] = fieldsets.union(by_version.get(version, {}), owned.fields)
+    return by_version
 
 
 def _add_back_owned(

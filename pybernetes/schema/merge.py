@@ -1,8 +1,13 @@
 """Strategic merge patch: a patch that merges lists by their merge keys.
 
 `{"spec": {"containers": [{"name": "web", "image": "web:2"}]}}` changes one container and leaves the
-others alone, because `containers` merges by `name`. A patch may also contain directives: `$patch:
-delete | replace`, `$retainKeys`, `$deleteFromPrimitiveList/<field>` and `$setElementOrder/<field>`.
+others alone, because `containers` merges by `name`. A patch may also contain directives:
+
+    "$patch": "delete"                     deletes the object or list item that has it
+    "$patch": "replace"                    replaces the object or list, instead of merging
+    "$retainKeys": ["a"]                   drops all members of the object except `a`
+    "$deleteFromPrimitiveList/f": ["x"]    removes "x" from the list `f`
+    "$setElementOrder/f": [...]            gives the order of the items of the list `f`
 
 The result shares its untouched parts with the current tree, so neither may be modified afterwards.
 It may still contain nulls and directives where Kubernetes leaves them too; schema normalisation
@@ -47,7 +52,7 @@ def strategic_merge(type_: Type, current: Json, patch: Json) -> Json:
 def _merge_object(type_: Type | None, current: Json, patch: Json) -> Json:
     """Merge a patch into an object; `type_` is None for a map. Kubernetes: `mergeMap`."""
     if _PATCH in patch:
-        return _apply_directive(patch)
+        return _replace_or_delete(patch)
     merged = _copy_retained_keys(current, patch)
     orders = [key for key in patch if key.startswith(_SET_ORDER)]
     ordered_lists = {_apply_element_order(type_, merged, patch, key) for key in orders}
@@ -61,7 +66,8 @@ def _merge_object(type_: Type | None, current: Json, patch: Json) -> Json:
         if value is None:
             merged.pop(key, None)
         elif old.__class__ is not value.__class__ or value.__class__ not in (dict, list):
-            _put(merged, key, without_nulls(value))
+            # Only two objects, or two lists, can be merged.
+            _set_member(merged, key, without_nulls(value))
         else:
             merged[key] = _merge_member(_field(type_, key), old, value)
     return merged
@@ -85,7 +91,7 @@ def _directive_field(key: str, directive: str, description: str) -> str:
     return name
 
 
-def _apply_directive(patch: Json) -> Json:
+def _replace_or_delete(patch: Json) -> Json:
     directive = patch[_PATCH]
     if directive == _REPLACE:
         return {key: value for key, value in patch.items() if key != _PATCH}
@@ -152,18 +158,18 @@ def _apply_element_order(type_: Type | None, merged: Json, patch: Json, key: str
         return ""
     if items is None:
         combined = current or []
-        before = current or []
+        previous_order = current or []
     elif current is None:
         combined = _without_directives(items)
-        before = []
+        previous_order = []
     elif _MERGE in field.patch:
-        combined, before = _merge_list(field, current, items)
+        combined, previous_order = _merge_list(field, current, items)
     else:
         combined = items
-        before = current
-    ordered_items, others = merge_key.split(combined, order)
+        previous_order = current
+    items_in_order, others = merge_key.split(combined, order)
     kind_of(current or [], items or [])  # raises for items of mixed types
-    merged[name] = interleaved(merge_key, ordered_items, others, order, before)
+    merged[name] = interleaved(merge_key, items_in_order, others, order, previous_order)
     return name
 
 
@@ -177,8 +183,9 @@ def _merge_list(field: Field, current: list[Any], patch: list[Any]) -> tuple[lis
     """Return the merged list, and the "current" list that a $setElementOrder must be ordered by.
 
     Go merges in place, which overwrites the current list before it is used for ordering. The second
-    result imitates that: the remaining items move up, and new items fill the room of deleted ones.
-    Kubernetes: `mergeSlice`.
+    result imitates that. If a patch deletes `a` from [a, b, c] and adds `d` and `e`, it is [b, c,
+    d]: the remaining items move up, and new ones fill the room of deleted ones. Kubernetes:
+    `mergeSlice`.
     """
     if not current and not patch:
         return current, current
@@ -194,13 +201,15 @@ def _merge_list(field: Field, current: list[Any], patch: list[Any]) -> tuple[lis
     positions = merge_key.places(remaining)
     for item in items:
         index = positions.setdefault(merge_key.key(item), len(merged))
-        if index == len(merged):
+        if index == len(merged):  # its key is new
             merged.append(item)
         else:
             merged[index] = _merge_object(field.type, merged[index], item)
-    order_view = [*merged[: len(current)], *current[len(merged) :]]
+    overwritten_current = [*merged[: len(current)], *current[len(merged) :]]
     patched, others = merge_key.split(merged, items)
-    return interleaved(merge_key, patched, others, order=items, current=remaining), order_view
+    return interleaved(
+        merge_key, patched, others, order=items, current=remaining
+    ), overwritten_current
 
 
 def _merge_scalars(merge_key: MergeKey, current: list[Any], patch: list[Any]) -> list[Any]:
@@ -225,7 +234,7 @@ def _plain_items(merge_key: MergeKey, patch: list[Json]) -> list[Json]:
     return [item for item in patch if _PATCH not in item]
 
 
-def _put(merged: Json, name: str, value: Any) -> None:
+def _set_member(merged: Json, name: str, value: Any) -> None:
     """Set a member from the patch that has no counterpart to merge with."""
     value = _without_directives(value)
     if value is _MISSING:

@@ -70,7 +70,7 @@ class Image(msgspec.Struct, frozen=True):
 def pack(data_dir: Path) -> None:
     """Pack the images that have a name. Raises OSError if one is lost that cannot be pulled."""
     store = Store(data_dir / "images")
-    packed: dict[str, Layer] = {}
+    packed_layers: dict[str, Layer] = {}
     images = []
     loaded = _loaded_names(store)
     for entry in store.images():
@@ -83,9 +83,11 @@ def pack(data_dir: Path) -> None:
         with ExitStack() as locks:
             if not (names and store.lock_layers(image, locks)):
                 continue  # it has no name, or was replaced meanwhile
-            for name in image.layers:
-                if name not in packed:
-                    packed[name] = _pack_layer(store.layer(name), len(packed) + 1)
+            for layer_name in image.layers:
+                if layer_name not in packed_layers:
+                    packed_layers[layer_name] = _pack_layer(
+                        store.layer(layer_name), len(packed_layers) + 1
+                    )
             is_recorded = layer_store.is_recorded(store.layer(image.layers[0]))
         images.append(
             Image(
@@ -93,7 +95,7 @@ def pack(data_dir: Path) -> None:
                 size_bytes=image.size_bytes,
                 document=dict(image.document),
                 names=names,
-                layers=[packed[name] for name in reversed(image.layers)],
+                layers=[packed_layers[name] for name in reversed(image.layers)],
                 has_owners=IS_HOST_ROOT or is_recorded or has_owners(image.layers[0]),
             )
         )
@@ -115,6 +117,7 @@ def _loaded_names(store: Store) -> set[str]:
 
 
 def _pack_layer(directory: Path, number: int) -> Layer:
+    """Write a layer's directory to the archive as the part `layer-N`, hashing it on the way."""
     digest = hashlib.sha256()
 
     def contents() -> Iterator[bytes]:
@@ -136,20 +139,27 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
     store = UnpackingStore(data_dir / "images", REAL_OWNERS)  # the caller has opened it
     try:
         for image in images:
-            # `parts.main` may have entered a user namespace. The store uses its subordinate IDs
-            # only once `record_entry` has been called.
-            is_entry_unrecorded = user_namespace.host_ids() != HOST_IDS
-            if image.has_owners and is_entry_unrecorded:
-                # From now on, layers are named with OWNERS_SUFFIX.
-                user_namespace.record_entry(HOST_IDS)
-            elif image.has_owners and not store.owners.are_recorded:
-                store = UnpackingStore(store.path, detect_owner_keeping())
+            if image.has_owners:
+                store = _start_keeping_owners(store)
             asyncio.run(_add_image(store, image, source))
     except ImageError as error:
         raise OSError(str(error)) from error
     store.flush()
     if IS_HOST_ROOT and not all(image.has_owners for image in images):
         print("The archive's images were stored without owners, so root owns all their files.")
+
+
+def _start_keeping_owners(store: UnpackingStore) -> UnpackingStore:
+    """Return a store that keeps the owners of unpacked files, as far as this user can."""
+    # `parts.main` may have entered a user namespace with subordinate IDs. Until `record_entry`
+    # announces that, `host_ids` returns the IDs inside it, and the store does not use the others.
+    is_in_unannounced_namespace = user_namespace.host_ids() != HOST_IDS
+    if is_in_unannounced_namespace:
+        user_namespace.record_entry(HOST_IDS)  # from now on, layers are named with OWNERS_SUFFIX
+        return store
+    if store.owners.are_recorded:
+        return store
+    return UnpackingStore(store.path, detect_owner_keeping())
 
 
 async def _add_image(store: UnpackingStore, saved: Image, source: parts.Source) -> None:

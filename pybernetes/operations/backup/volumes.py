@@ -7,6 +7,14 @@ An archive may be unpacked by a user with other privileges. So a PV's directory 
 extended attribute: REAL_IDS if its files belong to the users that wrote them, or ONE_OWNER if they
 belong to root instead. Without a mark, root's PVs have real IDs, and those of other users do not.
 
+Unpacking sets the mark that is right for the new user:
+
+    in the archive   root        a user with subordinate IDs   any other user
+    real IDs         none        REAL_IDS                      none
+    no real IDs      ONE_OWNER   none                          none
+
+A tree is a stream of items: a `FileHeader` for each file, and `FileChunk`s with its content.
+
 Containers without namespaces run under a ptrace tracer, which cannot chown, and only *records* the
 owners in extended attributes. Those owners are packed as if they were real.
 """
@@ -93,25 +101,22 @@ def _mark_for_archive(volume: FileHeader, marks: dict[str, bytes]) -> None:
 
 def unpack(data_dir: Path, source: parts.Source) -> None:
     """Create the PVs in a new data directory, and flush them to disk."""
-    needed = sum(source.values(SIZE, int))
-    if needed and needed + FREE_BYTES_MIN > (free := shutil.disk_usage(data_dir).free):
-        text = f"they need {needed / 1e6:.0f} MB, and {data_dir} has {free / 1e6:.0f} MB"
-        raise OSError(errno.ENOSPC, f"{os.strerror(errno.ENOSPC)}: {text}")
+    _check_free_space(data_dir, needed_bytes=sum(source.values(SIZE, int)))
     refused: list[str] = []
 
-    def note(path: str, error: OSError) -> None:
+    def note_refused(path: str, error: OSError) -> None:
         if len(refused) < NAMED_MAX:
             refused.append(f"{path!r} ({error.strerror})")
 
-    owners = detect_owner_keeping()
+    owner_keeping = detect_owner_keeping()
     item_type: Any = TreeItem
     for part in filter(re.compile(r"volumes-\d+").fullmatch, source.places):
         root = data_dir / "nodes" / part.replace("volumes", "node") / "local-volumes"
         root.mkdir(parents=True, mode=0o700)
         stop_inheritance(root)
-        items = _adapt_owners(source.values(part, item_type), owners)
-        tree_writer.write_trees(root, items, note)
-        if owners.are_recorded:
+        items = _adapt_owners(source.values(part, item_type), owner_keeping)
+        tree_writer.write_trees(root, items, note_refused)
+        if owner_keeping.are_recorded:
             for volume in root.iterdir():
                 recorded_volumes.mark(volume)
         sync_file_system(root)
@@ -119,20 +124,34 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
         print(f"Devices or extended attributes are left out, such as of {', '.join(refused)}.")
 
 
-def _adapt_owners(items: Iterable[TreeItem], owners: OwnerKeeping) -> Iterator[TreeItem]:
+def _check_free_space(data_dir: Path, needed_bytes: int) -> None:
+    """Raise OSError if the PVs would leave less than FREE_BYTES_MIN of the disk."""
+    if not needed_bytes:
+        return
+    free_bytes = shutil.disk_usage(data_dir).free
+    if needed_bytes + FREE_BYTES_MIN > free_bytes:
+        text = (
+            f"they need {needed_bytes / 1e6:.0f} MB, and {data_dir} has {free_bytes / 1e6:.0f} MB"
+        )
+        raise OSError(errno.ENOSPC, f"{os.strerror(errno.ENOSPC)}: {text}")
+
+
+def _adapt_owners(items: Iterable[TreeItem], owner_keeping: OwnerKeeping) -> Iterator[TreeItem]:
     """Yield the items with owners that this process can set, and with the PVs' new marks.
 
     An ID above this process's range becomes the highest one. If it cannot chown, it owns all files.
     """
     last_uid, last_gid = users.last_ids()
-    may_chown = os.geteuid() == 0 and privileges.can_switch_users() and not owners.are_recorded
+    may_chown = (
+        os.geteuid() == 0 and privileges.can_switch_users() and not owner_keeping.are_recorded
+    )
     saved_mark = None
     for item in items:
         if isinstance(item, FileHeader):
             if item.depth == 0:
                 saved_mark = _mark_of(item)
                 _mark_for_this_user(item, has_ids=may_chown and last_uid > 0)
-            if owners.are_recorded:
+            if owner_keeping.are_recorded:
                 recorded_stream.record(item, has_owner=_has_owner(item, saved_mark))
             item.uid = min(item.uid, last_uid) if may_chown else os.geteuid()
             item.gid = min(item.gid, last_gid) if may_chown else os.getegid()
@@ -153,11 +172,11 @@ def _mark_for_this_user(volume: FileHeader, *, has_ids: bool) -> None:
     """
     if not stat.S_ISDIR(volume.mode):
         raise ValueError(f"the PV {os.fsdecode(volume.name)!r} is not a directory")
-    had_ids = _mark_of(volume) == volume_owners.REAL_IDS
+    had_real_ids = _mark_of(volume) == volume_owners.REAL_IDS
     volume.xattrs = [(name, value) for name, value in volume.xattrs if name != MARK_XATTR]
-    if IS_HOST_ROOT and not had_ids:
+    if IS_HOST_ROOT and not had_real_ids:
         volume.xattrs.append((MARK_XATTR, volume_owners.ONE_OWNER))
-    elif had_ids and has_ids and not IS_HOST_ROOT:
+    elif had_real_ids and has_ids and not IS_HOST_ROOT:
         volume.xattrs.append((MARK_XATTR, volume_owners.REAL_IDS))
 
 

@@ -63,7 +63,7 @@ class Service(MachinesServicer):
         self._spec = spec
         self._client = client
         self._store = store
-        self._machines: Machines = {}
+        self._cached_roster: Machines = {}
         """The roster, which may be stale."""
         self._servers: list[pb.Server] = []
         self._changed = asyncio.Event()
@@ -78,7 +78,7 @@ class Service(MachinesServicer):
         After a restore, this also removes the machines whose name or address it has taken.
         """
         spec = self._spec
-        id = core.id_of(local.secret(self._spec))
+        machine_id = core.id_of(local.secret(self._spec))
         local_machine = Machine(
             name=spec.machine,
             state=core.MEMBER,
@@ -91,7 +91,7 @@ class Service(MachinesServicer):
         if self._store is not None:
             await self._store.advertise(local_machine.peer)
         before = await roster.read(self._client)
-        for other_id, new_record in core.register(before, id, local_machine).items():
+        for other_id, new_record in core.register(before, machine_id, local_machine).items():
             if new_record is not None and new_record.state == core.REMOVED:
                 nodes = [
                     name
@@ -99,20 +99,28 @@ class Service(MachinesServicer):
                     if name not in local_machine.node_names
                 ]
                 await removal.revoke(self._client, other_id, nodes)
-        await roster.change(self._client, lambda current: core.register(current, id, local_machine))
+        await roster.change(
+            self._client, lambda current: core.register(current, machine_id, local_machine)
+        )
         self._is_registered = True
 
     async def keep_fencing(self) -> None:
         """Exchange epochs with the other control-plane machines, present and former, forever."""
         while True:
             changed = self._changed
-            former = [machine for machine in self._machines.values() if machine.unfenced]
-            servers = [machine.unfenced for machine in former if machine.state != core.REMOVED]
+            unfenced_machines = [
+                machine for machine in self._cached_roster.values() if machine.unfenced
+            ]
+            servers = [
+                machine.unfenced for machine in unfenced_machines if machine.state != core.REMOVED
+            ]
             servers += local.read_servers(local.servers_file(self._spec))
             servers += [server.machines for server in self._servers]
-            removed = {machine.unfenced for machine in former}.difference(servers)
-            reached = await self._fence.exchange(servers, removed)
-            if core.fenced(self._machines, reached):
+            removed_servers = {machine.unfenced for machine in unfenced_machines}.difference(
+                servers
+            )
+            reached = await self._fence.exchange(servers, removed_servers)
+            if core.fenced(self._cached_roster, reached):
                 try:
                     await roster.change(self._client, partial(core.fenced, reached=reached))
                 except ApiError as error:
@@ -127,15 +135,15 @@ class Service(MachinesServicer):
             changed = self._changed
             async with TaskGroup() as tasks:
                 waits = [
-                    tasks.create_task(self._record_node(id, machine.name))
-                    for id, machine in self._machines.items()
+                    tasks.create_task(self._record_node(machine_id, machine.name))
+                    for machine_id, machine in self._cached_roster.items()
                     if machine.awaits_node
                 ]
                 await changed.wait()
                 for wait in waits:
                     wait.cancel()
 
-    async def _record_node(self, id: str, name: str) -> None:
+    async def _record_node(self, machine_id: str, name: str) -> None:
         """Wait until the Node `name` exists, and note that in its machine's record."""
         selector = f"metadata.name={name}"
         exists = asyncio.Event()
@@ -147,7 +155,7 @@ class Service(MachinesServicer):
             watch.cancel()
         while True:
             try:
-                await roster.change(self._client, partial(core.node_seen, id=id))
+                await roster.change(self._client, partial(core.node_seen, id=machine_id))
                 return
             except ApiError as error:
                 log.warning("cannot record a new Node", name=name, error=error.message)
@@ -166,12 +174,12 @@ class Service(MachinesServicer):
         """Cache a new roster. Wake the waiters if a server or a machine's state has changed."""
 
         def states(records: Machines) -> dict[str, str]:
-            return {id: machine.state for id, machine in records.items()}
+            return {machine_id: machine.state for machine_id, machine in records.items()}
 
         old_servers = self._servers
-        old_states = states(self._machines)
+        old_states = states(self._cached_roster)
         self._servers = self._servers_of(machines)
-        self._machines = machines
+        self._cached_roster = machines
         roster.save_copy(self._spec, machines)
         if self._servers != old_servers or states(machines) != old_states:
             self.wake()
@@ -183,17 +191,8 @@ class Service(MachinesServicer):
             raise BadRequest(f"secret: must have at least {SECRET_CHARACTERS_MIN} characters")
         spec = self._spec
         client = self._client
-        id = core.id_of(request.secret)
-        if request.token:
-            await tokens.check(client, spec, request.token, is_control_plane=request.control_plane)
-        elif id not in await roster.read(client):
-            raise Unauthorized("the cluster does not know this machine: it needs a --token")
-        if request.cluster_id not in ("", spec.cluster_id):
-            raise Conflict(
-                f"{request.name} belongs to another cluster; nothing was changed. First run"
-                " `pybernetes leave`, or `pybernetes down --purge` if it is that cluster's"
-                " only control-plane machine, which deletes that cluster"
-            )
+        machine_id = core.id_of(request.secret)
+        await self._authorize_join(machine_id, request)
         report = _decode_report(request.report)
         requested = Machine(
             name=request.name,
@@ -205,15 +204,15 @@ class Service(MachinesServicer):
         )
         node_identity = Identity(f"system:node:{requested.name}", ("system:nodes",))
         is_node = peer_identity(context) == node_identity
-        machines = await self._admit(id, requested, is_node=is_node)
-        machine = machines[id]
+        machines = await self._admit(machine_id, requested, is_node=is_node)
+        machine = machines[machine_id]
         log.info("machine joins", name=machine.name, role=machine.role, address=report.address)
         reply = pb.JoinReply(
             subnet=machine.subnet, servers=self._servers_of(machines), transport=spec.transport
         )
         settings = control_plane_files.settings_of(spec, control_plane_files.WORKER_SETTINGS)
         if not machine.is_control_plane:
-            await joining.authorize_proxy(client, id, can_renew=False)
+            await joining.authorize_proxy(client, machine_id, can_renew=False)
         elif request.token or (machine.state == core.JOINING and fencing.holds_keys(context)):
             # The cluster's keys go only to a caller that has a token, or proves that it has them
             # already.
@@ -226,7 +225,22 @@ class Service(MachinesServicer):
         reply.settings = orjson.dumps(settings)
         return reply
 
-    async def _admit(self, id: str, requested: Machine, *, is_node: bool) -> Machines:
+    async def _authorize_join(self, machine_id: str, request: pb.JoinRequest) -> None:
+        """Raise unless the caller has a valid token or is known, and is in no other cluster."""
+        if request.token:
+            await tokens.check(
+                self._client, self._spec, request.token, is_control_plane=request.control_plane
+            )
+        elif machine_id not in await roster.read(self._client):
+            raise Unauthorized("the cluster does not know this machine: it needs a --token")
+        if request.cluster_id not in ("", self._spec.cluster_id):
+            raise Conflict(
+                f"{request.name} belongs to another cluster; nothing was changed. First run"
+                " `pybernetes leave`, or `pybernetes down --purge` if it is that cluster's"
+                " only control-plane machine, which deletes that cluster"
+            )
+
+    async def _admit(self, machine_id: str, requested: Machine, *, is_node: bool) -> Machines:
         """Record a machine, after removing those that it replaces; return the new roster."""
         spec = self._spec
         client = self._client
@@ -237,9 +251,15 @@ class Service(MachinesServicer):
         }
 
         def admit(current: Machines) -> core.Changes:
-            return {id: core.admit(current, id, requested, subnet_by_node, is_node=is_node)}
+            return {
+                machine_id: core.admit(
+                    current, machine_id, requested, subnet_by_node, is_node=is_node
+                )
+            }
 
-        if id not in before and (replaced := core.replaced_by(before, requested, subnet_by_node)):
+        if machine_id not in before and (
+            replaced := core.replaced_by(before, requested, subnet_by_node)
+        ):
             # Try the admission first: a join that is refused for another reason must remove
             # nothing.
             admit({other: machine for other, machine in before.items() if other not in replaced})
@@ -250,64 +270,76 @@ class Service(MachinesServicer):
 
     async def Sync(self, request: pb.SyncRequest, context: Context) -> pb.SyncReply:
         """Record a report, and wait until there is an update for the machine."""
-        id, machines = await self._authenticate(request.secret)
-        # A worker may be behind: the reply gives it the new epoch.
-        is_behind = request.epoch < self._spec.epoch and machines[id].is_control_plane
-        is_ahead = request.epoch > self._spec.epoch
-        if machines[id].state != core.REMOVED and (is_behind or is_ahead):
-            raise Unavailable(f"{self._spec.machine} is on the other side of a restore")
+        machine_id, machines = await self._authenticate(request.secret)
+        self._check_epoch(machines[machine_id], request.epoch)
         report = _decode_report(request.report)
-        core.check_report(report, is_control_plane=machines[id].is_control_plane)
-        if machines[id].state == core.JOINING and self._store and machines[id].peer:
-            await self._store.promote(machines[id].peer)
-        if core.reported(machines, id, report):
+        core.check_report(report, is_control_plane=machines[machine_id].is_control_plane)
+        if machines[machine_id].state == core.JOINING and self._store and machines[machine_id].peer:
+            await self._store.promote(machines[machine_id].peer)
+        if core.reported(machines, machine_id, report):
             machines = await roster.change(
-                self._client, lambda current: core.reported(current, id, report)
+                self._client, lambda current: core.reported(current, machine_id, report)
             )
         changed = self._changed
-        reply = self._sync_reply(id, machines, request)
+        reply = self._sync_reply(machine_id, machines, request)
+        # A reply that only repeats the caller's own list of servers has no news.
         is_up_to_date = reply == pb.SyncReply(servers=request.servers)
         if is_up_to_date and request.wait_seconds > 0:
             with suppress(TimeoutError):
                 async with asyncio.timeout(min(request.wait_seconds, WAIT_MAX_S)):
                     await changed.wait()
-            if id in self._machines:
-                reply = self._sync_reply(id, self._machines, request)
+            if machine_id in self._cached_roster:
+                reply = self._sync_reply(machine_id, self._cached_roster, request)
         return reply
 
-    def _sync_reply(self, id: str, machines: Machines, request: pb.SyncRequest) -> pb.SyncReply:
-        machine = machines[id]
+    def _check_epoch(self, machine: Machine, epoch: int) -> None:
+        """Raise Unavailable if a restore separates the caller from this machine."""
+        # A worker may be behind: the reply gives it the new epoch.
+        is_behind = epoch < self._spec.epoch and machine.is_control_plane
+        is_ahead = epoch > self._spec.epoch
+        if machine.state != core.REMOVED and (is_behind or is_ahead):
+            raise Unavailable(f"{self._spec.machine} is on the other side of a restore")
+
+    def _sync_reply(
+        self, machine_id: str, machines: Machines, request: pb.SyncRequest
+    ) -> pb.SyncReply:
+        """Return the servers, the epoch if the caller is behind, and a worker's new
+        certificates.
+        """
+        machine = machines[machine_id]
         if machine.state == core.REMOVED:
             return pb.SyncReply(removed=True)
-        servers = self._servers if machines is self._machines else self._servers_of(machines)
+        servers = self._servers if machines is self._cached_roster else self._servers_of(machines)
         epoch = self._spec.epoch if request.epoch < self._spec.epoch else 0
         reply = pb.SyncReply(servers=servers, epoch=epoch)
         if not machine.is_control_plane:
             from . import worker_certificates  # loads the cryptography package
 
             worker = replace(self._spec, machine=machine.name, first_subnet=machine.subnet)
-            reply.certificates.update(worker_certificates.renew(worker, id, request.certificates))
+            reply.certificates.update(
+                worker_certificates.renew(worker, machine_id, request.certificates)
+            )
         return reply
 
     async def Leave(self, request: pb.LeaveRequest, context: Context) -> pb.LeaveReply:
         """Remove the calling machine."""
-        id, machines = await self._authenticate(request.secret)
-        name = machines[id].name
+        machine_id, machines = await self._authenticate(request.secret)
+        name = machines[machine_id].name
         if name == self._spec.machine:
             servers = core.servers(await roster.read(self._client))
             if any(server.name != name for server in servers):
                 # Without its store member, this server could not finish the removal.
                 raise Unavailable(f"{name} must leave through another control-plane machine")
         step = removal.complete if request.has_stopped else removal.begin
-        await step(self._client, self._store, id)
+        await step(self._client, self._store, machine_id)
         log.info("machine leaves", name=name, has_stopped=request.has_stopped)
         return pb.LeaveReply()
 
     async def List(self, request: pb.ListMachinesRequest, context: Context) -> pb.ListMachinesReply:
         """List the machines."""
-        id, _ = await self._authenticate(request.secret)
+        machine_id, _ = await self._authenticate(request.secret)
         machines = core.present(await roster.read(self._client))
-        if id not in machines:
+        if machine_id not in machines:
             raise Unauthorized("this machine was removed from the cluster")
         nodes = (await self._client.list(Node)).items
         ready = {node.metadata.name for node in nodes if is_ready(node)}
@@ -350,11 +382,15 @@ class Service(MachinesServicer):
     async def _authenticate(self, secret: str) -> tuple[str, Machines]:
         """Return the caller's ID, and a roster that has it."""
         self._require_registered()
-        id = core.id_of(secret)
-        machines = self._machines if id in self._machines else await roster.read(self._client)
-        if id not in machines:
+        machine_id = core.id_of(secret)
+        machines = (
+            self._cached_roster
+            if machine_id in self._cached_roster
+            else await roster.read(self._client)
+        )
+        if machine_id not in machines:
             raise Unauthorized("the cluster does not know this machine; join it with a new token")
-        return id, machines
+        return machine_id, machines
 
 
 def _decode_report(message: pb.Report) -> core.Report:

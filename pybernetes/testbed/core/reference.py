@@ -13,8 +13,8 @@ For example, undisturbed runs create the pods `web-x7k2p` and `web-q9d4z`, each 
 in an annotation. Both are the group `web-*`, and the token is random. A run with a fault that ends
 with two such pods has an "extra" difference.
 
-A "view" is a run's groups after one step. Because they are pooled, a field's values are a sorted
-tuple of JSON texts; see `states`.
+A "view" is a run's groups after one step. A field's *pooled* values are those of all objects in its
+group, as a sorted tuple of JSON texts: two pods may have the phase `('"Pending"', '"Running"')`.
 """
 
 import re
@@ -155,7 +155,7 @@ class Reference:
         ignores: Ignores,
         together: int = 1,
     ) -> None:
-        self._start = start
+        self._initial_objects = start
         self._runs = runs
         self._ignores = ignores
         run_counts = Counter(word for run in runs for word in run[-1].words)
@@ -163,26 +163,28 @@ class Reference:
         initial_words = {word for key in start for word in words_of(f"{key.namespace} {key.name}")}
         self.stable = frozenset(shared_words | initial_words)
         """The words that names have in more than one run; all others are generated."""
-        self._touched = {key for run in runs for key in run[-1].changed if key in start}
+        self._written_initial_keys = {
+            key for run in runs for key in run[-1].changed if key in start
+        }
         """The objects of the snapshot that any undisturbed run has written."""
         self._views = [
-            [self._view(run[step], self._touched) for run in runs if step < len(run)]
+            [self._view(run[step], self._written_initial_keys) for run in runs if step < len(run)]
             for step in range(max(map(len, runs)))
         ]
         """For each step, the view of each run that got so far."""
         disagreements = list(self._disagreements())
-        self._random = {
+        self._random_fields = {
             (race.key, race.path) for race in disagreements if _is_random(race, together)
         }
         self.races: dict[tuple[Key, Path], Race] = {}
         """The first disagreement on each field that is not random."""
         for race in disagreements:
             varies_in_length = len({len(values) for values in race.values}) > 1
-            if varies_in_length or (race.key, race.path) not in self._random:
+            if varies_in_length or (race.key, race.path) not in self._random_fields:
                 self.races.setdefault((race.key, race.path), race)
 
     def _masked_key(self, key: Key) -> Key:
-        if key in self._start:
+        if key in self._initial_objects:
             return key
         return key._replace(
             namespace=masked_name(key.namespace, self.stable),
@@ -192,7 +194,7 @@ class Reference:
     def _view(self, state: State, from_start: Collection[Key]) -> dict[Key, _Group]:
         """Group the objects that a run has written, and those of `from_start`, by masked key."""
         generated_words = state.words - self.stable
-        objects: dict[Key, Json | None] = {key: self._start[key] for key in from_start}
+        objects: dict[Key, Json | None] = {key: self._initial_objects[key] for key in from_start}
         objects.update(state.changed)
         groups: dict[Key, _Group] = {}
         for key, obj in objects.items():
@@ -228,15 +230,13 @@ class Reference:
         was down for several steps, and so never saw the result of one of them.
         """
         # An object that only this run has written is expected to be as in the snapshot.
-        only_written_here = {key for key in state.changed if key in self._start} - self._touched
+        only_written_here = {
+            key for key in state.changed if key in self._initial_objects
+        } - self._written_initial_keys
         unchanged = self._view(State({}), only_written_here)
         views = [view | unchanged for view in self._views[step]]
-        actual = self._view(state, self._touched)
-        expected_deletions: set[Key] = set()
-        for run in self._runs:
-            for later_state in run[previous + 1 : step + 1]:
-                expected_deletions.update(map(self._masked_key, later_state.deleted))
-        unexpected_deletions = set(map(self._masked_key, state.deleted)) - expected_deletions
+        actual = self._view(state, self._written_initial_keys)
+        unexpected_deletions = self._unexpected_deletions(state, step, previous)
         differences: list[Difference] = []
         for key in sorted({key for view in (*views, actual) for key in view}):
             expected_groups = [view.get(key, _Group()) for view in views]
@@ -248,18 +248,18 @@ class Reference:
                 if key in unexpected_deletions and not is_count_racy:
                     differences.append(Difference("recreated", key))
             elif not comparable and not is_count_racy:
-                expected_count = expected_groups[0].count
-                differences.append(
-                    Difference(
-                        "missing" if group.count < expected_count else "extra",
-                        key,
-                        expected=(str(expected_count),),
-                        found=(str(group.count),),
-                    )
-                )
+                differences.append(_count_difference(key, group.count, expected_groups[0].count))
         if has_hidden_steps:
             differences = _without_cleared_conditions(differences)
         return sorted(differences, key=prominence)
+
+    def _unexpected_deletions(self, state: State, step: int, previous: int) -> set[Key]:
+        """Return what a run has deleted since step `previous`, but no undisturbed run has."""
+        expected: set[Key] = set()
+        for run in self._runs:
+            for later_state in run[previous + 1 : step + 1]:
+                expected.update(map(self._masked_key, later_state.deleted))
+        return set(map(self._masked_key, state.deleted)) - expected
 
     def _field_differences(
         self, key: Key, group: _Group, references: list[_Group]
@@ -276,7 +276,7 @@ class Reference:
                 continue  # an extra time in the status, such as that of the last error
             if is_observed_generation(path) and values.count(CURRENT) >= expected.count(CURRENT):
                 continue  # no client would wait longer than in an undisturbed run
-            if (key, path) in self._random or has_single_sample:
+            if (key, path) in self._random_fields or has_single_sample:
                 # Only the number of values is required, and those that all references share.
                 lacking = _common_values(references, path) - Counter(values)
                 if not lacking and len(values) == len(expected):
@@ -294,6 +294,16 @@ class Reference:
                 found=tuple(surplus),
                 reference=expected,
             )
+
+
+def _count_difference(key: Key, count: int, expected_count: int) -> Difference:
+    """Return the difference for a group that has too few or too many objects."""
+    return Difference(
+        "missing" if count < expected_count else "extra",
+        key,
+        expected=(str(expected_count),),
+        found=(str(count),),
+    )
 
 
 def _common_values(groups: Sequence[_Group], path: Path) -> Counter[str]:

@@ -58,30 +58,32 @@ def reproduction(attempt: Attempt, difference: Difference, start: Start) -> list
     lines = [*start.code]
     if any("pods" in activity.changed for activity in attempt.activities):
         lines.insert(0, '# pods need @pytest.mark.pybernetes(runtime="fake"), or their images')
-    objects = _objects_expression(difference.key, start.namespace)
-    uids = f'{{each["metadata"]["uid"] for each in {objects}}}'
+    objects_code = _objects_expression(difference.key, start.namespace)
+    uids_code = f'{{each["metadata"]["uid"] for each in {objects_code}}}'
     plan = attempt.plan
     is_recreated = difference.type == "recreated"
     for number, activity in enumerate(attempt.activities):
         is_startup = number == 0
-        step = [f"operator = {start.operator}"] if is_startup else activity.step.code.splitlines()
+        step_lines = (
+            [f"operator = {start.operator}"] if is_startup else activity.step.code.splitlines()
+        )
         if number == plan.first:
             set_fault = _fault_statement(attempt, start.namespace)
             if plan.fault and plan.is_terminating:
                 # The stale view must be taken before the operator can finish the deletion.
                 hold = f"held = pyb.faults.delay_watch({json.dumps(plan.fault.resource)})"
-                step = [hold, *step, SETTLE, set_fault, "held.discard()"]
+                step_lines = [hold, *step_lines, SETTLE, set_fault, "held.discard()"]
             else:
                 lines.append(set_fault)
         # A recreated object shows by its UID, so the test saves the UIDs while they are right.
         is_last_correct_step = number == attempt.previous
-        save_uids = [f"uids = {uids}"] if is_last_correct_step and is_recreated else []
+        save_uids = [f"uids = {uids_code}"] if is_last_correct_step and is_recreated else []
         if number == plan.last:
-            lines += _last_step(attempt, step, save_uids, start.namespace)
+            lines += _last_step(attempt, step_lines, save_uids, start.namespace)
         else:
-            lines += [*step, SETTLE, *_wait_for_probes(activity), *save_uids]
+            lines += [*step_lines, SETTLE, *_wait_for_probes(activity), *save_uids]
     if is_recreated:
-        lines.append(f"assert {uids} == uids")
+        lines.append(f"assert {uids_code} == uids")
     else:
         lines += _assertion(difference, start.namespace, math.ceil(attempt.waited_s) or 1)
     return _imports_for(lines) + lines
@@ -124,7 +126,7 @@ def _wait_for_probes(activity: Activity) -> list[str]:
 
 
 def _last_step(
-    attempt: Attempt, step: list[str], save_uids: list[str], namespace: str
+    attempt: Attempt, step_lines: list[str], save_uids: list[str], namespace: str
 ) -> Iterator[str]:
     """Yield the lines of the last step of a fault, and those that end the fault.
 
@@ -142,23 +144,25 @@ def _last_step(
             "fault.remove" if kind == "late-watch" or only_holds_watches else "operator.restart"
         )
         yield f"threading.Timer({math.ceil(attempt.blocked_s)}, {action}).start()"
-    yield from step
+    yield from step_lines
     if kind == "stale-view":
         yield from (SETTLE, *_wait_for_probes(attempt.activities[attempt.plan.last]))
         yield from (*save_uids, *restart, let_operator_act, "fault.remove()", SETTLE)
         return
     if not attempt.blocked_s:
-        if kind == "late-watch":
-            yield from (let_operator_act, "fault.remove()")
-        elif kind == "downtime":
-            yield from (SETTLE, *restart)
-        else:
-            yield "fault.wait()"
-            if attempt.has_restarted:
-                yield from restart
+        yield from _end_of_fault(attempt, restart, let_operator_act)
     if kind == "conflict":
         yield from _conflicting_write(attempt, namespace)
     yield from (SETTLE, *save_uids)
+
+
+def _end_of_fault(attempt: Attempt, restart: list[str], let_operator_act: str) -> list[str]:
+    """Return the lines that end a fault after its last step, or wait until it has fired."""
+    if attempt.plan.kind == "late-watch":
+        return [let_operator_act, "fault.remove()"]
+    if attempt.plan.kind == "downtime":
+        return [SETTLE, *restart]
+    return ["fault.wait()", *restart] if attempt.has_restarted else ["fault.wait()"]
 
 
 def _conflicting_write(attempt: Attempt, namespace: str) -> Iterator[str]:
@@ -211,12 +215,15 @@ def _assertion(difference: Difference, namespace: str, timeout_s: int) -> list[s
     name = json.dumps(key.name)
     awaited_event = {"missing": "create", "extra": "delete"}.get(difference.type)
     predicate = "" if awaited_event else _predicate(difference)
+    # One object, cluster-scoped or in the test's namespace: the fixture can wait for it.
     if "*" not in key.name and key.namespace in ("", namespace):
         until = f'"{awaited_event}"' if awaited_event else f"lambda o: {predicate}"
         return [f"pyb.wait({resource}, {name}, {until}, timeout_s={timeout_s})"]
+    # One object in another namespace: kubectl can wait for its creation or deletion.
     if awaited_event and "*" not in key.namespace + key.name:
         flags = f'"--for={awaited_event}", "-n={key.namespace}", "--timeout={timeout_s}s"'
         return [f'pyb.kubectl("wait", {resource}, {name}, {flags})']
+    # Otherwise the test sleeps, lists the matching objects, and checks them once.
     if awaited_event:
         check = f"len(objects) == {difference.expected[0]}"
     else:
@@ -230,10 +237,13 @@ def _assertion(difference: Difference, namespace: str, timeout_s: int) -> list[s
 
 
 def _predicate(difference: Difference) -> str:
-    """Return a condition on the object `o` that holds without the fault, and fails with it."""
-    values, is_list = _value_expression(difference.path)
+    """Return a condition on the object `o` that holds without the fault, and fails with it.
+
+    An example is `o.get("spec", {}).get("replicas") == 3`.
+    """
+    value_code, is_list = _value_expression(difference.path)
     if is_observed_generation(difference.path):
-        return f'o["metadata"]["generation"] {"in" if is_list else "=="} {values}'
+        return f'o["metadata"]["generation"] {"in" if is_list else "=="} {value_code}'
     # Assert that one of the differing values (JSON texts) occurs as often as without the fault.
     for text in (*difference.expected, *difference.found):
         if MASK in text:  # a part of the value differs from run to run
@@ -242,18 +252,20 @@ def _predicate(difference: Difference) -> str:
         expected_count = difference.reference.count(text)
         is_line_of_text = isinstance(value, str) and value.endswith("\n")
         if is_line_of_text:
-            whole_text = f'"\\n".join(filter(None, {values}))' if is_list else f'({values} or "")'
+            whole_text = (
+                f'"\\n".join(filter(None, {value_code}))' if is_list else f'({value_code} or "")'
+            )
             return (
                 f"{whole_text}.splitlines().count({_plain_literal(value[:-1])}) == {expected_count}"
             )
         if is_list:
-            return f"{values}.count({_plain_literal(value)}) == {expected_count}"
+            return f"{value_code}.count({_plain_literal(value)}) == {expected_count}"
         if expected_count or difference.expected:
-            return f"{values} {'==' if expected_count else '!='} {_plain_literal(value)}"
+            return f"{value_code} {'==' if expected_count else '!='} {_plain_literal(value)}"
     # No value can be quoted, so the condition is about the field's presence.
     if is_list:
-        return f"any({values})" if difference.expected else f"not any({values})"
-    return f"{values} is not None" if difference.expected else f"{values} is None"
+        return f"any({value_code})" if difference.expected else f"not any({value_code})"
+    return f"{value_code} is not None" if difference.expected else f"{value_code} is None"
 
 
 def _plain_literal(value: object) -> str:

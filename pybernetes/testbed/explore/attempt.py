@@ -18,6 +18,12 @@ The `Baseline` has what was learned from the runs without faults. For each step,
 
 The attempt ends at the first step that still differs. A "control" plan has no fault. It only waits
 as long as a failing attempt would, to show what changes by the mere passing of time.
+
+For example, with a downtime from step 1 (create) to step 2 (delete), the operator is killed before
+step 1, whose result is not compared. It restarts after step 2, and must then reach the same objects
+as if it had never been down.
+
+Only a few runs work at a time. Each holds one of the `Slots`, and *lends* it out while it waits.
 """
 
 import asyncio
@@ -146,12 +152,7 @@ class _Driver:
                 self._step += 1
         except Stuck as stuck:
             differences = [stuck.difference]
-            was_down = run.restarts or not run.operator.is_running
-            needs_operator = self._is_holding_watch or (
-                was_down and WEBHOOK_IS_DOWN.search(str(stuck))
-            )
-            # A step that cannot be performed without the operator is no finding about the operator.
-            if stuck.difference.type == "scenario" and needs_operator:
+            if self._is_caused_by_absent_operator(stuck):
                 self._fault = None  # the plan does not apply
         return Attempt(
             plan=self._plan,
@@ -167,6 +168,12 @@ class _Driver:
             blocked_s=self._blocked_s,
             duration_s=time.monotonic() - began,
         )
+
+    def _is_caused_by_absent_operator(self, stuck: Stuck) -> bool:
+        """Whether a step failed because it needs the operator, which is not the operator's bug."""
+        was_down = self._run.restarts > 0 or not self._run.operator.is_running
+        missed_webhook = was_down and WEBHOOK_IS_DOWN.search(str(stuck)) is not None
+        return stuck.difference.type == "scenario" and (self._is_holding_watch or missed_webhook)
 
     async def _take_step(self) -> list[Difference]:
         """Perform the current step, and return how its result differs."""
@@ -351,7 +358,7 @@ class _Driver:
         with self._slots.lend() if is_worth_lending else nullcontext():
             await self._run.outlast_pause(pause_s)
 
-    def _differences(self) -> list[Difference]:
+    def _object_differences(self) -> list[Difference]:
         state = self._run.observer.state()
         has_hidden_steps = self._plan.has_hidden_steps(self._step)
         return self._baseline.reference.differences(
@@ -377,6 +384,15 @@ class _Driver:
             self._last_matched_step = self._step
         return differences
 
+    async def _differences_once_idle(self, quiet_s: float) -> list[Difference]:
+        """Wait until the run is idle; return wrong objects, broken invariants or endless writes."""
+        futile_write = await self._run.wait_until_idle(quiet_s)
+        differences = self._object_differences()
+        differences += self._run.violations(skipped=[*self._baseline.violations])
+        if futile_write and not differences and not self._baseline.repeats_writes:
+            return [Difference("busy", path=REPEATS, message=f"writes never stop: {futile_write}")]
+        return differences
+
     async def _wait_for_match(self, quiet_s: float) -> list[Difference]:
         """Return the differences that remain after the operator has had the time to retry.
 
@@ -388,18 +404,15 @@ class _Driver:
         began_at = woke_at = deadline = time.monotonic()
         while True:
             is_last_look = bool(situations_seen) and time.monotonic() >= deadline
-            futile_write = await run.wait_until_idle(self._quiet_s if is_last_look else quiet_s)
-            differences = self._differences()
-            differences += run.violations([*baseline.violations])
-            if futile_write and not differences and not baseline.repeats_writes:
-                differences = [
-                    Difference("busy", path=REPEATS, message=f"writes never stop: {futile_write}")
-                ]
+            differences = await self._differences_once_idle(
+                self._quiet_s if is_last_look else quiet_s
+            )
             now = time.monotonic()
             if not differences:
                 baseline.note_retry(woke_at - began_at)
-            if not differences or any(difference.type == "recreated" for difference in differences):
-                return differences
+                return []
+            if any(difference.type == "recreated" for difference in differences):
+                return differences  # no retry can undo that
             # A situation that has not occurred before counts as progress.
             situation = (
                 frozenset(difference.symptom for difference in differences),

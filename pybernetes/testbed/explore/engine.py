@@ -104,8 +104,10 @@ class _Exploration:
         """The control runs, by step and by whether they are patient. Suspects share them."""
 
     async def run(self) -> None:
+        """Start a task for each plan as slots become free, and wait for all of them."""
         self._report_progress()
-        async with task_group() as self._tasks:
+        async with task_group() as tasks:
+            self._tasks = tasks
             for plan in self._plans:
                 # `live` limits the runs that exist, and `hold` those that work at a time.
                 await self._slots.live.acquire()  # `_explore_plan` releases it
@@ -160,25 +162,34 @@ class _Exploration:
         """Repeat a plan for as long as it is a suspect."""
         if (suspect := self._ledger.suspect(plan)) is None:
             return
-        alike = (
-            lock for other, lock in self._suspect_locks if findings.is_same_cause(other, suspect)
-        )
-        lock = next(alike, asyncio.Lock())
-        self._suspect_locks.append((suspect, lock))
-        async with lock:
+        async with self._lock_for_cause(suspect):
             for _ in range(ATTEMPTS):
                 suspect = self._ledger.suspect(plan)
                 if suspect is None or self._baseline.excuses(suspect):
                     return
-                has_waited = suspect.waited_s > 0
-                key = (suspect.step, has_waited)
-                if key not in self._controls:
-                    control = self._run_control(suspect.step, is_patient=has_waited)
-                    self._controls[key] = self._tasks.create_task(control)
+                control = self._ensure_control(suspect)
                 repetition = await self._run_once(plan, is_patient=True)
-                if error := await self._controls[key]:
+                if error := await control:
                     raise error
                 self._ledger.record_repetition(repetition)
+
+    def _lock_for_cause(self, suspect: Attempt) -> asyncio.Lock:
+        """Register a suspect, and return the lock that it shares with those of the same cause."""
+        shared_locks = (
+            lock for other, lock in self._suspect_locks if findings.is_same_cause(other, suspect)
+        )
+        lock = next(shared_locks, asyncio.Lock())
+        self._suspect_locks.append((suspect, lock))
+        return lock
+
+    def _ensure_control(self, suspect: Attempt) -> asyncio.Task[Exception | None]:
+        """Return the control run for a suspect's step, starting it unless another suspect has."""
+        has_waited = suspect.waited_s > 0
+        key = (suspect.step, has_waited)
+        if key not in self._controls:
+            control = self._run_control(suspect.step, is_patient=has_waited)
+            self._controls[key] = self._tasks.create_task(control)
+        return self._controls[key]
 
     async def _run_control(self, step: int, is_patient: bool) -> Exception | None:
         """Learn what an undisturbed run does if it waits as long after a step as a repetition."""
@@ -198,16 +209,19 @@ class _Exploration:
         )
 
     def report(self, duration_s: float, random_namespace: str) -> Report:
+        """Return the findings so far, each with the code of a test that reproduces it."""
         baseline = self._baseline
         shared = self._shared
         options = self._shared.options
-        call = options.operator_call_code(shared.command, baseline.pause_s(), random_namespace)
-        start = Start(shared.scenario.code, call, options.namespace)
+        operator_call = options.operator_call_code(
+            shared.command, baseline.pause_s(), random_namespace
+        )
+        test_start = Start(shared.scenario.code, operator_call, options.namespace)
         self._ledger.judge_again()
         groups = sorted(self._ledger.groups(), key=lambda group: [*KINDS].index(group[0].plan.kind))
         all_findings = (
             *baseline.findings_without_fault(),
-            *(findings.of_group(group, start) for group in groups),
+            *(findings.of_group(group, test_start) for group in groups),
         )
         unused = sorted(shared.ignores.unused)
         notes = [f"The ignore pattern {pattern} matched nothing." for pattern in unused]

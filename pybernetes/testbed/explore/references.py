@@ -20,6 +20,9 @@ Nothing tells when an operator has finished a step, so that is decided by these 
                      operator still made progress, such as sleeps and requeues
     patience_s       how long a run that differs may take to catch up: about one retry
     confirmation_s   how long a difference must last to be reported
+
+For example, with a `quiet_s` of 1 s, a stated retry delay of 10 s and no pauses, `patience_s` is
+12 s and `confirmation_s` is 22 s.
 """
 
 import time
@@ -106,6 +109,8 @@ class Baseline:
         self._simultaneous_runs = 1
         """How many of the first runs were simultaneous."""
 
+    # How long to wait.
+
     def pause_s(self, step: int | None = None) -> float:
         """Return a time that outlasts every pause of a step, or of all steps; 0 without any."""
         steps = [*self._pauses] if step is None else [step]
@@ -140,11 +145,28 @@ class Baseline:
         if after_s > self.patience_s:
             self._learned_retry_s = self.confirmation_s
 
+    # Which faults to try.
+
     def plans(self) -> tuple[list[Plan], list[str]]:
         """Return the plans that the options select, and why some kinds of fault have none.
 
         Raises ExploreError and ValueError.
         """
+        options = self._shared.options
+        kinds = options.faults or KINDS
+        plans = [plan for plan in self._all_plans() if plan.kind in kinds]
+        planned = {plan.kind for plan in plans}
+        untried = [f"{kind} needs {KINDS[kind]}" for kind in kinds if kind not in planned]
+        if not plans:
+            raise ExploreError(f"there is no fault to try: {'; '.join(untried)}")
+        if options.plans:
+            plans = select_by_name(plans, options.plans)
+        shard, shards = map(int, options.shard.split("/"))
+        selected = [plan for plan in plans if shard_of(plan, shards, options.namespace) == shard]
+        return selected, untried
+
+    def _all_plans(self) -> list[Plan]:
+        """Derive plans of every kind from the requests of the reference runs."""
         runs = self.activities
         start = self._shared.start
         options = self._shared.options
@@ -167,17 +189,9 @@ class Baseline:
         # present runs have made.
         if options.plans:
             plans += [plan for run in runs for plan in plans_of([run], stable)]
-        kinds = options.faults or KINDS
-        plans = [plan for plan in plans if plan.kind in kinds]
-        planned = {plan.kind for plan in plans}
-        untried = [f"{kind} needs {KINDS[kind]}" for kind in kinds if kind not in planned]
-        if not plans:
-            raise ExploreError(f"there is no fault to try: {'; '.join(untried)}")
-        if options.plans:
-            plans = select_by_name(plans, options.plans)
-        shard, shards = map(int, options.shard.split("/"))
-        selected = [plan for plan in plans if shard_of(plan, shards, options.namespace) == shard]
-        return selected, untried
+        return plans
+
+    # Judging attempts, and learning from them.
 
     def judge(self, attempt: Attempt) -> list[Difference]:
         """Return the differences of an attempt that no undisturbed run so far has had."""
@@ -239,6 +253,8 @@ class Baseline:
             shared.start, self._traces, shared.ignores, self._simultaneous_runs
         )
 
+    # Making the reference runs.
+
     async def record(self, count: int, stage: Stage) -> None:
         """Make reference runs, which take each step together. Raises ExploreError."""
         runs: list[Run] = []
@@ -252,18 +268,22 @@ class Baseline:
             while True:
                 await self._record_states(runs, traces)
                 for run in runs:
-                    for violation in run.violations():
-                        self.violations.setdefault(
-                            violation.symptom, (len(run.activities), violation)
-                        )
+                    self._record_violations(run)
                     self._record_activity(run)
                 have_next_step = await _in_all_runs(runs, Run.next_step)
                 if not all(have_next_step):
                     break
             self.activities += [run.activities for run in runs]
-            if any(have_next_step) or len(set(map(len, self.activities))) > 1:
+            step_counts = {len(activities) for activities in self.activities}
+            if any(have_next_step) or len(step_counts) > 1:
                 raise ExploreError("the scenario must have the same number of steps in every run")
         self._operator_report = runs[0].operator.report()
+
+    def _record_violations(self, run: Run) -> None:
+        """Record the invariants that the current step is the first to violate."""
+        step = len(run.activities)
+        for violation in run.violations():
+            self.violations.setdefault(violation.symptom, (step, violation))
 
     def _record_activity(self, run: Run) -> None:
         """Record a step, without the requests that came only because the run waited so long."""

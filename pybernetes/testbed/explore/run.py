@@ -146,6 +146,7 @@ class Run:
         try:
             await self.operator.start(self._settle_s, admin=self._connection)
         except OperatorError as error:
+            # An exit that a fault may have caused is left to `supervise`, which restarts it.
             if not (self.is_disturbed and isinstance(error, OperatorExited)):
                 raise Stuck(Difference("crash", message=str(error))) from None
         self._should_run = True
@@ -163,23 +164,29 @@ class Run:
             await asyncio.sleep(LIVENESS_S)
             if not self._should_run or self.operator.is_running:
                 continue
-            self._is_up.clear()
-            try:
-                self.operator.check()
-            except OperatorExited as error:
-                self.note(str(error).partition("\n")[0])
-                if not self.is_disturbed or self.restarts >= RESTARTS_MAX:
-                    self._crash = str(error)
-                    break
-            await asyncio.sleep(LIVENESS_S * (2**self.restarts - 1))
-            self.restarts += 1
-            self.note("the operator starts again")
-            try:
-                await self.start()
-            except Stuck as error:
-                self._crash = str(error)
-            self.observer.has_changed.set()
+            await self._restart_or_give_up()
+        # Wake every waiter, so that it finds the crash.
         self._is_up.set()
+        self.observer.has_changed.set()
+
+    async def _restart_or_give_up(self) -> None:
+        """Restart an operator that has ended, with a backoff, or else set `_crash`."""
+        self._is_up.clear()
+        try:
+            self.operator.check()
+        except OperatorExited as error:
+            first_line, _, _ = str(error).partition("\n")
+            self.note(first_line)
+            if not self.is_disturbed or self.restarts >= RESTARTS_MAX:
+                self._crash = str(error)
+                return
+        await asyncio.sleep(LIVENESS_S * (2**self.restarts - 1))
+        self.restarts += 1
+        self.note("the operator starts again")
+        try:
+            await self.start()
+        except Stuck as error:
+            self._crash = str(error)
         self.observer.has_changed.set()
 
     async def next_step(self) -> bool:
@@ -232,10 +239,10 @@ class Run:
         Returns False if the progress does not stop within the time that a step has to settle.
         """
         known_progress = self.progress_times()
-        deadline = time.monotonic() + pause_s
-        limit = deadline + self._options.settle_s
-        while deadline <= limit:
-            left_s = deadline - time.monotonic()
+        pause_ends_at = time.monotonic() + pause_s
+        give_up_at = pause_ends_at + self._options.settle_s
+        while pause_ends_at <= give_up_at:
+            left_s = pause_ends_at - time.monotonic()
             if left_s <= 0:
                 return True
             await self.wait_for_change(left_s)
@@ -243,7 +250,7 @@ class Run:
             progress = self.progress_times()
             if progress != known_progress:
                 known_progress = progress
-                deadline = time.monotonic() + pause_s
+                pause_ends_at = time.monotonic() + pause_s
         return False
 
     async def wait_until_idle(self, quiet_s: float) -> Request | None:
@@ -254,6 +261,8 @@ class Run:
         began = time.monotonic()
         try:
             async with asyncio.timeout(self._settle_s + ANSWER_S):
+                # The cluster and the operator can each give the other more work. So wait for one
+                # and then the other, until a round passes without a change.
                 while True:
                     await self._is_up.wait()
                     await self._settle_cluster()

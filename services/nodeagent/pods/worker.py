@@ -14,6 +14,8 @@ The calls nest like this:
         _sync_interruptibly can be cancelled by `_interrupt`
           _sync             observes, decides, reports and performs
 
+A *simulated* pod runs on the fake runtime, and its `Outlook` says when it will change by itself.
+
 `left` and `is_blocked` do not affect the pod. They tell clients that wait for a quiet cluster
 whether this worker still has something to do.
 """
@@ -89,7 +91,7 @@ class PodWorker:
         self._actions = actions
         self._progress = client.progress
         self._clock = clock
-        self._poked = asyncio.Event()
+        self._sync_requested = asyncio.Event()
         self._sync_scope: asyncio.Timeout | None = None
         """Surrounds the current sync, if any. Making this timeout expire interrupts the sync."""
         self._probes = PodProbes(actions.prober, actions.recorder, self.poke)
@@ -99,9 +101,9 @@ class PodWorker:
         self._pod_failure: PodFailure | None = None
         self._outlook: Outlook | None = None
         """When a simulated pod changes next; set only on the fake runtime."""
-        self._errors = 0
+        self._failed_syncs = 0
         """The number of consecutive syncs that have failed."""
-        self._counts = actions.prober.counts
+        self._metrics = actions.prober.counts
         self._created_s = clock.monotonic_s()
         self._has_synced = False
         self.observed: Observed | None = None
@@ -117,14 +119,16 @@ class PodWorker:
         """Describe the pending work; empty once the pod is running or has terminated."""
         if self._pending_work:
             return self._pending_work
-        return "changed" if self._poked.is_set() else ""
+        return "changed" if self._sync_requested.is_set() else ""
 
     @property
     def is_blocked(self) -> bool:
         """Whether the worker only waits: for a retry, a missing object or an init container."""
         if self._outlook is not None and self._outlook.is_changing:
             return False
-        return self._is_waiting and not (self._poked.is_set() or self._probes.is_starting())
+        return self._is_waiting and not (
+            self._sync_requested.is_set() or self._probes.is_starting()
+        )
 
     @property
     def pod(self) -> Pod:
@@ -142,7 +146,7 @@ class PodWorker:
         self._pod = pod
         if pod.metadata.generation != before.metadata.generation:
             self._steps.failures.clear()  # the new spec may fix the failures
-        self._poked.set()
+        self._sync_requested.set()
         if _deletion_state(pod) != _deletion_state(before):
             self._interrupt()
 
@@ -157,7 +161,7 @@ class PodWorker:
             deletion_grace_period_seconds=0,
         )
         self._pod = msgspec.structs.replace(self._pod, metadata=meta)
-        self._poked.set()
+        self._sync_requested.set()
         self._interrupt()
 
     def end(self) -> None:
@@ -176,17 +180,17 @@ class PodWorker:
     def fail(self, failure: PodFailure) -> None:
         """Terminate the pod and mark it Failed, as for an eviction."""
         self._pod_failure = failure
-        self._poked.set()
+        self._sync_requested.set()
         self._interrupt()
 
     def retry_now(self) -> None:
         """Retry failed starts, because an object that the pod references has changed."""
         self._steps.failures.clear()
-        self._poked.set()
+        self._sync_requested.set()
 
     def poke(self) -> None:
         """Request a sync, for example after a container or probe state change."""
-        self._poked.set()
+        self._sync_requested.set()
 
     def warn(self, error: str) -> None:
         """Emit an event for an error that is retried."""
@@ -207,7 +211,7 @@ class PodWorker:
             self._probes.tasks = tasks
             try:
                 while True:
-                    self._poked.clear()
+                    self._sync_requested.clear()
                     plan = await self._try_sync()
                     if plan is None or plan.steps:
                         continue  # interrupted, or steps were performed: sync again before waiting
@@ -225,13 +229,13 @@ class PodWorker:
         self._progress.moved()
         with suppress(TimeoutError):
             async with timers.timeout(self._wait_s(plan)):
-                await self._poked.wait()
+                await self._sync_requested.wait()
         self._pending_work = "syncing"
         self._is_waiting = False
 
     def _pending_reason(self, plan: Plan) -> str:
         """Return why the pod has not converged although there is no step to perform now."""
-        if self._errors:
+        if self._failed_syncs:
             return "waiting to retry"
         now = self._clock.now()
         backing_off = [
@@ -253,14 +257,15 @@ class PodWorker:
 
     def _wait_s(self, plan: Plan) -> float:
         """Return the seconds until the next sync, if nothing wakes the worker earlier."""
-        if self._errors:
-            return doubled_s(self._errors - 1, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S)
+        if self._failed_syncs:
+            return doubled_s(self._failed_syncs - 1, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S)
         times = (plan.recheck_at, self._outlook.changes_at if self._outlook else None)
         recheck_at = min(filter(None, times), default=None)
         if recheck_at is None:
             is_finished = is_terminal(self._pod) and not _is_deleted(self._pod)
             resync_s = FINISHED_RESYNC_S if is_finished else VOLUMES_REFRESH_S
-            return resync_s - RESYNC_TICK_S + until_tick_s(RESYNC_TICK_S)
+            earliest_s = resync_s - RESYNC_TICK_S
+            return earliest_s + until_tick_s(RESYNC_TICK_S)
         remaining_s = (recheck_at - self._clock.now()) / timedelta(seconds=1)
         return max(0.001, min(VOLUMES_REFRESH_S, remaining_s))
 
@@ -278,7 +283,7 @@ class PodWorker:
                 "sync", self.warn, passing=(ApiError,), pod=self._pod.metadata.name
             ):
                 plan = await self._sync_interruptibly()
-                self._errors = 0
+                self._failed_syncs = 0
                 return plan
         except Conflict:  # the informer is about to deliver the newer pod, which wakes this worker
             log.debug("pod changed before its status was written", pod=self._pod.metadata.name)
@@ -286,15 +291,18 @@ class PodWorker:
             log.warning("API request failed", pod=self._pod.metadata.name, why=error.message)
         finally:
             self._has_synced = True
-            self._counts.record_sync(kind, self._clock.monotonic_s() - started_s)
-        self._errors += 1  # also reached if `contain_errors` has logged and suppressed an error
+            self._metrics.record_sync(kind, self._clock.monotonic_s() - started_s)
+        self._failed_syncs += (
+            1  # also reached if `contain_errors` has logged and suppressed an error
+        )
         return Plan()
 
     async def _sync_interruptibly(self) -> Plan | None:
         """Run one sync that `_interrupt` can cancel; return None if it was cancelled."""
         scope = asyncio.timeout(None)
         try:
-            async with scope as self._sync_scope:
+            async with scope:
+                self._sync_scope = scope
                 return await self._sync()
         except TimeoutError:
             if scope.expired():
@@ -320,7 +328,7 @@ class PodWorker:
             await self._actions.resize_pod(inputs.pod, is_deferred=bool(inputs.shortage))
         if not plan.steps and self._probes.is_starting():
             # As in the kubelet, a container without probes is never reported running but unready.
-            await self._poked.wait()
+            await self._sync_requested.wait()
             return None
         if self._should_report(inputs, plan):
             await self._report(inputs, plan)
@@ -328,6 +336,11 @@ class PodWorker:
             await self._perform_and_report(plan, inputs.observed)
         elif inputs.observed.running() and self._pod.spec.volumes:
             await self._actions.refresh_volumes(self._pod, sandbox_ip(inputs.observed))
+        await self._clean_up_if_ended(inputs, plan)
+        return plan
+
+    async def _clean_up_if_ended(self, inputs: Inputs, plan: Plan) -> None:
+        """Release what a terminal pod still holds, and delete a pod whose plan is `finished`."""
         # No step releases the resources of a pod whose sandbox was lost or never created.
         is_over = plan.terminal and not (plan.steps or plan.finished)
         if is_over and inputs.observed.sandbox is None and not self._steps.is_released:
@@ -336,7 +349,6 @@ class PodWorker:
             await self._actions.remove(self._pod)
             if not self._is_removed:
                 await self._reporter.delete(self._pod)
-        return plan
 
     def _should_report(self, inputs: Inputs, plan: Plan) -> bool:
         """Return whether to write the status before performing a plan's steps."""
@@ -396,7 +408,7 @@ class PodWorker:
         """Write an interim status after a delay and at each wake-up, until cancelled."""
         await asyncio.sleep(INTERIM_REPORT_S)
         while True:
-            self._poked.clear()
+            self._sync_requested.clear()
             with contain_errors("status update", pod=self._pod.metadata.name):
                 try:
                     inputs = await self._observe()
@@ -404,7 +416,7 @@ class PodWorker:
                 except ApiError as error:
                     name = self._pod.metadata.name
                     log.debug("cannot update pod status", pod=name, why=error.message)
-            await self._poked.wait()
+            await self._sync_requested.wait()
 
     async def _report(self, inputs: Inputs, plan: Plan) -> None:
         """Emit events for new waiting reasons, and write the status if it changed."""
@@ -412,26 +424,27 @@ class PodWorker:
             return
         for event in events_of(self._pod, plan):
             self._actions.event(self._pod, event.container, event.type, event.reason, event.message)
-        self._adopt(await self._reporter.report(inputs, plan))
+        self._adopt_written_pod(await self._reporter.report(inputs, plan))
 
     async def _reject(self, rejection: Rejection) -> None:
         """Report the pod as rejected by admission."""
         status = rejected_status(self._pod, rejection, self._clock.now())
-        self._adopt(await self._reporter.write_status(self._pod, status))
+        self._adopt_written_pod(await self._reporter.write_status(self._pod, status))
         self._actions.event(self._pod, "", "Warning", rejection.reason, rejection.message)
 
-    def _adopt(self, written: Pod) -> None:
+    def _adopt_written_pod(self, written: Pod) -> None:
         """Adopt the pod returned by a status write, unless a newer version has arrived."""
         if self._is_starting and written.status.phase == "Running":
             self._is_starting = False
-            self._counts.record_start(self._clock.monotonic_s() - self._created_s)
+            self._metrics.record_start(self._clock.monotonic_s() - self._created_s)
         written_version = int(written.metadata.resource_version)
         known_version = int(self._pod.metadata.resource_version)
         if written_version >= known_version and not self._is_removed:
             if written.metadata.generation != self._pod.metadata.generation:
                 self._steps.failures.clear()
             if _desired_state(written) != _desired_state(self._pod):
-                self._poked.set()  # `update` will drop the watch event of this change as older
+                # `update` will drop the watch event of this change as older.
+                self._sync_requested.set()
             self._pod = written
         if is_terminal(self._pod):
             self.terminated.set()

@@ -7,6 +7,12 @@ output of `iptables -S`, line by line.
 A packet must pass every base chain of its hook, so an accept in our own table does not override a
 drop in another. Openings are therefore inserted into the host's chains that deny by default. Each
 has a *tag*: a comment that identifies its cluster and its content.
+For example, this opening lets the host reach the pods:
+
+    -A OUTPUT -d 10.244.0.0/16 -o pyb0 -m comment --comment pybernetes-10-244-0-0-<hash> -j ACCEPT
+
+A chain ends up in this order: our openings, the host's rules, our `is_last` openings, and the
+host's final *catch-all* rules, which log or deny whatever is left.
 
 A *kill switch*, as VPN clients install, denies the host's connections on some interfaces, in
 iptables' chain OUTPUT. Pods' packets are forwarded, so they never meet it. While there is one,
@@ -14,47 +20,29 @@ further rules of ours drop their connections to the outside.
 """
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from ipaddress import IPv4Network
 from itertools import takewhile
 from typing import Final, NamedTuple
 from zlib import crc32
 
-from . import nft, nfta
+from . import kill_switch, nft, nfta
 
 HOOKS: Final = {"INPUT": nft.INPUT, "FORWARD": nft.FORWARD, "OUTPUT": nft.OUTPUT}
 ANY_BRIDGE: Final = "pyb+"
 """The bridges and VXLAN devices of all clusters, in iptables' notation."""
-ANY_INTERFACE: Final = "+"
 ICMP_PROTOCOL: Final = 1
 
 _TAG: Final = re.compile(r"pybernetes(-\d+){4}-[0-9a-f]{8}")
 _UNCONDITIONAL: Final = r"-A \S+( -m (comment|limit) .*)? -j "
 _DENIES: Final = re.compile(_UNCONDITIONAL + r"(DROP|REJECT)\b")
 """Matches an iptables rule that denies every packet."""
-_ENDS: Final = re.compile(
+_CATCH_ALL: Final = re.compile(
     _UNCONDITIONAL + r"(DROP|REJECT|RETURN$|LOG|ufw-(after-logging|reject|track))\b"
 )
 """Matches the catch-all rules that typically end a chain: they log, deny or return."""
 _DOCKER_DENIES: Final = re.compile(r"-A DOCKER ! -i pyb\w+ -o pyb\w+ -j DROP")
 """Matches the drop rule that Docker 28+ adds for a network in the default gateway mode."""
-_EXCEPTION: Final = (
-    r"(?:mark|connmark|owner|cgroup) ! \S+ \S+"
-    r"|(?:addrtype|iprange) ! --dst-\w+ \S+"
-    r"|set ! --match-set \S+ dst"
-)
-"""A negated match that exempts a few packets from a rule, such as those of the VPN itself."""
-_NEW_CONNECTIONS: Final = r"(?:conntrack|state) --(?:ct)?state \S*NEW\S*"
-_COMMENT: Final = r'comment --comment (?:"(?:\\.|[^"\\])*"|\S+)'
-_GENERAL: Final = re.compile(
-    r"-A (?P<chain>\S+)(?: ! -d \S+)?(?: (?P<negated>! )?-o (?P<interface>[\w.+-]+))?"
-    rf"(?: -m (?:{_EXCEPTION}|{_NEW_CONNECTIONS}|{_COMMENT}))*"
-    r" -(?P<jump>[jg]) (?P<target>\S+)"
-)
-"""Matches a *general* rule: one for all new connections through an interface, bar exceptions.
-
-An example is `-A OUTPUT ! -o wg0 -m mark ! --mark 0xca6c -j REJECT`.
-"""
 _DROP: Final = nft.encode({nfta.VERDICT_CODE: nft.DROP})
 _COMMENT_TYPE: Final = 0
 """Marks a comment in the user data of an nftables rule."""
@@ -182,6 +170,7 @@ def required_openings(
     """
     interface = bridge or ANY_BRIDGE
     return [
+        # From pods to the cluster's own servers on this host.
         Opening(nft.INPUT, source=pods, destination=pods, interface_in=bridge, socket="bound"),
         *(
             Opening(
@@ -190,65 +179,13 @@ def required_openings(
             for network in local
         ),
         Opening(nft.INPUT, source=pods, interface_in=interface, socket="transparent"),
+        # Between pods, from pods to the outside, and from the outside to pods.
         Opening(nft.FORWARD, source=pods, destination=pods, interface_in=bridge),
         Opening(nft.FORWARD, source=pods, interface_in=bridge, is_last=True),
         Opening(nft.FORWARD, destination=pods, interface_out=bridge, is_last=True),
+        # From this host to pods.
         Opening(nft.OUTPUT, destination=pods, interface_out=bridge),
     ]
-
-
-def kill_switch(listing: Sequence[str]) -> dict[str, bool]:
-    """Return, by interface, whether the host's connections are denied; empty if none are.
-
-    A name overrides the patterns before it, such as `tun+` and ANY_INTERFACE. For example, `-A
-    OUTPUT ! -o wg0 -j REJECT` yields `{"+": True, "wg0": False}`: all are denied, except wg0.
-    """
-    chains = _general_rules(listing)
-    policy = "DROP" if "-P OUTPUT DROP" in listing else "ACCEPT"
-    names = {rule["interface"] or ANY_INTERFACE for rules in chains.values() for rule in rules}
-    patterns_first = sorted(
-        names | {ANY_INTERFACE}, key=lambda name: (not name.endswith("+"), name)
-    )
-    denies = {
-        name: (_verdict(chains, "OUTPUT", name) or policy) != "ACCEPT"
-        for name in patterns_first
-        if name != "lo" and not name.startswith("pyb")
-    }
-
-    def differs_from_default(name: str) -> bool:
-        if name == ANY_INTERFACE:
-            return denies[name]
-        return any(_covers(pattern, name) and denies[pattern] != denies[name] for pattern in denies)
-
-    return {name: is_denied for name, is_denied in denies.items() if differs_from_default(name)}
-
-
-def _general_rules(listing: Iterable[str]) -> dict[str, list[re.Match[str]]]:
-    """Return the rules that match `_GENERAL`, by chain."""
-    chains: dict[str, list[re.Match[str]]] = {}
-    for rule in filter(None, map(_GENERAL.match, listing)):
-        chains.setdefault(rule["chain"], []).append(rule)
-    return chains
-
-
-def _verdict(chains: Mapping[str, Sequence[re.Match[str]]], chain: str, interface: str) -> str:
-    """Return the target that ends a new connection's way through a chain; empty if it returns."""
-    for rule in chains.get(chain, ()):
-        is_covered = _covers(rule["interface"] or ANY_INTERFACE, interface)
-        applies = not is_covered if rule["negated"] else is_covered
-        if not applies:
-            continue
-        if (target := rule["target"]) in ("ACCEPT", "DROP", "REJECT"):
-            return target
-        verdict = _verdict(chains, target, interface)  # the kernel refuses loops
-        is_goto = rule["jump"] == "g"  # it does not come back to this chain
-        if verdict or target == "RETURN" or is_goto:
-            return verdict
-    return ""
-
-
-def _covers(pattern: str, interface: str) -> bool:
-    return interface.startswith(pattern[:-1]) if pattern.endswith("+") else interface == pattern
 
 
 def egress_chain(listing: Sequence[str], bridge: str) -> str:
@@ -270,7 +207,7 @@ def _egress_limits(
     listing: Sequence[str], pods: IPv4Network, openings: Sequence[Opening]
 ) -> list[Opening]:
     """Return the rules that apply a kill switch to pods, in reverse order of evaluation."""
-    denies = kill_switch(listing) if openings else {}
+    denies = kill_switch.denied_interfaces(listing) if openings else {}
     if not denies:
         return []
     limits = [
@@ -305,15 +242,15 @@ def iptables_changes(
     # Rules that we have written stay while a chain is open, as it is during `ufw reload`.
     if not are_needed and not our_lines:
         desired = []
-    end = _catch_all_index(tags, [bool(_ENDS.match(line)) for line in lines])
+    catch_all_index = _catch_all_index(tags, [bool(_CATCH_ALL.match(line)) for line in lines])
     is_shadowed = chain == "OUTPUT" and bool(desired) and _denies_first(listing, lines, our_lines)
-    if _is_up_to_date(tags, end, pods, desired) and not is_shadowed:
+    if _is_up_to_date(tags, catch_all_index, pods, desired) and not is_shadowed:
         return []
 
     commands = ["-D" + line.removeprefix("-A") for line in our_lines]
     # Positions count from 1. The `is_last` rules are inserted first, because each insertion at the
     # top would shift `last_position`.
-    last_position = 1 + sum(not tag.startswith(our_prefix) for tag in tags[:end])
+    last_position = 1 + sum(not tag.startswith(our_prefix) for tag in tags[:catch_all_index])
     for opening in sorted(desired, key=lambda opening: not opening.is_last):
         position = last_position if opening.is_last else 1
         rule = f"{opening.iptables} -m comment --comment {_tag(pods, opening)}"
@@ -357,8 +294,7 @@ def _denies_first(listing: Sequence[str], lines: Sequence[str], our_lines: Seque
     """Return whether OUTPUT, which has these `lines`, denies packets to pods above our rules."""
     above_ours = takewhile(lambda line: line not in our_lines, lines)
     other_chains = (line for line in listing if not line.startswith("-A OUTPUT "))
-    chains = _general_rules([*above_ours, *other_chains])
-    return _verdict(chains, "OUTPUT", ANY_BRIDGE) in ("DROP", "REJECT")
+    return kill_switch.is_denied_by_rule([*above_ours, *other_chains], ANY_BRIDGE)
 
 
 def nftables_changes(
@@ -367,8 +303,8 @@ def nftables_changes(
     """Return the messages that give a chain its `openings`."""
     desired = [opening for opening in openings if opening.hook == chain.hook and chain.denies]
     tags = [_tag_in(rule.user_data.decode(errors="replace")) for rule in chain.rules]
-    end = _catch_all_index(tags, [rule.is_unconditional_end for rule in chain.rules])
-    if _is_up_to_date(tags, end, pods, desired):
+    catch_all_index = _catch_all_index(tags, [rule.is_unconditional_end for rule in chain.rules])
+    if _is_up_to_date(tags, catch_all_index, pods, desired):
         return []
     location: nft.Attributes = {nfta.RULE_TABLE: chain.table, nfta.RULE_CHAIN: chain.name}
     messages: list[nft.Message] = [
@@ -384,8 +320,8 @@ def nftables_changes(
         flags = nft.CREATE  # without a position or APPEND, the rule goes to the top
         content = location | {nfta.RULE_USERDATA: bytes([_COMMENT_TYPE, len(comment)]) + comment}
         content[nfta.RULE_EXPRESSIONS] = head + opening.expressions + nft.verdict(nft.ACCEPT)
-        if opening.is_last and end < len(tags):
-            content[nfta.RULE_POSITION] = chain.rules[end].handle
+        if opening.is_last and catch_all_index < len(tags):
+            content[nfta.RULE_POSITION] = chain.rules[catch_all_index].handle
         elif opening.is_last:
             flags |= nft.APPEND
         messages.append((nft.NEW_RULE, flags, content))

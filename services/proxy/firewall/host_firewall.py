@@ -28,7 +28,7 @@ from typing import Final
 from pybernetes.logs import get_logger
 from pybernetes.machinery.host_restrictions import Restriction
 
-from ..core import nft, nfta, openings
+from ..core import kill_switch, nft, nfta, openings
 from ..core.openings import ANY_BRIDGE, Chain, Opening
 from .nftables import NO_NFTABLES, Nftables
 
@@ -62,15 +62,33 @@ class HostFirewall:
 
     def apply(self, desired: Sequence[Opening]) -> list[Restriction]:
         """Replace the cluster's rules; return the remaining restrictions. Raises OSError."""
-        chains = filter_chains()
+        restrictions, other_chains = self._apply_iptables_backends(filter_chains(), desired)
+        for (_, table), group in groupby(other_chains, lambda chain: (chain.family, chain.table)):
+            if table == FIREWALLD:
+                restrictions += self._apply_firewalld(desired)
+            elif not table.startswith(FIREWALLD):
+                restrictions += self._apply_nftables([*group], desired)
+        if not any(chain.table.startswith(FIREWALLD) for chain in other_chains):
+            self._set_guard(())
+        return restrictions
+
+    def remove(self) -> None:
+        """Delete all our rules. Raises OSError."""
+        if failures := self.apply(()):
+            raise OSError("; ".join(failure.cause for failure in failures))
+
+    def _apply_iptables_backends(
+        self, chains: list[Chain], desired: Sequence[Opening]
+    ) -> tuple[list[Restriction], list[Chain]]:
+        """Update each backend in use; return the restrictions, and the chains left for nftables."""
         restrictions: list[Restriction] = []
         for backend in _backends(chains):
             try:
                 restrictions += self._apply_iptables(backend, _list_iptables(backend), desired)
             except OSError as error:
                 if INCOMPATIBLE.search(str(error)):
-                    # Its chains stay in `chains`, and are edited through nftables below. That is
-                    # done only for such a table, since those rules would break iptables.
+                    # iptables cannot read its own table, so its chains are left for nftables.
+                    # Otherwise they never are, since rules written that way would break iptables.
                     continue
                 has_denying_chain = any(chain.is_iptables and chain.denies for chain in chains)
                 if desired and (backend == "legacy" or has_denying_chain):
@@ -80,19 +98,7 @@ class HostFirewall:
                     )
             if backend == "nft":  # these chains are done
                 chains = [chain for chain in chains if not chain.is_iptables]
-        for (_, table), group in groupby(chains, lambda chain: (chain.family, chain.table)):
-            if table == FIREWALLD:
-                restrictions += self._apply_firewalld(desired)
-            elif not table.startswith(FIREWALLD):
-                restrictions += self._apply_nftables([*group], desired)
-        if not any(chain.table.startswith(FIREWALLD) for chain in chains):
-            self._set_guard(())
-        return restrictions
-
-    def remove(self) -> None:
-        """Delete all our rules. Raises OSError."""
-        if failures := self.apply(()):
-            raise OSError("; ".join(failure.cause for failure in failures))
+        return restrictions, chains
 
     def _apply_iptables(
         self, backend: str, listing: Sequence[str], desired: Sequence[Opening]
@@ -107,20 +113,24 @@ class HostFirewall:
                     _run(f"{_iptables_program(backend)}-restore", "-w", "--noflush", stdin=script)
                     log.info("changed iptables rules", chain=chain)
                 except OSError as error:
-                    flags = {"INPUT": ["-i"], "FORWARD": ["-i", "-o"]}.get(chain, ["-o"])
-                    interface = self._bridge or ANY_BRIDGE
-                    rules = [f"{chain} {flag} {interface} -j ACCEPT" for flag in flags]
+                    rules = self._manual_iptables_rules(chain)
                     is_fixed_by_user = all(f"-A {rule}" in listing for rule in rules)
                     if not desired or not is_fixed_by_user:
                         fix = " && ".join(f"sudo iptables-{backend} -I {rule}" for rule in rules)
                         yield Restriction(f"cannot change the iptables chain {chain}: {error}", fix)
 
+    def _manual_iptables_rules(self, chain: str) -> list[str]:
+        """Return the rules with which a user opens a chain, such as `INPUT -i pyb+ -j ACCEPT`."""
+        flags = {"INPUT": ["-i"], "FORWARD": ["-i", "-o"]}.get(chain, ["-o"])
+        interface = self._bridge or ANY_BRIDGE
+        return [f"{chain} {flag} {interface} -j ACCEPT" for flag in flags]
+
     def _kill_switch_restriction(self, backend: str, listing: Sequence[str]) -> Restriction | None:
         """Return the restriction if a kill switch leaves pods no way out."""
-        denied_by_interface = openings.kill_switch(listing)
-        if openings.ANY_INTERFACE not in denied_by_interface or not all(
-            denied_by_interface.values()
-        ):
+        denied_by_interface = kill_switch.denied_interfaces(listing)
+        denies_by_default = kill_switch.ANY_INTERFACE in denied_by_interface
+        has_open_interface = not all(denied_by_interface.values())
+        if not denies_by_default or has_open_interface:
             return None
         if openings.allows_egress(listing, self._pods, self._bridge):
             return None
@@ -160,11 +170,14 @@ class HostFirewall:
                 if isinstance(error, PermissionError):
                     cause = "can be changed only by the program that owns it"
                     fix = f"add these rules to that program's configuration: {script}"
-        # A table that names the pod network or the bridge is taken to be opened by the user.
-        patterns = (self._pods_in_rule, (self._bridge or BRIDGE_PREFIX).encode())
-        if cause and not any(self._nftables.mentions(first.family, first.table, *patterns)):
+        if cause and not self._is_opened_by_user(first):
             name = f"the nftables table {first.table_name}"
             yield Restriction(f"{name} drops the packets of pods, and {cause}", fix)
+
+    def _is_opened_by_user(self, chain: Chain) -> bool:
+        """Whether a chain's table names the pod network or the bridge, which counts as open."""
+        patterns = (self._pods_in_rule, (self._bridge or BRIDGE_PREFIX).encode())
+        return any(self._nftables.mentions(chain.family, chain.table, *patterns))
 
     def _apply_firewalld(self, desired: Sequence[Opening]) -> Iterator[Restriction]:
         """Put the bridge into the zone `trusted`, unless it or the pod network has a zone already.
@@ -172,6 +185,7 @@ class HostFirewall:
         The bridge is added as the pattern `NAME+`, which does not conflict with the zone that
         Docker gives its bridges. Without `desired` openings, it is removed again.
         """
+        # The zones are inferred by searching firewalld's encoded rules for these names.
         name = (self._bridge or BRIDGE_PREFIX).encode()
         name_as_pattern = nft.encode({nfta.DATA_VALUE: name})
         exact_name = nft.encode({nfta.DATA_VALUE: name.ljust(INTERFACE_NAME_BYTES, b"\0")})
@@ -179,9 +193,11 @@ class HostFirewall:
             nft.INET, FIREWALLD, name_as_pattern, exact_name, self._pods_in_rule
         )
         should_open = bool(desired) and not bridge_has_zone and not pods_have_zone
+        should_add = should_open and not is_trusted
+        should_remove = is_trusted and not desired
         try:
             self._set_guard(desired if should_open else ())
-            if (should_open and not is_trusted) or (is_trusted and not desired):
+            if should_add or should_remove:
                 option = f"--{'add' if desired else 'remove'}-interface={name.decode()}+"
                 _run("firewall-cmd", "--zone=trusted", option)
                 log.info("changed firewalld's zone trusted", option=option)

@@ -23,6 +23,7 @@ import socket
 from collections.abc import Container, Iterator, Sequence
 from dataclasses import field, replace
 from functools import partial
+from typing import NamedTuple
 
 import msgspec
 import orjson
@@ -56,6 +57,13 @@ FALLBACK_PORTS_MAX = 200
 log = get_logger("routes")
 
 
+class _Claim(NamedTuple):
+    """An owner's request for a port at the machine's address. The lowest, the oldest, wins."""
+
+    service_created: str
+    owner_name: str
+
+
 @dataclass(slots=True)
 class _Owner:
     """What has been published for one Gateway, or for the Ingress controller."""
@@ -75,7 +83,7 @@ class _Owner:
     """The subset of `numbers` that it gets."""
     warnings: frozenset[str] = frozenset()
     urls: tuple[str, ...] = ()
-    unbound: dict[tuple[str, int], str] = field(default_factory=dict)
+    bind_errors: dict[tuple[str, int], str] = field(default_factory=dict)
     """The error for each IP and port at which the server cannot listen."""
     applied: Json | None = None
     """The Service as it was last written."""
@@ -96,8 +104,8 @@ class Publisher:
         self._machine_ip = proxy.config.ingress_address
         self._reserved = reserved_fronts(proxy.config)
         self._owners: dict[str, _Owner] = {}
-        self._claimants: dict[int, dict[str, tuple[str, str]]] = {}
-        """For each port of the machine's address, the owners that request it, with their age."""
+        self._claimants: dict[int, dict[str, _Claim]] = {}
+        """For each port of the machine's address, the claims to it, by the owner's name."""
         selector = f"{well_known.PROXY_NAME}={ingress_ports.CONTROLLER_NAME}"
         self._endpoints = proxy.informers.of(Endpoints, label_selector=selector)
         lookups.follow(self._endpoints, lookups.mark_dependents)
@@ -129,35 +137,44 @@ class Publisher:
         if service is not None and not addresses.is_managed(service):
             self.withdraw(name)
             return Published(error=f"{subject} already exists, and is not managed by Pybernetes")
+
+        # Choose the port that stands for each number, at each of the three kinds of address.
         numbers = [port.number for port in ports]
         owner.is_fixed = bool(fixed)
         owner.localhost_ports = fixed or self._choose_localhost_ports(owner, numbers, service)
         owner.service = service
-        ips = addresses.addresses_of(service)
+        service_ips = addresses.addresses_of(service)
         owner.machine_ports = self._claim_machine_ports(name, owner, numbers if service else [])
-        at_service, from_host = self._service_ports(ips, numbers)
+        service_ports, host_aliases = self._service_ports(service_ips, numbers)
         hosts = addresses.localhost_hosts(ports)
 
-        listening_ports = list(addresses.with_addresses(ports, ips, at_service, aliases=from_host))
+        # Listen there.
+        listening_ports = list(
+            addresses.with_addresses(ports, service_ips, service_ports, aliases=host_aliases)
+        )
         if hosts and not self._machine_ip:
-            listening_ports.extend(_ports_for_pods(ports, ips, owner.localhost_ports, at_service))
+            listening_ports.extend(
+                _ports_for_pods(ports, service_ips, owner.localhost_ports, service_ports)
+            )
         listening_ports.extend(self._ports_on_this_machine(ports, owner))
         self._serve(name, owner, tuple(listening_ports))
         self._update_urls(owner, ports)
 
+        # Queue the writes of the Service and its Endpoints.
         desired = addresses.service_for(
             metadata, numbers, None if self._machine_ip else owner.localhost_ports, hosts
         )
         self._writer.add(_service_key(metadata), partial(self._apply_service, owner, desired))
-        if endpoints := addresses.endpoints_for(service, ports, at_service):
+        if endpoints := addresses.endpoints_for(service, ports, service_ports):
             self._set_endpoints(metadata["namespace"], metadata["name"], endpoints)
 
-        address = ips[0] if ips else ""
+        # Tell the caller what to put into the owner's status.
+        address = service_ips[0] if service_ips else ""
         error = f"cannot write {subject}: {owner.error}" if owner.error else ""
         if self._machine_ip:
-            self._warn(owner)
+            self._warn_of_unserved_ports(owner)
             return Published(address=address, error=error)
-        unbound = _bind_errors_by_number(owner, numbers, ips, at_service)
+        unbound = _bind_errors_by_number(owner, numbers, service_ips, service_ports)
         return Published(address=address, urls=owner.urls, error=error, unbound=unbound)
 
     def _ports_on_this_machine(self, ports: Sequence[Port], owner: _Owner) -> Iterator[Port]:
@@ -169,8 +186,8 @@ class Publisher:
     def _serve(self, name: str, owner: _Owner, ports: tuple[Port, ...]) -> None:
         """Pass changed ports to the server, and forget the errors of addresses no longer wanted."""
         wanted = {address for port in ports for address in port.addresses}
-        owner.unbound = {
-            address: error for address, error in owner.unbound.items() if address in wanted
+        owner.bind_errors = {
+            address: error for address, error in owner.bind_errors.items() if address in wanted
         }
         if ports != owner.ports:
             owner.ports = ports
@@ -220,7 +237,7 @@ class Publisher:
             movable = [Front(self._machine_ip, port) for port in owner.machine_ports]
             if not owner.is_fixed:
                 movable.extend(Front(LOOPBACK, port) for port in owner.localhost_ports.values())
-            if front in movable and (front.address, front.port) not in owner.unbound:
+            if front in movable and (front.address, front.port) not in owner.bind_errors:
                 self._lookups.mark(owner.key)
                 return True
         return False
@@ -235,10 +252,10 @@ class Publisher:
         if (owner := self._owners.get(name)) is None:
             return
         if error is None:
-            owner.unbound.pop(address, None)
+            owner.bind_errors.pop(address, None)
         else:
             ip, port = address
-            owner.unbound[address] = f"cannot listen on {ip}:{port}: {error.strerror}"
+            owner.bind_errors[address] = f"cannot listen on {ip}:{port}: {error.strerror}"
         self._lookups.mark(owner.key)
 
     def _claim_machine_ports(self, name: str, owner: _Owner, numbers: list[int]) -> tuple[int, ...]:
@@ -248,13 +265,13 @@ class Publisher:
         """
         if not self._machine_ip:
             return ()
-        age = (str(owner.service.metadata.creation_timestamp) if owner.service else "", name)
+        service_created = str(owner.service.metadata.creation_timestamp) if owner.service else ""
         for number in {*owner.numbers, *numbers}:
             claimants = self._claimants.setdefault(number, {})
             old_winner = _oldest(claimants)
             claimants.pop(name, None)
             if number in numbers:
-                claimants[name] = age
+                claimants[name] = _Claim(service_created, name)
             new_winner = _oldest(claimants)
             if old_winner != new_winner:
                 for other in {old_winner, new_winner} - {"", name}:
@@ -270,12 +287,12 @@ class Publisher:
             if front not in self._used_by_others and front not in self._reserved
         )
 
-    def _warn(self, owner: _Owner) -> None:
+    def _warn_of_unserved_ports(self, owner: _Owner) -> None:
         """Record an event on the Service for each new port that this machine does not serve."""
         missing = (port for port in owner.numbers if port not in owner.machine_ports)
         reason = "it belongs to an older Gateway, to the Ingresses, or to another Service or pod"
         warnings = {f"cannot listen on {self._machine_ip}:{port}: {reason}" for port in missing}
-        warnings.update(f"on {self._machine_ip}: {error}" for error in owner.unbound.values())
+        warnings.update(f"on {self._machine_ip}: {error}" for error in owner.bind_errors.values())
         if owner.service is not None:
             for text in warnings - owner.warnings:
                 self._proxy.events.event(owner.service, "Warning", "FailedListen", text)
@@ -295,9 +312,8 @@ class Publisher:
         reserved = ingress_ports.parse(self._proxy.config.ingress).values()
         inherited = self._proxy.engine.network.bound.inherited  # from the proxy before an upgrade
         for number in numbers:
-            for port in _candidates(
-                number, remembered.get(number) or owner.localhost_ports.get(number)
-            ):
+            previous_port = remembered.get(number) or owner.localhost_ports.get(number)
+            for port in _candidates(number, previous_port):
                 is_taken = port in assigned.values() or port in reserved
                 if is_taken or Front(LOOPBACK, port) in self._used_by_others:
                     continue
@@ -382,7 +398,7 @@ def _ports_for_pods(
     ports: Sequence[Port],
     ips: list[str],
     localhost_ports: dict[int, int],
-    at_service: dict[int, int],
+    service_ports: dict[int, int],
 ) -> Iterator[Port]:
     """Yield the ports as they listen at the ClusterIP under their localhost numbers.
 
@@ -390,7 +406,9 @@ def _ports_for_pods(
     """
     cluster_ips = ips[-1:]  # the ClusterIP comes last
     numbers = {
-        number: port for number, port in localhost_ports.items() if port not in at_service.values()
+        number: port
+        for number, port in localhost_ports.items()
+        if port not in service_ports.values()
     }
     for port in addresses.with_addresses(ports, cluster_ips, numbers, aliases={}):
         yield replace(port, is_for_pods=True)
@@ -401,28 +419,27 @@ def _bound_localhost_ports(owner: _Owner) -> dict[int, int]:
     return {
         number: port
         for number, port in owner.localhost_ports.items()
-        if (LOOPBACK, port) not in owner.unbound
+        if (LOOPBACK, port) not in owner.bind_errors
     }
 
 
 def _bind_errors_by_number(
-    owner: _Owner, numbers: list[int], ips: list[str], at_service: dict[int, int]
+    owner: _Owner, numbers: list[int], ips: list[str], service_ports: dict[int, int]
 ) -> dict[int, str]:
     """Return an error for each port that cannot listen on 127.0.0.1 or at its Service."""
     bind_errors = {}
     for number in numbers:
         on_localhost = (LOOPBACK, owner.localhost_ports.get(number, 0))
-        on_service = [(ip, at_service[number]) for ip in ips]
+        on_service = [(ip, service_ports[number]) for ip in ips]
         for address in (on_localhost, *on_service):
-            if address in owner.unbound:
-                bind_errors[number] = owner.unbound[address]
+            if address in owner.bind_errors:
+                bind_errors[number] = owner.bind_errors[address]
     return bind_errors
 
 
-def _oldest(claimants: dict[str, tuple[str, str]]) -> str:
-    """Return the name of the oldest claimant, or "". Each value is a creation time and a name."""
-    _, name = min(claimants.values(), default=("", ""))
-    return name
+def _oldest(claimants: dict[str, _Claim]) -> str:
+    """Return the name of the owner with the oldest claim, or "" if there is none."""
+    return min(claimants.values()).owner_name if claimants else ""
 
 
 def _service_key(metadata: Json) -> Key:

@@ -95,7 +95,7 @@ class PreemptionEvaluator:
         self._nominations = nominations
         self._rng = rng
         self.pdbs = PdbIndex(needs_labels=True)
-        self._declined: tuple[Unschedulable, Declined] | None = None
+        self._last_fruitless_search: tuple[Unschedulable, Declined] | None = None
         """The last fruitless search: its input, and its result."""
         self.evicted: set[str] = set()
         """The uids of victims whose deletion has not been observed yet."""
@@ -118,8 +118,8 @@ class PreemptionEvaluator:
             return Declined("")
         if ineligible := self._ineligibility_reason(pod, unschedulable):
             return Declined(ineligible, keeps_nomination=True)
-        if self._declined is not None:
-            last_unschedulable, declined = self._declined
+        if self._last_fruitless_search is not None:
+            last_unschedulable, declined = self._last_fruitless_search
             if last_unschedulable is unschedulable:
                 return declined  # an equivalent pod in an unchanged cluster
         node_count = len(unschedulable.rejections)
@@ -135,11 +135,35 @@ class PreemptionEvaluator:
             limit = min(limit, RANKED_CANDIDATES_MAX)
         if victims.is_slow:
             limit = min(limit, SLOW_CANDIDATES_MAX)
+        nodes = self._nodes_to_try(pod, unschedulable, profile)
+        preemptions = self._search(
+            pod, nodes, victims, rejections, limit=limit, node_count=node_count
+        )
+        if not preemptions:
+            declined = Declined(format_fit_error(rejections))
+            self._last_fruitless_search = unschedulable, declined
+            return declined
+        return preemptions
+
+    def _search(
+        self,
+        pod: PodInfo,
+        nodes: Iterable[tuple[NodeInfo, int]],
+        victims: Victims,
+        rejections: Counter[Rejection],
+        *,
+        limit: int,
+        node_count: int,
+    ) -> list[Preemption]:
+        """Try nodes until there are `limit` candidates, of which one violates no PDB.
+
+        `nodes` comes from `_nodes_to_try`. Nodes that do not help are counted in `rejections`.
+        """
         pending = self._pending_disruptions()
         preemptions: list[Preemption] = []
         respects_pdbs = False
         is_protected = dict[Likeness, bool]()
-        for attempts, (node, count) in enumerate(self._nodes_to_try(pod, unschedulable, profile)):
+        for attempts, (node, equivalent_nodes) in enumerate(nodes):
             if victims.is_slow and attempts == TRIED_MAX:
                 rejections[NOT_TRIED] = node_count - rejections.total()
                 break
@@ -149,16 +173,12 @@ class PreemptionEvaluator:
                 continue
             result = self._select_victims(pod, node, victims, pending)
             if isinstance(result, Rejection):
-                rejections[result] += count
+                rejections[result] += equivalent_nodes
                 continue
             preemptions.append(result)
             respects_pdbs |= not result.violations
             if len(preemptions) >= limit and respects_pdbs:
                 break
-        if not preemptions:
-            declined = Declined(format_fit_error(rejections))
-            self._declined = unschedulable, declined
-            return declined
         return preemptions
 
     def pods_of(self, preemptions: Iterable[Preemption]) -> dict[str, dict[str, PodInfo]]:
@@ -274,24 +294,26 @@ class PreemptionEvaluator:
         """
         if min(node.priorities, default=pod.priority) >= pod.priority:
             return NO_VICTIMS
-        lower = [other for other in node.pods.values() if other.priority < pod.priority]
+        evictable = [other for other in node.pods.values() if other.priority < pod.priority]
         # An excess is something that the node's pods hold too much of for `pod` to fit, such as
         # CPU.
-        excesses = victims.find_excesses(node, lower)
+        excesses = victims.find_excesses(node, evictable)
         if isinstance(excesses, Rejection):
             return excesses
         if not self.pdbs and not victims.is_slow:  # other pods would be reprieved anyway
-            lower = [other for other in lower if any(excess.held(other) for excess in excesses)]
+            evictable = [
+                other for other in evictable if any(excess.held(other) for excess in excesses)
+            ]
         # `victims.select` spares pods in this order: first those protected by a PDB, then by
         # importance.
-        lower.sort(key=self._importance)
+        evictable.sort(key=self._importance)
         violating = set()
         if self.pdbs:
             # `pending` already counts the pods that have been evicted.
-            uncounted = [other for other in lower if other.uid not in self.evicted]
+            uncounted = [other for other in evictable if other.uid not in self.evicted]
             violating = self.pdbs.violating(uncounted, pending)
-            lower.sort(key=lambda other: other.uid not in violating)
-        evicted = victims.select(node, lower, excesses)
+            evictable.sort(key=lambda other: other.uid not in violating)
+        evicted = victims.select(node, evictable, excesses)
         return Preemption(
             node.name, tuple(evicted), sum(other.uid in violating for other in evicted)
         )
@@ -319,7 +341,8 @@ def declined_message(
 ) -> str:
     """Return the message for a pod that no PostFilter plugin helps.
 
-    `claims` is the text of the DynamicResources plugin, and `preemption` that of this one.
+    It reads like "0/3 nodes are available: ... preemption: 0/3 nodes are available: ...". `claims`
+    is the text of the DynamicResources plugin, and `preemption` that of this one.
     """
     texts = [claims] if profile.deallocates else []
     if profile.deallocates and unschedulable.is_for_all:

@@ -15,6 +15,10 @@ lists these guards; each has a test in which the stock library fails. The engine
 - ReadIndex rounds: numbered heartbeats by which a quorum confirms that the leader still leads.
 - Learners: members that receive the log but do not vote.
 
+A write takes this path: the leader's `append` calls `_replicate`. The follower's `_on_append`
+stores the entry, and after fsync its `_release_ack` responds. The leader's `_on_ack` commits.
+Methods that this file calls but does not define, such as `_receive`, are in `library.py`.
+
 There is no I/O here: `Node` passes in messages, connections, syncs and clock ticks.
 """
 
@@ -286,15 +290,21 @@ class Engine(Library):
             append.term, append.previous_index + 1, is_success=True, read_round=append.read_round
         )
         self._follow(peer, append)
-        if (
+        repeats_last_ack = (
             is_commit_update
             and self.commit_index == append.commit_index
             and expected_ack == self._last_ack
-        ):
+        )
+        if repeats_last_ack:
             self._pending_ack = None  # only a commit index update: the leader needs no response
         self._release_ack()
-        if self._pending_ack and (not append.entries or self._echoed_round < self._leader_round):
-            self._echoed_round = self._leader_round  # reads and the quorum check need no fsync
+        if not self._pending_ack:
+            return
+        # The Ack waits for fsync. Reads and the leader's quorum check need none, so a heartbeat
+        # or a new ReadIndex round gets a response of its own at once.
+        is_new_round = self._echoed_round < self._leader_round
+        if not append.entries or is_new_round:
+            self._echoed_round = self._leader_round
             self._send(peer, HeartbeatAck(append.term, append.read_round))
 
     def _follow(self, peer: str, append: Append) -> None:
@@ -350,17 +360,21 @@ class Engine(Library):
         match_index, next_index = self._progress(peer)
         last_sent = next_index - 1
         if last_sent < journal.first_index:
+            # The entries that the follower needs are no longer in the log.
             self._host.on_snapshot_needed(peer)
             if is_heartbeat:
                 self._on_outgoing(peer, _bare_heartbeat(self.term, self.commit_index))
         elif peer in self._pipelined:
-            while (end := batch_end(journal, match_index, last_sent)) > last_sent or is_heartbeat:
+            # Send batches until the window is full or the log ends.
+            end = batch_end(journal, match_index, last_sent)
+            while end > last_sent or is_heartbeat:
                 self._send_entries(peer, last_sent, end)
                 last_sent = end
                 is_heartbeat = False
+                end = batch_end(journal, match_index, last_sent)
         elif is_heartbeat:
+            # Probe with one batch. Restoring the progress repeats it until it is acknowledged.
             self._send_entries(peer, last_sent, batch_end(journal, last_sent, last_sent))
-            # A probe is repeated until acknowledged.
             self._set_progress(peer, match_index, next_index)
 
     def _on_ack(self, peer: str, ack: Ack) -> None:
@@ -382,22 +396,26 @@ class Engine(Library):
             if new_match_index > max(match_index, self.commit_index):
                 self._tick()  # more entries may be committed now
         elif ack.next_index and (peer in self._pipelined or ack.next_index < next_index):
-            # The logs do not match: probe from the index that the follower suggests.
-            self._pipelined.discard(peer)
-            if ack.next_index <= match_index:
-                self._set_progress(peer, 0, next_index)  # the follower has lost its data
-            self._receive(peer, ack)
-            self._replicate(peer, is_heartbeat=True)
+            self._probe_after_mismatch(peer, ack, match_index, next_index)
         else:
             self._receive(peer, replace(ack, next_index=0))  # counts only as a heartbeat response
         if ack.read_round > self._confirmed_round:
             self._count_round(peer, ack.read_round)
 
+    def _probe_after_mismatch(self, peer: str, ack: Ack, match_index: int, next_index: int) -> None:
+        """Stop pipelining to a follower whose log differs, and probe where its `ack` suggests."""
+        self._pipelined.discard(peer)
+        if ack.next_index <= match_index:
+            self._set_progress(peer, 0, next_index)  # the follower has lost its data
+        self._receive(peer, ack)
+        self._replicate(peer, is_heartbeat=True)
+
     # ReadIndex: every AppendEntries carries the newest round, and the response echoes it.
 
     def start_round(self) -> int:
         """Start a ReadIndex round; `on_round` is called when a quorum confirms the leadership."""
-        self._round = self._round_by_peer[self.name] = self._round + 1
+        self._round += 1
+        self._round_by_peer[self.name] = self._round
         self._send_heartbeats()
         return self._round
 

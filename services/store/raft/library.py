@@ -9,6 +9,9 @@ its log, sockets and clock, and this module substitutes ours:
 - Messages: `_receive` turns ours into its dictionaries, and `_translate` does the reverse.
 - The clock and randomness: its module globals are redirected to `caller`.
 
+For example, `_send_entries(peer, 7, 9)` exposes only the entries 7 to 9. pysyncobj then sends all
+that it sees after entry 7, and so builds one AppendEntries with 8 and 9, however long the log is.
+
 `engine.Engine` subclasses `Library`, calls its underscored methods and filters its messages.
 docs/store.md lists every defect of pysyncobj that the two work around.
 """
@@ -49,6 +52,7 @@ class _Caller(threading.local):
     random: Callable[[], float] = staticmethod(syncobj.random.random)
 
 
+# Replace the two globals through which pysyncobj reads the time and random numbers.
 caller = _Caller()
 syncobj.monotonicTime = lambda: caller.now_s()
 syncobj.random = caller
@@ -74,7 +78,10 @@ class _NoPoller(Poller):  # type: ignore[misc]
 
 
 class _Log(list[Entry]):
-    """The slice of our journal that pysyncobj sees in one call. Writes go on to the journal."""
+    """The slice of our journal that pysyncobj sees in one call. Writes go on to the journal.
+
+    pysyncobj calls these methods, which is why they have its names.
+    """
 
     def __init__(self, journal: Journal, host: Host, on_commit: Callable[[int], None]) -> None:
         self._journal = journal
@@ -101,6 +108,8 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
 
     Python rewrites `self.__x` to `self._SyncObj__x` both in this class and in `SyncObj`, as it
     ignores leading underscores of a class name. That is how we reach pysyncobj's private members.
+    So every `self.__camelCase` below is pysyncobj's. Most are named as in the Raft paper; the
+    exception is `__noopIDx`, the index of the empty entry with which a leader starts its term.
     """
 
     # The subclass supplies these.
@@ -144,13 +153,14 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         self._log = _Log(journal, host, self._on_commit)
         self._expose(journal.last_index, journal.last_index)
         super().__init__(_node(name), (), settings, transport=transport)
+        # pysyncobj has started with a log and a state of its own. Replace them with the journal's.
         self._poller = _NoPoller()
         self.__raftLog = self._log
         self.__raftCurrentTerm = journal.getCurrentTerm()
         self.__votedForNodeId = journal.getVotedForNodeId()
         self.__raftCommitIndex = self.commit_index
 
-    # The three overridden methods.
+    # Private methods of pysyncobj that are overridden. Its tick calls them.
 
     def __connectedToAnyone(self) -> bool:
         # pysyncobj asks this just before it starts an election, which makes it the hook for
@@ -260,10 +270,15 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         caller.now_s = self._now_s
         caller.random = self._rng.random
 
-    def _expose_durable(self) -> None:
-        """Expose only entries that the leader has synced or that a quorum of followers has.
+    def _expose_last_entry(self) -> None:
+        """Prepare a call in which pysyncobj only needs to know where the log ends."""
+        self._expose(self._journal.last_index, self._journal.last_index)
 
-        pysyncobj always counts the leader's own copy.
+    def _expose_durable(self) -> None:
+        """Prepare a call that may commit, so that it can commit only what is on a quorum's disks.
+
+        pysyncobj always counts the leader's own copy, even before fsync. So it is shown only the
+        entries that the leader has synced, or that a quorum of followers has.
         """
         match_indexes = sorted([self.__raftMatchIndex[node] for node in self.__otherNodes])
         followers_quorum_index = (
@@ -277,7 +292,7 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         if self.is_leader:
             self._expose_durable()
         else:
-            self._expose(self._journal.last_index, self._journal.last_index)
+            self._expose_last_entry()
         self._onTick()
 
     def _append(self, command: bytes) -> None:
@@ -298,7 +313,7 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
 
     def _send_timeout_now(self, peer: str) -> None:
         """Send TimeoutNow to a follower, if it has the whole log."""
-        self._expose(self._journal.last_index, self._journal.last_index)
+        self._expose_last_entry()
         self.transferLeadership(_node(peer))
 
     def _receive(self, peer: str, message: Append | Ack | RequestVote | Vote | TimeoutNow) -> None:

@@ -1,12 +1,15 @@
 """Tracks which members form the Raft group, and defines the payloads of log entries.
 
-The members in effect are those recorded in the log's newest unapplied membership change, or else
-those of the applied state.
+The members *in effect* are those that the engine counts for a quorum. They change in two ways:
 
-A change takes effect when it is applied, and the next is accepted only after that. A change entry
-also records the members in effect when it was appended. So a member that has the entry, even after
-a crash, is at most one change behind a member that has applied it, and the quorums of the two
-configurations always overlap.
+- A change entry is applied. Only then does the leader accept the next change.
+- A change entry is stored. It records the members that were in effect *before* it, and whoever
+  stores it adopts those.
+
+For example, the group is {A, B, C}. Entry 10 adds D and records {A, B, C}; entry 20 adds E and
+records {A, B, C, D}. A follower that stores entry 20 uses {A, B, C, D}, even if it has yet to apply
+entry 10, as after a crash. It is thus at most one change behind a member that has applied entry 20,
+and the quorums of two groups that differ by one member always overlap.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -87,9 +90,9 @@ class Membership:
     def may_append(self) -> bool:
         """Return whether entries may be appended: this member leads and no transfer is running.
 
-        A new leader must also first apply any change that it inherited. Suppose that the change
-        removes this leader and leaves one other member, which still needs this one's vote.
-        Further entries here would make that member's log the shorter one, so it could not win.
+        A new leader must also first apply any change that it inherited. Suppose that A leads {A,
+        B}, and the change removes A. Until B has applied it, B needs A's vote to be elected. If A
+        appended more entries, B's log could be the shorter one, and A would refuse that vote.
         """
         engine = self._engine
         has_inherited_change = bool(self._changes) and not engine.has_applied_own
@@ -139,6 +142,7 @@ class Membership:
         self._put_in_effect(self._applied_members())
 
     def _put_in_effect(self, members: tuple[Member, ...]) -> None:
+        """Pass changed members on to the engine and to `on_members`. An empty tuple is ignored."""
         if not members or members == self._in_effect:
             return
         self._in_effect = members

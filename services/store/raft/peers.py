@@ -6,6 +6,9 @@ connection whose peer stops reading is aborted; Raft recovers the lost messages.
 
 A member's own list of members may be out of date, so it also asks its peers for theirs. The members
 that it learns of in this way are called *discovered*.
+
+A connection begins in `_redial` (outbound) or `start` (inbound). Either way `_serve` runs it: it
+checks the Hello, registers the connection, and passes each message to `_receive`.
 """
 
 import asyncio
@@ -97,13 +100,13 @@ class Peers:
         self._hello = Hello(messages.PROTOCOL, cluster, id, name)
         self._tls = tls
         self._server_tls, self._client_tls = _tls_contexts(tls)
-        self._members: tuple[Member, ...] = ()
-        self._discovered: dict[int, Member] = {}
+        self._members: tuple[Member, ...] = ()  # according to the local Raft state
+        self._discovered: dict[int, Member] = {}  # according to peers, by ID
         self._raft_traffic_s = float("-inf")  # when replication was last seen to work
         self._removed_ids: Callable[[], tuple[int, ...]] = lambda: ()
-        self._peers: dict[str, Member] = {}
+        self._peers: dict[str, Member] = {}  # members of both kinds, except this one
         self._dialing: dict[str, asyncio.Task[None]] = {}
-        self._writers: dict[str, asyncio.StreamWriter] = {}
+        self._writers: dict[str, asyncio.StreamWriter] = {}  # each peer's current connection
         self._listener: Listener | None = None
         self._tasks: asyncio.TaskGroup | None = None
 
@@ -115,8 +118,8 @@ class Peers:
     def add_discovered(self, members: tuple[Member, ...]) -> None:
         """Also connect to these members, as reported by a peer, until they are known to be removed.
 
-        A member that replays history from before it joined, or from its downtime, sees members that
-        were removed long ago, and not yet the ones that could send it the rest.
+        A member that is far behind in the log has an old list of members. The current ones, which
+        could send it the rest of the log, may all be missing from that list.
         """
         self._discovered = {**self._discovered, **{member.id: member for member in members}}
         self._update_peers()
@@ -269,14 +272,14 @@ class Peers:
             frames = Frames()
             async with asyncio.timeout(CONNECT_S):
                 received = await _read_messages(reader, frames)
-            first = received[0] if received else None
-            response = self._non_member_response(first)
+            greeting = received[0] if received else None
+            response = self._non_member_response(greeting)
             if response is not None:
                 await _send_last(writer, response)
                 return False
-            if dialed is None and isinstance(first, Hello) and first.id not in self._peers:
-                await self._query_unknown_peer(first, reader, writer, frames)
-            peer = self._verify_hello(first, writer, dialed)
+            if dialed is None and isinstance(greeting, Hello) and greeting.id not in self._peers:
+                await self._query_unknown_peer(greeting, reader, writer, frames)
+            peer = self._verify_hello(greeting, writer, dialed)
             self._register(peer, writer)
             for message in received[1:]:
                 self._receive(peer, writer, message)
@@ -295,7 +298,7 @@ class Peers:
 
     async def _query_unknown_peer(
         self,
-        first: Hello,
+        hello: Hello,
         reader: asyncio.StreamReader,
         writer: asyncio.StreamWriter,
         frames: Frames,
@@ -305,7 +308,7 @@ class Peers:
         The peer may have joined recently, and the known members may have left before replicating
         that.
         """
-        if (first.protocol, first.cluster) != (self._hello.protocol, self._hello.cluster):
+        if (hello.protocol, hello.cluster) != (self._hello.protocol, self._hello.cluster):
             return
         _write(writer, MembersRequest(messages.PROTOCOL))
         async with asyncio.timeout(CONNECT_S):
@@ -330,34 +333,41 @@ class Peers:
         return False
 
     def _verify_hello(
-        self, first: Message | None, writer: asyncio.StreamWriter, dialed: str | None
+        self, greeting: Message | None, writer: asyncio.StreamWriter, dialed: str | None
     ) -> str:
         """Return the ID of the peer that sent this first message, or raise _NotAMember."""
-        if not isinstance(first, Hello):
+        if not isinstance(greeting, Hello):
             raise _NotAMember("it did not say hello")
-        if first.protocol != self._hello.protocol:
-            raise _NotAMember(f"it speaks protocol {first.protocol}, we {self._hello.protocol}")
-        if first.cluster != self._hello.cluster:
+        if greeting.protocol != self._hello.protocol:
+            raise _NotAMember(f"it speaks protocol {greeting.protocol}, we {self._hello.protocol}")
+        if greeting.cluster != self._hello.cluster:
             raise _NotAMember(
-                f"{first.name} was started with another --initial-cluster: it is of cluster"
-                f" {first.cluster:x}, we are of {self._hello.cluster:x}"
+                f"{greeting.name} was started with another --initial-cluster: it is of cluster"
+                f" {greeting.cluster:x}, we are of {self._hello.cluster:x}"
             )
-        member = self._peers.get(first.id)
-        if member is None or (dialed and first.id != dialed):
-            raise _NotAMember(f"it says that it is {first.name!r}, {first.id}")
+        member = self._peers.get(greeting.id)
+        if member is None or (dialed and greeting.id != dialed):
+            raise _NotAMember(f"it says that it is {greeting.name!r}, {greeting.id}")
         certificate = writer.get_extra_info("peercert")
-        name = member.name or first.name
+        name = member.name or greeting.name
         if self._server_tls is not None and name not in _common_names(certificate):
             raise _NotAMember(f"its certificate is not that of {name!r}")
-        return first.id
+        return greeting.id
 
-    def _non_member_response(self, first: Message | None) -> Message | None:
-        """Return the final response for a non-member's first message, or None."""
-        if isinstance(first, MembersRequest):
+    def _non_member_response(self, greeting: Message | None) -> Message | None:
+        """Return the reply to a caller that only wants the member list, or has been removed.
+
+        The connection ends after that reply. None means that the handshake goes on.
+        """
+        if isinstance(greeting, MembersRequest):
             return self._members_response()
-        if isinstance(first, Hello) and first.cluster == self._hello.cluster:
-            is_hex = first.id and set(first.id) <= set("0123456789abcdef")
-            if is_hex and first.id not in self._peers and int(first.id, 16) in self._removed_ids():
+        if isinstance(greeting, Hello) and greeting.cluster == self._hello.cluster:
+            is_hex = greeting.id and set(greeting.id) <= set("0123456789abcdef")
+            if (
+                is_hex
+                and greeting.id not in self._peers
+                and int(greeting.id, 16) in self._removed_ids()
+            ):
                 return Removed()
         return None
 
@@ -383,6 +393,7 @@ class Peers:
             self._listener.on_disconnected(peer)
 
     def _receive(self, peer: str, writer: asyncio.StreamWriter, message: Message) -> None:
+        """Handle a message about membership here, and pass any other on to the listener."""
         assert self._listener is not None
         if isinstance(message, Removed):
             self._listener.on_removed()

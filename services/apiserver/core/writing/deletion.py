@@ -4,6 +4,9 @@ An object is *marked* with a deletionTimestamp, instead of removed, while finali
 period hold it. A later DELETE can shorten the grace period, but not extend it. The propagation
 policy becomes a finalizer, on which the garbage collector acts.
 
+For example, a ConfigMap without finalizers gives `Remove`. A running pod gives `Mark`, and the same
+request again gives `Keep`.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/registry/rest/delete.go and
 generic/registry/store.go.
 """
@@ -36,10 +39,15 @@ _PRECONDITIONS = {
 """For each precondition, the words of its error: the field's name, and the likely cause."""
 _NAMESPACES = ("", "namespaces")
 _JOBS = ("batch", "jobs")
-_ORPHANING = (_JOBS, ("", "replicationcontrollers"))
+_ORPHAN_BY_DEFAULT = (_JOBS, ("", "replicationcontrollers"))
 """Resources that orphan their pods by default, as their v1 APIs always have."""
-_NOT_WITH_UNSAFE = ("propagationPolicy", "orphanDependents", "gracePeriodSeconds", "preconditions")
-_RETURNED = frozenset(
+_FORBIDDEN_WITH_UNSAFE = (
+    "propagationPolicy",
+    "orphanDependents",
+    "gracePeriodSeconds",
+    "preconditions",
+)
+_RETURNED_ON_DELETE = frozenset(
     {"persistentvolumeclaims", "persistentvolumes", "pods", "podtemplates", "resourcequotas"}
     | {"namespaces", "serviceaccounts", "services"}
 )
@@ -98,14 +106,11 @@ def decide(
     is_first_of_namespace = (resource.group, resource.plural) == _NAMESPACES and not is_terminating
     if is_first_of_namespace and options.get("orphanDependents") is False:
         options = {"propagationPolicy": "Foreground"}
-    finalizers = _finalizers(metadata.get("finalizers") or [], options, resource)
-    if finalizers:
-        metadata["finalizers"] = finalizers
-    else:
-        metadata.pop("finalizers", None)
+    _set_finalizers(metadata, options, resource)
     if is_first_of_namespace:
         return _mark_for_controller(marked, strategy, now)
 
+    # A repeated DELETE that gets here shortens the running grace period, or finds none.
     if is_terminating:
         grace_s = options["gracePeriodSeconds"] if stored_grace_s else 0
     _set_deadline(metadata, grace_s, now)
@@ -116,6 +121,15 @@ def decide(
     if is_removable(marked, strategy) and not must_be_marked_first:
         return Remove(obj)
     return Keep() if marked == obj else Mark(marked)
+
+
+def _set_finalizers(metadata: Json, options: Json, resource: Resource) -> None:
+    """Record the request's propagation policy in the finalizers, in place."""
+    finalizers = _finalizers(metadata.get("finalizers") or [], options, resource)
+    if finalizers:
+        metadata["finalizers"] = finalizers
+    else:
+        metadata.pop("finalizers", None)
 
 
 def _mark_for_controller(obj: Json, strategy: Strategy, now: datetime) -> Mark:
@@ -173,22 +187,28 @@ def _set_deadline(metadata: Json, grace_s: int, now: datetime) -> None:
     metadata["deletionGracePeriodSeconds"] = grace_s
 
 
+def _propagation_policy(options: Json, resource: Resource) -> str | None:
+    """Return the policy of a request, which `orphanDependents` can also state; None if unset."""
+    if resource.plural == "events" and resource.group in ("", "events.k8s.io"):
+        return "Background"  # they cannot be owners
+    policy: str | None = options.get("propagationPolicy")
+    if policy is None and options.get("orphanDependents") is not None:
+        return "Orphan" if options["orphanDependents"] else "Background"
+    return policy
+
+
 def _finalizers(existing: list[str], options: Json, resource: Resource) -> list[str]:
     """Return the finalizers, adjusted for the propagation policy."""
-    policy = options.get("propagationPolicy")
-    if policy is None and options.get("orphanDependents") is not None:
-        policy = "Orphan" if options["orphanDependents"] else "Background"
-    if resource.plural == "events" and resource.group in ("", "events.k8s.io"):
-        policy = "Background"  # they cannot be owners
-    if policy is None:
-        default = [FINALIZER_ORPHAN] if (resource.group, resource.plural) in _ORPHANING else []
+    policy = _propagation_policy(options, resource)
+    if policy is None:  # the object's own finalizers decide, or else the resource's default
+        default = (
+            [FINALIZER_ORPHAN] if (resource.group, resource.plural) in _ORPHAN_BY_DEFAULT else []
+        )
         wanted = [name for name in existing if name in _FINALIZER_BY_POLICY.values()] or default
     else:
         wanted = [_FINALIZER_BY_POLICY[policy]] if policy in _FINALIZER_BY_POLICY else []
-    finalizers = [
-        *(name for name in existing if name not in _FINALIZER_BY_POLICY.values()),
-        *wanted,
-    ]
+    unrelated = [name for name in existing if name not in _FINALIZER_BY_POLICY.values()]
+    finalizers = unrelated + wanted
     return existing if set(finalizers) == set(existing) else finalizers
 
 
@@ -237,7 +257,7 @@ def is_unsafe(options: Json, *, refuse_dry_run: bool = False, is_collection: boo
         raise _invalid_option("is not allowed with DELETECOLLECTION, try again after removing it")
     if refuse_dry_run:
         raise _invalid_option("cannot be set together with .dryRun")
-    for name in _NOT_WITH_UNSAFE:
+    for name in _FORBIDDEN_WITH_UNSAFE:
         if options.get(name) not in (None, []):
             raise _invalid_option(f"cannot be set together with .{name}")
     return True
@@ -259,7 +279,7 @@ def returns_deleted_object(resource: Resource) -> bool:
     """Return whether a DELETE responds with the deleted object instead of a Status."""
     if resource.group in ("resource.k8s.io", "storage.k8s.io"):
         return resource.plural != "csistoragecapacities"
-    return not resource.group and resource.plural in _RETURNED
+    return not resource.group and resource.plural in _RETURNED_ON_DELETE
 
 
 def success(resource: Resource, last: Json) -> Json:

@@ -5,6 +5,13 @@ workload whose rollout failed. If the controller owned those fields, the user's 
 conflict with it. Once they are the user's, that apply has no conflicts, and removes the restored
 fields that it does not name.
 
+For example, a release drops the variable DEBUG and fails, and the rollback puts DEBUG back. The
+user's next release, also without DEBUG, must remove it again. Each kind of client needs other help:
+
+    server-side apply   `hand_over` moves DEBUG to the user's entry in managedFields
+    client-side apply   `_update_last_applied` adds it to the last-applied annotation
+    Helm 3              `without_unnamed` removes it when Helm's patch arrives
+
 Field sets are in the FieldsV1 form of managedFields. Each key is a *step*: `f:NAME` for a member,
 or `k:JSON` for the list item with those keys. A `Shape` tells how a value is merged.
 """
@@ -39,22 +46,26 @@ def hand_over(type_: Type, new: Json, old: Json, rollback: Manager) -> None:
     restored = after.pop(rollback, None)
     users = [manager for manager, owned in before.items() if trees.at(owned.fields, _TEMPLATE)]
     if restored is not None and users:
-
-        def rank(manager: Manager) -> tuple[object, ...]:
-            """Prefer the applier of the failed rollout, then whoever defines the containers."""
-            is_apply = manager.operation == APPLY
-            lost_fields = manager not in after or after[manager].fields != before[manager].fields
-            defines_containers = _names_containers(before[manager].fields)
-            last_write = before[manager].time or ""
-            return is_apply and lost_fields, defines_containers, is_apply, lost_fields, last_write
-
-        user = max(users, key=rank)
+        user = max(users, key=lambda manager: _rank_as_user(manager, before, after))
         kept = after[user].fields if user in after else {}
         after[user] = Owned(fieldsets.union(kept, restored.fields), before[user].time)
     if before:
         new["metadata"]["managedFields"] = entries.write(after)
     with suppress(ValueError, TypeError, KeyError):  # the annotation is missing or malformed
         _update_last_applied(of_type(type_), new, old)
+
+
+def _rank_as_user(manager: Manager, before: Managers, after: Managers) -> tuple[object, ...]:
+    """Return a sort key that is highest for the manager that most likely stands for the user.
+
+    That is an applier that has lost fields to the rollback, or else whoever defines the containers.
+    """
+    is_apply = manager.operation == APPLY
+    lost_fields = manager not in after or after[manager].fields != before[manager].fields
+    applied_failed_rollout = is_apply and lost_fields
+    defines_containers = _names_containers(before[manager].fields)
+    last_write = before[manager].time or ""
+    return applied_failed_rollout, defines_containers, is_apply, lost_fields, last_write
 
 
 def without_unnamed(type_: Type, patched: Any, old: Json, patch: Json, manager: str) -> Any:
@@ -72,7 +83,10 @@ def without_unnamed(type_: Type, patched: Any, old: Json, patch: Json, manager: 
 
 
 def _unnamed_items(shape: Shape, patch: Any, owned: Fields) -> Fields:
-    """Return the owned list items that the `$setElementOrder` directives of a patch leave out."""
+    """Return the owned list items that the `$setElementOrder` directives of a patch leave out.
+
+    If the variables A and B are owned, `"$setElementOrder/env": [{"name": "A"}]` leaves out B.
+    """
     unnamed: Fields = {}
     if shape.items is not None:
         for step, item in steps(shape, patch):

@@ -2,6 +2,9 @@
 
 A Scale is never stored. `view` derives it from its workload, and `apply` writes it back.
 `with_managers` and `parent_managers` do the same for the managedFields of the replica count.
+
+Throughout, `obj` is the workload, also called the Scale's *parent*, and `served` is its resource
+type. A custom resource keeps its replica counts and selector at the `Paths` that its CRD declares.
 """
 
 from dataclasses import replace
@@ -26,7 +29,7 @@ SCALE = Resource("autoscaling", "v1", "Scale", "scales", namespaced=True)
 UNSET_REPLICAS: Final = -(1 << 31)
 """Sentinel for an object whose replicas field is unset."""
 
-_REPLICAS: Final[Fields] = {"f:spec": {"f:replicas": LEAF}}
+_SCALE_REPLICAS: Final[Fields] = {"f:spec": {"f:replicas": LEAF}}
 """The field set, in the format of managedFields, that has only a Scale's `spec.replicas`."""
 _COPIED_METADATA = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 
@@ -112,7 +115,7 @@ def _scale_resource_type() -> ResourceType:
 def with_managers(obj: Json, served: ResourceType) -> Json:
     """Return an object's Scale, managed by those who manage its replicas."""
     managers = {
-        replace(key, api_version=SCALE.api_version): Owned(_REPLICAS, owned.time)
+        replace(key, api_version=SCALE.api_version): Owned(_SCALE_REPLICAS, owned.time)
         for key, owned in _managers(obj).items()
         if fieldsets.intersection(owned.fields, _replicas_field(served))
     }
@@ -135,21 +138,25 @@ def parent_managers(obj: Json, of_scale: list[Json], served: ResourceType) -> li
     """
     replicas = _replicas_field(served)
     version = served.resource.api_version
+    # For each manager of the Scale, what it owns of the replicas: that field, or nothing.
     scale_managers = {
-        replace(key, api_version=version): fieldsets.intersection(owned.fields, _REPLICAS)
+        replace(key, api_version=version): fieldsets.intersection(owned.fields, _SCALE_REPLICAS)
         for key, owned in entries.read(of_scale, is_stored=True).items()
     }
     managers = _managers(obj)
-    for key, owned in managers.items():
+    for manager, owned in managers.items():
         other_fields = fieldsets.difference(owned.fields, replicas)
-        scale_key = replace(key, api_version=version)
-        is_apply = key.operation == APPLY
+        scale_manager = replace(manager, api_version=version)
+        is_apply = manager.operation == APPLY
         had_replicas = other_fields != owned.fields
-        manages_scale = scale_key in scale_managers and (scale_managers[scale_key] or is_apply)
+        # An applier counts even if its entry in the Scale does not have the replicas.
+        manages_scale = scale_manager in scale_managers and (
+            scale_managers[scale_manager] or is_apply
+        )
         if not manages_scale:  # it loses the replicas, if it had them
-            managers[key] = Owned(other_fields, owned.time)
+            managers[manager] = Owned(other_fields, owned.time)
         elif had_replicas and (other_fields or is_apply):
-            del scale_managers[scale_key]  # its entry stays as it is
+            del scale_managers[scale_manager]  # its entry stays as it is
     # The remaining managers of the Scale get an entry with only the replicas.
     added = {key: Owned(replicas, "") for key, fields in scale_managers.items() if fields}
     return entries.write(managers | added)
@@ -160,7 +167,10 @@ def _managers(obj: Json) -> Managers:
 
 
 def _replicas_field(served: ResourceType) -> Fields:
-    """Return the field set that holds only the workload's replica count."""
+    """Return the field set that holds only the workload's replica count.
+
+    For the path `.spec.size`, that is `{"f:spec": {"f:size": {}}}`.
+    """
     paths = _custom_paths(served)
     path = paths.replicas if paths else ".spec.replicas"
     fields = LEAF

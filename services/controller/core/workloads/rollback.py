@@ -7,6 +7,9 @@ A *revision* is the name of a ReplicaSet or ControllerRevision. The *release* is
 template that the user last wrote. Its *window* is how long it is still watched after its rollout
 has completed. A revision's *digests* are hashes of the ConfigMaps and Secrets that its pods read.
 
+For example, web-1 is good, and the user applies web-2, whose pods crash. The spec gets the template
+of web-1 back. If the pods of web-1 then fail too, the rollback has not helped, and web-2 returns.
+
 The `State` is stored in an annotation of the workload. Its field `last` records the latest
 rollback, which has `recovered` once the good revision was fully available again. The states are:
 
@@ -116,10 +119,10 @@ def desired_revision(observed: Observed, state: State) -> str:
     """Return the revision that should run."""
     if is_rolled_back(observed, state):
         return state.good
-    last = state.last
+    rollback = state.last
     # The spec is unchanged since `_return_to_release`, so the release is yet to be written back.
-    if last and last.generation == observed.owner.metadata.generation:
-        return last.revision if last.revision in observed.revisions else observed.current
+    if rollback and rollback.generation == observed.owner.metadata.generation:
+        return rollback.revision if rollback.revision in observed.revisions else observed.current
     return observed.current
 
 
@@ -145,21 +148,7 @@ def _watch_release(observed: Observed, state: State) -> Step:
     now = observed.now.replace(microsecond=0)
     current = observed.current
     available_revision = _fully_available_revision(observed)
-    # Without a good revision, the first one that is fully available becomes it.
-    if state.good not in observed.revisions:
-        if available_revision:
-            state = _accept(observed, state, available_revision)
-        else:
-            state = replace(state, good="")
-    if state.candidate and state.candidate != current:
-        # The template changed again during the trial.
-        was_available = state.completed is not None or available_revision == state.candidate
-        if was_available and current != state.good and _has_run_steadily(observed, state.candidate):
-            state = _accept(observed, state, state.candidate)
-        state = _without_candidate(state)
-    # The good revision is complete and is what the user wants, so the last rollback is history.
-    if available_revision and current == state.good == available_revision:
-        state = replace(state, last=None)
+    state = _update_good_revision(observed, state, available_revision)
     if not state.good or current in ("", state.good):
         return Step(state)  # STABLE: there is nothing to return to, or nothing new to try
     started = None if _is_paused(observed) else (state.started or now)
@@ -167,6 +156,27 @@ def _watch_release(observed: Observed, state: State) -> Step:
     if state.completed is None and available_revision == current:
         state = replace(state, completed=now, candidate_digests=_digests(observed, current))
     return _judge_candidate(observed, state)
+
+
+def _update_good_revision(observed: Observed, state: State, available_revision: str) -> State:
+    """Settle which revision a rollback would restore, and end the trial of a replaced candidate."""
+    current = observed.current
+    # Without a good revision, the first one that is fully available becomes it.
+    if state.good not in observed.revisions:
+        if available_revision:
+            state = _accept_as_good(observed, state, available_revision)
+        else:
+            state = replace(state, good="")
+    if state.candidate and state.candidate != current:
+        # The template changed again during the trial.
+        was_available = state.completed is not None or available_revision == state.candidate
+        if was_available and current != state.good and _has_run_steadily(observed, state.candidate):
+            state = _accept_as_good(observed, state, state.candidate)
+        state = _without_candidate(state)
+    # The good revision is complete and is what the user wants, so the last rollback is history.
+    if available_revision and current == state.good == available_revision:
+        state = replace(state, last=None)
+    return state
 
 
 def _judge_candidate(observed: Observed, state: State) -> Step:
@@ -181,10 +191,7 @@ def _judge_candidate(observed: Observed, state: State) -> Step:
             obstacle = next(_obstacles(observed, state.good), "")
             if not obstacle:
                 return Step(_roll_back(observed, state, timed_failure.failure))
-            if state.notice is None or state.notice.reason != auto_rollback.BLOCKED:
-                text = f"Not rolled back to {state.good}, which cannot run: {obstacle}."
-                text += f" The failure: {timed_failure.failure.message}"
-                state = replace(state, notice=Notice(state.candidate, auto_rollback.BLOCKED, text))
+            state = _with_blocked_notice(state, obstacle, timed_failure.failure)
         recheck = now + RECHECK_PERIOD
         if timed_failure is not None and timed_failure.at > now:
             recheck = min(timed_failure.at, recheck)
@@ -194,9 +201,18 @@ def _judge_candidate(observed: Observed, state: State) -> Step:
             observed.settings, auto_rollback.WINDOW
         )
         if window_end <= now:
-            return Step(_accept(observed, state, state.candidate))
+            return Step(_accept_as_good(observed, state, state.candidate))
         recheck_times.append(window_end)
     return Step(state, min(recheck_times, default=None))
+
+
+def _with_blocked_notice(state: State, obstacle: str, failure: Failure) -> State:
+    """Add the notice that tells the user why there is no rollback, unless the state has it."""
+    if state.notice is not None and state.notice.reason == auto_rollback.BLOCKED:
+        return state
+    text = f"Not rolled back to {state.good}, which cannot run: {obstacle}."
+    text += f" The failure: {failure.message}"
+    return replace(state, notice=Notice(state.candidate, auto_rollback.BLOCKED, text))
 
 
 def _roll_back(observed: Observed, state: State, failure: Failure) -> State:
@@ -206,7 +222,7 @@ def _roll_back(observed: Observed, state: State, failure: Failure) -> State:
     earlier_rejections = state.rejected if state.rejects(template) else ()
     digests = _digests(observed, state.good)
     failing_since = previous.since if previous else None
-    last = Rollback(
+    rollback = Rollback(
         revision=state.candidate,
         failure=failure,
         generation=observed.owner.metadata.generation,
@@ -219,67 +235,74 @@ def _roll_back(observed: Observed, state: State, failure: Failure) -> State:
             title for title, digest in state.good_digests.items() if digests.get(title) != digest
         ),
     )
+    # `rejected` has the template's fingerprint once for each time that it has failed.
     rejected = (*earlier_rejections, auto_rollback.fingerprint(template))[-FAILURES_MAX:]
     state = replace(_without_candidate(state), notice=None, rollbacks=state.rollbacks + 1)
-    return replace(state, rejected=rejected, last=last)
+    return replace(state, rejected=rejected, last=rollback)
 
 
 def _watch_rollback(observed: Observed, state: State) -> Step:
     """ROLLED BACK: return to the user's release if it is asked for, or the good one fails."""
-    last = state.last
+    rollback = state.last
     now = observed.now
     is_reapplied = observed.current != state.good
-    if last is None or last.at is None or last.revision not in observed.revisions:
+    if rollback is None or rollback.at is None or rollback.revision not in observed.revisions:
         return Step(replace(state, rejected=()) if is_reapplied else state)  # nothing to return to
     if _is_paused(observed):
         return Step(state)
-    if not last.recovered and _fully_available_revision(observed, STEADY_S) == state.good:
-        return Step(replace(state, last=replace(last, recovered=True)))
+    if not rollback.recovered and _fully_available_revision(observed, STEADY_S) == state.good:
+        return Step(replace(state, last=replace(rollback, recovered=True)))
     timed_failure = _first_own_failure(
-        observed, state.good, last.revision, last.at, is_rollback=True
+        observed, state.good, rollback.revision, rollback.at, is_rollback=True
     )
     failure = (
         timed_failure.failure if timed_failure is not None and timed_failure.at <= now else None
     )
-    if (is_reapplied or failure) and _may_return(observed, state, is_down=failure is not None):
+    if (is_reapplied or failure) and _may_return_to_release(
+        observed, state, is_down=failure is not None
+    ):
         return Step(_return_to_release(observed, state, failure))
     is_quiet = (
-        last.recovered and not is_reapplied and _fully_available_revision(observed) == state.good
+        rollback.recovered
+        and not is_reapplied
+        and _fully_available_revision(observed) == state.good
     )
     return Step(state, None if is_quiet else now + RECHECK_PERIOD)
 
 
-def _may_return(observed: Observed, state: State, *, is_down: bool) -> bool:
+def _may_return_to_release(observed: Observed, state: State, *, is_down: bool) -> bool:
     """Whether the backoff of the rejected release has passed, and it can run.
 
     `is_down` means that the good revision, which runs in its place, has failed.
     """
-    last = state.last
-    assert last is not None
-    assert last.at is not None
-    digests = _digests(observed, last.revision)
+    rollback = state.last
+    assert rollback is not None
+    assert rollback.at is not None
+    digests = _digests(observed, rollback.revision)
     backoff = state.backoff
-    has_never_recovered = is_down and not last.recovered
-    has_new_configuration = bool(digests.keys() - last.digests.keys())
+    has_never_recovered = is_down and not rollback.recovered
+    has_new_configuration = bool(digests.keys() - rollback.digests.keys())
     if has_never_recovered or has_new_configuration:
         backoff = timedelta()  # each of these happens only once
-    elif is_down or digests != last.digests:
+    elif is_down or digests != rollback.digests:
         backoff = min(backoff, URGENT_BACKOFF_MAX)
-    return last.at + backoff <= observed.now and not any(_obstacles(observed, last.revision))
+    return rollback.at + backoff <= observed.now and not any(
+        _obstacles(observed, rollback.revision)
+    )
 
 
 def _return_to_release(observed: Observed, state: State, failure: Failure | None) -> State:
     """Try the rejected release again; `failure` is that of the good revision, if any."""
-    last = state.last
-    assert last is not None
-    state = replace(state, last=replace(last, generation=observed.owner.metadata.generation))
+    rollback = state.last
+    assert rollback is not None
+    state = replace(state, last=replace(rollback, generation=observed.owner.metadata.generation))
     if failure is not None:
-        text = f"Restored {last.revision}, because {state.good} failed after the rollback: "
-        notice = Notice(last.revision, auto_rollback.UNDONE, text + failure.message)
+        text = f"Restored {rollback.revision}, because {state.good} failed after the rollback: "
+        notice = Notice(rollback.revision, auto_rollback.UNDONE, text + failure.message)
         state = replace(state, notice=notice)
-        if not last.recovered:
+        if not rollback.recovered:
             return replace(state, good="", rejected=())
-    return replace(state, candidate=last.revision)
+    return replace(state, candidate=rollback.revision)
 
 
 def _first_own_failure(
@@ -351,7 +374,7 @@ def _has_run_steadily(observed: Observed, name: str) -> bool:
     )
 
 
-def _accept(observed: Observed, state: State, name: str) -> State:
+def _accept_as_good(observed: Observed, state: State, name: str) -> State:
     """Return the state in which a revision is the good one.
 
     The digests from the end of its rollout are preferred, because the next release may already have

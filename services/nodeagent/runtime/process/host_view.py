@@ -97,7 +97,8 @@ def with_host_view(spec: Spec, node: Config, config: ContainerConfig) -> Spec:
     if not is_privileged:
         hidden += [HOMES, ROOT_HOME, *_own_homes()]
     masked = [node.data_dir.resolve()] if is_privileged else _masked_paths(node)
-    roots = set(_agent_roots(tuple(hidden), time.monotonic() // AGENT_ROOTS_S))
+    cache_period = time.monotonic() // AGENT_ROOTS_S
+    roots = set(_agent_roots(tuple(hidden), cache_period))
     for path in _named_paths(config, spec.env["PATH"]):
         roots.update(_roots_to_share(path, hidden, is_trusted=False))
     # On a node that runs as the host's root, a pod gets only what every user of the host may read.
@@ -194,17 +195,26 @@ def _roots_to_share(path: Path, hidden: Sequence[Path], *, is_trusted: bool) -> 
         chain = chain[: chain.index(link) + 1]
     barriers = [step for step in chain if step in hidden or _is_home(step) or _is_closed(step)]
     if not barriers:
+        return  # it is visible anyway
+    from_first_barrier = chain[chain.index(barriers[0]) :]
+    if any(map(is_private, from_first_barrier)):
         return
-    if any(map(is_private, chain[chain.index(barriers[0]) :])):
-        return
-    if not (is_trusted or all(_may_share(barrier, path) for barrier in barriers)):
-        return
+    if is_trusted or all(_may_share(barrier, path) for barrier in barriers):
+        yield from _roots_below_barrier(barriers[-1], path, chain, hidden)
 
+
+def _roots_below_barrier(
+    innermost: Path, path: Path, chain: Sequence[Path], hidden: Sequence[Path]
+) -> Iterator[Path]:
+    """Yield what to share below the innermost barrier, for a path that may be shared.
+
+    `chain` leads from / down to the path, or to the first symlink on the way.
+    """
     target = chain[-1]
-    innermost = barriers[-1]
     is_home = _is_home(innermost)
     is_only_closed = innermost not in hidden and not is_home
     if innermost == target:
+        # Naming /tmp or a home itself shares nothing.
         if is_only_closed:
             yield from _shareable_entries(innermost)
         return
@@ -230,6 +240,7 @@ def _may_share(barrier: Path, path: Path) -> bool:
 
 
 def _toolchain(home: Path, path: Path) -> Path | None:
+    """Return the directory of TOOLCHAINS that contains a path, if any."""
     return next((home / name for name in TOOLCHAINS if path.is_relative_to(home / name)), None)
 
 

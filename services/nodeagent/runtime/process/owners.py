@@ -7,6 +7,9 @@ does not run as root is then of one of two kinds:
   the owner that it would have in a cluster of root.
 - Otherwise it runs as that user, and only sees another UID. That user must own every file.
 
+For example, a container runs as UID 999. With real IDs, its data must belong to UID 999 of the
+namespace. Without them, it must belong to UID 0, which the container sees as 999.
+
 Images and PVs outlive a container, and the next one may be of the other kind: after an upgrade from
 version 0.2.0, with `up --full`, when the subordinate IDs change, or when root restores the cluster
 with `up --from`. `adapt_owners` then converts their files, before the container starts.
@@ -56,18 +59,18 @@ async def adapt_owners(
     is_host_root = spec.mode.is_host_root
     wants_real_ids = is_host_root or (spec.real_ids and user_namespace.has_subordinate_ids())
     layers = [Path(layer) for layer in spec.layers]
+    # Host root always uses the layers as they are. Otherwise, their names tell their kind.
     needs_copy = bool(layers) and not is_host_root and has_owners(layers[0].name) != wants_real_ids
+    old_owner = ROOT if wants_real_ids else user
+    new_owner = user if wants_real_ids else ROOT
     try:
         volumes = {Path(mount.provisioned) for mount in mounts if mount.provisioned}
-        if is_host_root:
-            volumes = set(filter(volume_owners.has_one_owner, volumes))
-        else:
-            # A volume whose file system cannot tell (None) is left as it is.
-            wrong_kind = not wants_real_ids
-            volumes = {path for path in volumes if volume_owners.has_real_ids(path) is wrong_kind}
-        old_owner = ROOT if wants_real_ids else user
-        new_owner = user if wants_real_ids else ROOT
-        for volume in sorted(volumes):
+        mismatched = [
+            volume
+            for volume in volumes
+            if _needs_conversion(volume, is_host_root=is_host_root, wants_real_ids=wants_real_ids)
+        ]
+        for volume in sorted(mismatched):
             await in_thread(container_files.run_as_root, "convert", volume, *old_owner, *new_owner)
         if needs_copy:
             from pybernetes.engine.images.layers import ensure_copy  # rarely needed
@@ -77,3 +80,13 @@ async def adapt_owners(
         text = f"cannot give the files of the image and the volumes to the user: {error}"
         raise StartError("CreateContainerError", text) from error
     return spec._replace(layers=[str(layer) for layer in layers])
+
+
+def _needs_conversion(volume: Path, *, is_host_root: bool, wants_real_ids: bool) -> bool:
+    """Whether a PV's files have the owners for the other kind of container."""
+    if is_host_root:
+        return volume_owners.has_one_owner(volume)
+    has_real_ids = volume_owners.has_real_ids(volume)
+    if has_real_ids is None:
+        return False  # its file system cannot tell, so it is left as it is
+    return has_real_ids != wants_real_ids

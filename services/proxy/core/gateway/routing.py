@@ -10,6 +10,9 @@ has `locations`: its paths as ingress-nginx would match them, which are checked 
 
 For example, `/public` is open and `/admin` needs a password. A request for `/public/../admin` gets
 the rule of `/admin`, and is forwarded as `/admin`.
+
+A *reading* is the path that some server takes the client's *spelling* to mean. `paths` computes the
+normal reading, a lenient one, and that of nginx. The entry point is `Router.route`.
 """
 
 import re
@@ -65,7 +68,7 @@ def _regexes(match: Match) -> Iterator[_Regex]:
     )
 
 
-class _Listener:
+class _IndexedListener:
     """A listener, indexed by host name."""
 
     def __init__(self, listener: Listener) -> None:
@@ -76,7 +79,8 @@ class _Listener:
             (certificate for _, certificate in listener.certificates), None
         )
         matches = (rule.match for host in listener.hosts for rule in host.rules + host.locations)
-        self._regexes = [regex for match in matches for regex in _regexes(match)]  # for `_IN_USE`
+        # `_IN_USE` holds its regexes weakly, so this list keeps ours in it.
+        self._regexes = [regex for match in matches for regex in _regexes(match)]
 
     def rule_for(self, host: str, path: str, query: str, request: Request) -> Rule | None:
         """Return the rule for one reading of a path, or None if no rule matches."""
@@ -93,6 +97,7 @@ class _Listener:
             for rule in virtual_host.rules:
                 match = rule.match
                 if not _matches_path(match, path):
+                    # Escaping a character must not get a request past a closed or protected rule.
                     is_restricted = rule.status or rule.is_protected
                     if not (is_restricted and _matches_decoded_path(match, path)):
                         continue
@@ -125,24 +130,35 @@ class _Listener:
         lenient_rule = self.rule_for(host, lenient, query, request) if lenient != path else None
         if lenient_rule is not None and (lenient_rule.status or lenient_rule.is_protected):
             is_served = not (lenient_rule.status or lenient_rule.redirect)
-            if is_served and rule and rule.is_protected and _access(rule) != _access(lenient_rule):
+            if (
+                is_served
+                and rule
+                and rule.is_protected
+                and _access_settings(rule) != _access_settings(lenient_rule)
+            ):
                 raise HttpError(400, "the path could belong to two protected routes")
             if lenient_rule is not rule or _lacks_groups(lenient_rule, path):
                 return lenient_rule, lenient
 
-        # The rule is settled. Decide whether to forward the client's spelling or the normal one.
-        if rule is None or sent_path == path or paths.has_dot_segment(sent_path):
+        if rule is None or not self._may_forward_as_sent(
+            rule, host, sent_path, path, query, request
+        ):
             return rule, path
+        return rule, sent_path
+
+    def _may_forward_as_sent(
+        self, rule: Rule, host: str, sent_path: str, normal_path: str, query: str, request: Request
+    ) -> bool:
+        """Whether the backend gets the client's own spelling in place of the normal path."""
+        if sent_path == normal_path or paths.has_dot_segment(sent_path):
+            return False
         if rule.rewrite_path or (rule.redirect and rule.redirect.path):
-            return rule, path
+            return False
         readings = [sent_path]
         if sent_path.startswith("//"):  # a URL parser takes the first segment for a host
             after_host = "/" + sent_path.lstrip("/").partition("/")[2]
             readings += (after_host, paths.lenient_reading(after_host))
-        is_unambiguous = all(
-            self.rule_for(host, reading, query, request) is rule for reading in readings
-        )
-        return rule, sent_path if is_unambiguous else path
+        return all(self.rule_for(host, reading, query, request) is rule for reading in readings)
 
 
 class Router:
@@ -151,7 +167,7 @@ class Router:
     def __init__(self, port: Port) -> None:
         self.port = port
         self._listeners = HostTable(
-            (listener.hostname, _Listener(listener)) for listener in port.listeners
+            (listener.hostname, _IndexedListener(listener)) for listener in port.listeners
         )
 
     def for_handshake(
@@ -238,7 +254,7 @@ def matches_location(match: Match, decoded: str) -> bool:
     return (decoded + "/").startswith(match.path.rstrip("/") + "/")
 
 
-def _access(rule: Rule) -> object:
+def _access_settings(rule: Rule) -> object:
     """Return a value that is equal for two rules that restrict access in the same way."""
     return rule.status, rule.policy and rule.policy.access
 
@@ -275,6 +291,10 @@ def path_groups(match: Match, path: str) -> tuple[str | None, ...] | None:
 
 
 def _matches_path(match: Match, path: str) -> bool:
+    """Return whether a path matches as it is spelled.
+
+    The prefix `/a` matches `/a` and `/a/b`. With the type "string", it also matches `/ab`.
+    """
     if match.path_type == "regex":
         return path_groups(match, path) is not None
     if match.path_type == "exact":
@@ -303,6 +323,7 @@ def _matches_decoded_path(match: Match, path: str) -> bool:
 
 
 def _matches_conditions(match: Match, query: str, request: Request) -> bool:
+    """Return whether a request has the method, headers and query parameters of a match."""
     if match.method and match.method.encode() != request.method:
         return False
     for condition in match.headers:

@@ -15,8 +15,14 @@ group 7". The grant gives each web pod an element "group 7 allows this IP on por
 of either kind thus adds one such element, however many pods the other side has.
 
 Rules may overlap, so everything is reference-counted. A `_count_` method adds an object's elements
-with `step` 1, and takes the same ones away with `step` -1. `ruleset` explains how the kernel uses
-them.
+with `step` ADD, and takes the same ones away with REMOVE. An update removes the old version of an
+object and adds the new one; what both have cancels out. The calls run this way:
+
+    put_policy -> _count_policy -> _count_rule -> _count_grant    what the groups allow
+    put_pod    -> _count_pod                                      the pod as a peer
+    both       -> _regroup -> _join_all                           which groups a pod is in
+
+`ruleset` explains how the kernel uses the elements.
 """
 
 from collections import Counter
@@ -56,6 +62,10 @@ from .model import (
     packed,
     port_names,
 )
+
+# The values of `step`: the change to a reference count.
+ADD = 1
+REMOVE = -1
 
 
 class Layout(NamedTuple):
@@ -165,10 +175,11 @@ class Compiler:
 
     def put_front(self, front: Front, backends: tuple[Backend, ...]) -> None:
         """Set the distinct backends of a proxy frontend."""
-        self.elements.count(elements.backends_of(front, self.backends.pop(front, ())), -1)
+        old_backends = self.backends.pop(front, ())
+        self.elements.count(elements.backends_of(front, old_backends), REMOVE)
         if backends:
             self.backends[front] = backends
-            self.elements.count(elements.backends_of(front, backends), 1)
+            self.elements.count(elements.backends_of(front, backends), ADD)
             if len(backends) <= BACKENDS_MAX:
                 self._backends_per_front = max(
                     self._backends_per_front, _round_up_to_power_of_two(len(backends))
@@ -180,11 +191,11 @@ class Compiler:
         if old == pod:
             return
         if old is not None:
-            self._count_pod(old, -1)
+            self._count_pod(old, REMOVE)
             self._index.remove_pod(address)
         if pod is not None:
             self._index.add_pod(pod)
-            self._count_pod(pod, 1)
+            self._count_pod(pod, ADD)
         for direction in (INGRESS, EGRESS):
             self._regroup(direction, address)
 
@@ -200,7 +211,7 @@ class Compiler:
             # only if the selection needs other groups than before.
             versions = [
                 (version, step)
-                for version, step in ((old, -1), (policy, 1))
+                for version, step in ((old, REMOVE), (policy, ADD))
                 if version is not None and direction in version.rules
             ]
             old_groupings = {
@@ -258,16 +269,13 @@ class Compiler:
         pod = self.pod(address)
         if pod is not None and pod.uid:
             new = self._memberships[direction, address] = self._join_all(direction, pod)
-            add_count(self._list_lengths, new.list_length, 1)
-            self.elements.count(new.elements, 1)
+            add_count(self._list_lengths, new.list_length, ADD)
+            self.elements.count(new.elements, ADD)
         if old is not None:
-            add_count(self._list_lengths, old.list_length, -1)
-            self.elements.count(old.elements, -1)
+            add_count(self._list_lengths, old.list_length, REMOVE)
+            self.elements.count(old.elements, REMOVE)
             for group in old.groups:
-                group.pod_count -= 1
-                if not group.pod_count:
-                    del group.selection.groups[group.port_name]
-                    self._count_group(group, -1)
+                self._leave(group)
 
     def _join_all(self, direction: str, pod: Endpoint) -> _Membership:
         """Add a pod to the groups of all selections that match it."""
@@ -295,9 +303,16 @@ class Compiler:
         """Count one more pod in a group, which is created for its first pod."""
         if (group := selection.groups.get(name)) is None:
             group = selection.groups[name] = _Group(next(self._ids), direction, selection, name)
-            self._count_group(group, 1)
+            self._count_group(group, ADD)
         group.pod_count += 1
         return group
+
+    def _leave(self, group: _Group) -> None:
+        """Count one pod less in a group, which is deleted with its last pod."""
+        group.pod_count -= 1
+        if not group.pod_count:
+            del group.selection.groups[group.port_name]
+            self._count_group(group, REMOVE)
 
     def _count_group(self, group: _Group, step: int) -> None:
         for policy in group.selection.policies.values():

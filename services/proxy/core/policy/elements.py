@@ -11,6 +11,14 @@ item to the next. Its position among the groups is the *cursor*.
 
 For a pod in the groups 3 and 7, the map has (pod IP, START) -> 3 and (pod IP, 3) -> 7. At each
 group, the kernel looks for a grant of (group, peer prefix, port prefix).
+
+An element's key is its fields in a row, each padded to 4 bytes. So the grant "group 7 admits
+10.244.1.0/24 to TCP port 80" is in the set `Shape("ingress", 24, 16)`, with this key:
+
+    07 00 00 00   0a f4 01 00   06 00 00 00   00 50 00 00
+    group         peer          protocol      port
+
+A *port prefix* is to ports what a CIDR is to addresses: 8080 to 8083 share their first 14 bits.
 """
 
 from collections.abc import Iterable, Iterator
@@ -23,17 +31,17 @@ from ..table import Backend, Front
 from .model import ADDRESS_BITS, PORT_BITS, Endpoint, NamedPort, Ports, Prefix, packed, prefixes
 
 # The names of the fixed sets and maps.
-NODES = "nodes"
+NODES = "nodes"  # the nodes' addresses, which may reach every pod
 SELF = "self"  # each pod's IP twice, to recognise a connection to itself
-FRONTS = "fronts"
-NEXT_ADDRESS = "next_backend_address"
-NEXT_PORT = "next_backend_port"
+FRONTS = "fronts"  # the frontends that have a list of backends
+NEXT_ADDRESS = "next_backend_address"  # (frontend, backend) -> the next backend's address
+NEXT_PORT = "next_backend_port"  # (frontend, backend) -> the next backend's port
 LARGE_FRONTS = "large_fronts"  # those with more than BACKENDS_MAX backends
 NAMED_PORTS = "named_ports"
 
 # The values of the cursor.
-ALLOWED = 0
-START = 1
+ALLOWED = 0  # the walk is over, and the connection may pass
+START = 1  # the walk is before the pod's first group
 EMPTY_GROUP = 2  # a group without grants, for a pod that is isolated and allows nothing
 FIRST_GROUP = 3
 
@@ -90,6 +98,7 @@ class Elements:
             if after:
                 self.counts[element] = after
             if before == 0 or after == 0:
+                # The element appears or disappears. A second such change cancels the first.
                 self._toggled ^= {element}
                 set_id, _, _ = element
                 if isinstance(set_id, Shape):
@@ -108,12 +117,12 @@ class Elements:
 def port_keys(ports: Ports) -> Iterator[PortKey]:
     """Yield the prefixes of a port range."""
     for value, length in prefixes(ports.first, ports.last, PORT_BITS):
-        yield length, _protocol(ports.protocol) + _port(value)
+        yield length, _protocol_field(ports.protocol) + _port_field(value)
 
 
 def port_key(protocol: str, number: int) -> PortKey:
     """Return the prefix of a single port."""
-    return PORT_BITS, _protocol(protocol) + _port(number)
+    return PORT_BITS, _protocol_field(protocol) + _port_field(number)
 
 
 def host(address: str) -> Prefix:
@@ -130,13 +139,16 @@ def grants(direction: str, group: int, peer: Prefix, ports: Iterable[PortKey]) -
 
 def groups_of(direction: str, address: str, groups: list[int]) -> Iterator[Element]:
     """Yield the linked list of a pod's groups. A pod without groups is not isolated."""
-    for current, successor in pairwise((START, *(groups or (ALLOWED,)))):
+    positions = (START, *groups) if groups else (START, ALLOWED)
+    for current, successor in pairwise(positions):
         yield direction, packed(address) + cursor(current), cursor(successor)
 
 
 def named_port(address: str, group: int, port: NamedPort) -> Element:
     """Return the element that applies a group's grants to one port of a pod."""
-    key = packed(address) + cursor(group) + _protocol(port.protocol) + _port(port.number)
+    key = (
+        packed(address) + cursor(group) + _protocol_field(port.protocol) + _port_field(port.number)
+    )
     return NAMED_PORTS, key, b""
 
 
@@ -149,7 +161,7 @@ def pod_elements(pod: Endpoint) -> Iterator[Element]:
 
 def backends_of(front: Front, backends: tuple[Backend, ...]) -> Iterator[Element]:
     """Yield the linked list of a frontend's backends, which must be distinct."""
-    key = packed(front.address) + _protocol(front.protocol) + _port(front.port)
+    key = packed(front.address) + _protocol_field(front.protocol) + _port_field(front.port)
     if len(backends) > BACKENDS_MAX:
         yield LARGE_FRONTS, key, b""
         return
@@ -158,7 +170,7 @@ def backends_of(front: Front, backends: tuple[Backend, ...]) -> Iterator[Element
     previous = bytes(8)  # the list starts at address 0, port 0
     for backend in backends:
         address = packed(backend.address)
-        port = _port(backend.port)
+        port = _port_field(backend.port)
         yield NEXT_ADDRESS, key + previous, address
         yield NEXT_PORT, key + previous, port
         previous = address + port
@@ -169,9 +181,9 @@ def cursor(value: int) -> bytes:
     return value.to_bytes(4, "little")
 
 
-def _protocol(name: str) -> bytes:
+def _protocol_field(name: str) -> bytes:
     return bytes((PROTOCOL_NUMBERS[name], 0, 0, 0))
 
 
-def _port(number: int) -> bytes:
+def _port_field(number: int) -> bytes:
     return number.to_bytes(2) + bytes(2)

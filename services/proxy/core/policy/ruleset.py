@@ -81,27 +81,36 @@ ELEMENTS_PER_MESSAGE: Final = 1_000
 """A message's elements form one netlink attribute, whose length field has 16 bits."""
 
 # The IDs of nft's data types, which `nft list ruleset` uses to print the elements.
-_ADDRESS: Final = 7
-_PROTOCOL: Final = 12
-_PORT: Final = 13
-_MARK: Final = 19
-_CURSOR: Final = 23
+_ADDRESS_TYPE: Final = 7
+_PROTOCOL_TYPE: Final = 12
+_PORT_TYPE: Final = 13
+_MARK_TYPE: Final = 19
+_CURSOR_TYPE: Final = 23
 _TYPE_BITS: Final = 6
 """The type of a key with several fields packs their IDs, with this many bits for each."""
-_FRONT: Final = (_ADDRESS, _PROTOCOL, _PORT)
-_SETS: Final[Mapping[str, tuple[tuple[int, ...], int | None]]] = {
-    NODES: ((_ADDRESS,), None),
-    PODS: ((_ADDRESS, _MARK), None),
-    SELF: ((_ADDRESS, _ADDRESS), None),
-    FRONTS: (_FRONT, None),
-    LARGE_FRONTS: (_FRONT, None),
-    NAMED_PORTS: ((_ADDRESS, _CURSOR, _PROTOCOL, _PORT), None),
-    NEXT_ADDRESS: ((*_FRONT, _ADDRESS, _MARK), _ADDRESS),
-    NEXT_PORT: ((*_FRONT, _ADDRESS, _MARK), _MARK),
-    EGRESS: ((_ADDRESS, _CURSOR), _CURSOR),
-    INGRESS: ((_ADDRESS, _CURSOR), _CURSOR),
+_FRONT_TYPES: Final = (_ADDRESS_TYPE, _PROTOCOL_TYPE, _PORT_TYPE)
+
+
+class _SetType(NamedTuple):
+    """The data types of a set: those of its key's fields, and that of its value if it is a map."""
+
+    key: tuple[int, ...]
+    value: int | None = None
+
+
+_SETS: Final[Mapping[str, _SetType]] = {
+    NODES: _SetType(key=(_ADDRESS_TYPE,)),
+    PODS: _SetType(key=(_ADDRESS_TYPE, _MARK_TYPE)),
+    SELF: _SetType(key=(_ADDRESS_TYPE, _ADDRESS_TYPE)),
+    FRONTS: _SetType(key=_FRONT_TYPES),
+    LARGE_FRONTS: _SetType(key=_FRONT_TYPES),
+    NAMED_PORTS: _SetType(key=(_ADDRESS_TYPE, _CURSOR_TYPE, _PROTOCOL_TYPE, _PORT_TYPE)),
+    NEXT_ADDRESS: _SetType(key=(*_FRONT_TYPES, _ADDRESS_TYPE, _MARK_TYPE), value=_ADDRESS_TYPE),
+    NEXT_PORT: _SetType(key=(*_FRONT_TYPES, _ADDRESS_TYPE, _MARK_TYPE), value=_MARK_TYPE),
+    EGRESS: _SetType(key=(_ADDRESS_TYPE, _CURSOR_TYPE), value=_CURSOR_TYPE),
+    INGRESS: _SetType(key=(_ADDRESS_TYPE, _CURSOR_TYPE), value=_CURSOR_TYPE),
 }
-"""For each fixed set, the types of its key's fields, and of its value if it is a map."""
+"""The sets and maps that exist whatever the policies are."""
 
 
 class _Field(NamedTuple):
@@ -149,11 +158,11 @@ _DESTINATION = _Field("payload", 1)
 _DESTINATION_PORT = _Field("payload", 2)
 _L4PROTO = _Field("meta", nft.META_L4PROTO)
 # The three borrowed fields: the cursor's position, and the backend that is being checked.
-_POSITION = _Field("meta", nft.META_PRIORITY)
+_CURSOR = _Field("meta", nft.META_PRIORITY)
 _BACKEND = _Field("meta", META_MARK)
 _BACKEND_PORT = _Field("ct", CT_MARK)
-_IS_ALLOWED: Final = _POSITION.load() + nft.compare(cursor(ALLOWED))
-_IS_DENIED: Final = _POSITION.load() + nft.compare(cursor(ALLOWED), nft.NOT_EQUAL)
+_IS_ALLOWED: Final = _CURSOR.load() + nft.compare(cursor(ALLOWED))
+_IS_DENIED: Final = _CURSOR.load() + nft.compare(cursor(ALLOWED), nft.NOT_EQUAL)
 
 
 def creation(
@@ -205,11 +214,17 @@ def _hooks(table: str, pods: IPv4Network, bridge: str) -> Iterator[nft.Message]:
 
 def _definitions(table: str, pods: IPv4Network, layout: Layout) -> Iterator[nft.Message]:
     """Yield the sets and chains; sets that exist are kept, and chains are rewritten."""
+    yield from _set_definitions(table, layout)
+    yield from _chain_definitions(table, pods, layout)
+
+
+def _set_definitions(table: str, layout: Layout) -> Iterator[nft.Message]:
+    """Yield the messages that create the fixed sets, and a set of grants for each shape."""
     sets = dict(_SETS)
     for shape in sorted(layout.shapes):
         has_port_in_key = shape.port_bits >= 0
-        ports = (_PROTOCOL, _PORT) if has_port_in_key else ()
-        sets[_set_name(shape)] = ((_CURSOR, _ADDRESS, *ports), None)
+        ports = (_PROTOCOL_TYPE, _PORT_TYPE) if has_port_in_key else ()
+        sets[_set_name(shape)] = _SetType(key=(_CURSOR_TYPE, _ADDRESS_TYPE, *ports))
     for set_id, (name, (field_types, value_type)) in enumerate(sets.items()):
         key_type = 0
         for field_type in field_types:
@@ -226,6 +241,10 @@ def _definitions(table: str, pods: IPv4Network, layout: Layout) -> Iterator[nft.
             definition[nfta.SET_DATA_TYPE] = value_type
             definition[nfta.SET_DATA_LEN] = FIELD_BYTES
         yield NEW_SET, nft.CREATE, definition
+
+
+def _chain_definitions(table: str, pods: IPv4Network, layout: Layout) -> Iterator[nft.Message]:
+    """Yield the messages that create the chains and replace their rules."""
     chains = _chains(pods, layout)
     for name in chains:  # all are created and emptied first, as their rules jump to each other
         yield nft.NEW_CHAIN, nft.CREATE, {nfta.CHAIN_TABLE: table, nfta.CHAIN_NAME: name}
@@ -268,13 +287,22 @@ def _chains(pods: IPv4Network, layout: Layout) -> dict[str, list[bytes]]:
         ],
         # Accept the packet if the client may reach the current backend.
         "backend": [
-            _is_in_set(SELF, _SOURCE, _BACKEND) + _POSITION.set(ALLOWED) + clear_backend + accept,
+            _is_in_set(SELF, _SOURCE, _BACKEND) + _CURSOR.set(ALLOWED) + clear_backend + accept,
             nft.verdict(JUMP, "backend_egress"),
             _IS_ALLOWED + nft.verdict(JUMP, "backend_ingress"),
             _IS_ALLOWED + clear_backend + accept,
         ],
     }
-    # Each direction is checked in two variants: for the packet's destination, and for a backend.
+    return chains | _policy_chains(pods, layout)
+
+
+def _policy_chains(pods: IPv4Network, layout: Layout) -> dict[str, list[bytes]]:
+    """Return the chains that check one direction, such as `direct_egress` and `backend_ingress`.
+
+    In the `direct` chains the server is the packet's destination. In the `backend` chains it is the
+    backend that is being checked.
+    """
+    chains: dict[str, list[bytes]] = {}
     for kind, server, port in (
         ("direct", _DESTINATION, _DESTINATION_PORT),
         ("backend", _BACKEND, _BACKEND_PORT),
@@ -295,39 +323,47 @@ def _walk_groups(
     """Return a chain that leaves the cursor at ALLOWED if `pod` allows the connection.
 
     It calls the chain `grants` for each of the pod's groups, of which there are at most `steps`.
+    In Python, the loop would be:
+
+        cursor = START
+        for _ in range(steps):
+            if (pod, cursor) in next_group:
+                cursor = next_group[pod, cursor]
+                if cursor != ALLOWED:
+                    grants()  # sets the cursor to ALLOWED on a match
+            if cursor == ALLOWED:
+                return
     """
     return_verdict = nft.verdict(RETURN)
     network = pod.prefix(pods.prefixlen, ADDRESS_BITS)
     step = (
-        _load_key(pod, _POSITION)
-        + _map_into(direction, _POSITION)
+        _load_key(pod, _CURSOR)
+        + _map_into(direction, _CURSOR)
         + _IS_DENIED
         + nft.verdict(JUMP, grants)
     )
     return [
         # Addresses outside the pod network, and those of nodes, have no policies.
-        _POSITION.set(ALLOWED),
+        _CURSOR.set(ALLOWED),
         network.load() + nft.compare(pods.network_address.packed, nft.NOT_EQUAL) + return_verdict,
         _is_in_set(NODES, pod) + return_verdict,
-        _POSITION.set(START),
+        _CURSOR.set(START),
         *[step, _IS_ALLOWED + return_verdict] * steps,
     ]
 
 
 def _grant_rule(shape: Shape, pod: _Field, peer: _Field, port: _Field) -> bytes:
     """Return the rule that sets the cursor to ALLOWED if the set of this shape has a match."""
-    fields = [_POSITION, peer.prefix(shape.address_bits, ADDRESS_BITS)]
+    fields = [_CURSOR, peer.prefix(shape.address_bits, ADDRESS_BITS)]
     if shape.port_bits >= 0:
         fields += [_L4PROTO, port.prefix(shape.port_bits, PORT_BITS)]
     named_port_match = (
-        _is_in_set(NAMED_PORTS, pod, _POSITION, _L4PROTO, port)
-        if shape.port_bits == BY_NAME
-        else b""
+        _is_in_set(NAMED_PORTS, pod, _CURSOR, _L4PROTO, port) if shape.port_bits == BY_NAME else b""
     )
     return (
         named_port_match
         + _is_in_set(_set_name(shape), *fields)
-        + _POSITION.set(ALLOWED)
+        + _CURSOR.set(ALLOWED)
         + nft.verdict(RETURN)
     )
 

@@ -128,11 +128,16 @@ def combine(
     return list(served.values()), host_by_alias
 
 
-def _update_hosts(
-    hosts: dict[str, "Host"], ingresses: list[Compiled], report: Report
-) -> list["Host"]:
-    """Bring `hosts` up to date; return them in the order in which the Ingresses name them."""
-    locations = ingress_locations.by_host([ingress.nginx_view for ingress in ingresses])
+class _HostInputs(NamedTuple):
+    """What the Ingresses contribute, sorted by host name."""
+
+    ingresses_by_host: dict[str, list[Compiled]]
+    entries_by_host_and_owner: dict[tuple[str, str], list[Entry]]
+    orphan_canaries: list[Compiled]
+    """The canaries that name a host which no main Ingress has."""
+
+
+def _group_by_host(ingresses: list[Compiled], locations: dict[str, list[Location]]) -> _HostInputs:
     ingresses_by_host: dict[str, list[Compiled]] = {}
     entries_by_host_and_owner: dict[tuple[str, str], list[Entry]] = {}
     orphan_canaries: list[Compiled] = []
@@ -141,19 +146,29 @@ def _update_hosts(
             entries_by_host_and_owner.setdefault((entry.host, ingress.owner), []).append(entry)
         names = [*ingress.hosts, *(entry.host for entry in ingress.entries)]
         if ingress.nginx_view.is_canary and any(name not in locations for name in ingress.hosts):
-            # No main Ingress has the host. ingress-nginx then applies the canary's annotations to
-            # the default host.
+            # ingress-nginx applies the annotations of such a canary to the default host.
             orphan_canaries.append(ingress)
             names.append(DEFAULT_HOST)
         for name in dict.fromkeys(names):
             ingresses_by_host.setdefault(name, []).append(ingress)
+    return _HostInputs(ingresses_by_host, entries_by_host_and_owner, orphan_canaries)
 
+
+def _update_hosts(
+    hosts: dict[str, "Host"], ingresses: list[Compiled], report: Report
+) -> list["Host"]:
+    """Bring `hosts` up to date; return them in the order in which the Ingresses name them."""
+    locations = ingress_locations.by_host([ingress.nginx_view for ingress in ingresses])
+    ingresses_by_host, entries_by_host_and_owner, orphan_canaries = _group_by_host(
+        ingresses, locations
+    )
     for name in hosts.keys() - ingresses_by_host.keys():
         del hosts[name]
     protector_by_namespace = {
         ingress.age.namespace: ingress.owner for ingress in ingresses if ingress.is_protected
     }
-    # The default host depends on all others, so it is built last, and every time.
+    # The default host depends on all others, so it is built every time, and last: in reverse order,
+    # its empty name comes at the end.
     for name in sorted(ingresses_by_host, reverse=True):
         is_default = name == DEFAULT_HOST
         inputs = ingresses_by_host[name], locations.get(name, [])
@@ -247,12 +262,12 @@ class Host:
         self._oldest_owner = mains[0].owner if mains else ""
 
         # The Ingresses whose annotations apply to the whole host.
-        self._annotating = [*naming_ingresses, *orphan_canaries]
+        self._host_wide_ingresses = [*naming_ingresses, *orphan_canaries]
         self._closed_by = next(
-            (ingress for ingress in self._annotating if ingress.closes_hosts), None
+            (ingress for ingress in self._host_wide_ingresses if ingress.closes_hosts), None
         )
         self._tls_backends_closed_by = next(
-            (ingress for ingress in self._annotating if ingress.closes_tls_backends), None
+            (ingress for ingress in self._host_wide_ingresses if ingress.closes_tls_backends), None
         )
         self.protector = next(self._protectors(mains), "")
         """An Ingress that restricts access to the host, or "" if the host is not protected."""
@@ -324,7 +339,7 @@ class Host:
     def finish(self) -> None:
         """Set `served` and `aliases`. The oldest Ingress with a server-alias decides the latter."""
         self.served = self._build_virtual_hosts()
-        with_aliases = [ingress for ingress in self._annotating if ingress.aliases]
+        with_aliases = [ingress for ingress in self._host_wide_ingresses if ingress.aliases]
         if not with_aliases:
             return
         oldest, *others = with_aliases

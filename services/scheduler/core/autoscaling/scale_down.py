@@ -14,7 +14,7 @@ delays a removal.
 
 A `Drain` is the prediction for one node. Its `moving` pods are evicted one by one. Its `last` pods
 are evicted together, because their replacements fit only once the node is gone. Its `receivers` are
-the nodes that get those pods. `up` is the scale-up plan, which says what the pending pods need.
+the nodes that get those pods. The `scale_up` plan says what the pending pods need.
 """
 
 import zlib
@@ -23,7 +23,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import field
 from datetime import datetime, timedelta
 from functools import cache, partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from pybernetes.api.core_v1 import Node, PersistentVolume, Pod, Taint
 from pybernetes.api.policy_v1 import PodDisruptionBudget
@@ -79,9 +79,18 @@ class ScaleDown:
     remove: list[Node] = field(default_factory=list)
 
 
+class _Candidate(NamedTuple):
+    """A node that may go if its pods fit elsewhere. They are tried in their sort order."""
+
+    removal_rank: int
+    unneeded_since: datetime
+    utilization: float
+    name: str
+
+
 def plan(
     simulation: Simulation,
-    up: ScaleUp,
+    scale_up: ScaleUp,
     groups: Sequence[NodeGroup],
     daemon_pods: DaemonPods,
     pdbs: PdbIndex,
@@ -92,30 +101,35 @@ def plan(
 ) -> ScaleDown:
     """Return the next steps. Empty nodes go together; others are drained one at a time.
 
-    `up` was planned in the same simulation. `since` comes from the previous result, and the caller
-    renews a node's entry when it has evicted a pod. Raises PluginError.
+    `scale_up` was planned in the same simulation. `since` comes from the previous result, and the
+    caller renews a node's entry when it has evicted a pod. Raises PluginError.
     """
     cluster = simulation.cluster
     result = ScaleDown()
     volumes = dict(_local_volumes(cluster.volumes.volumes.values()))
-    workloads_checksum = cache(partial(_checksum, cluster, up, pdbs))
+    workloads_checksum = cache(partial(_checksum, cluster, scale_up, pdbs))
     nodes: dict[str, Node] = {}
-    # They sort by rank, then those unneeded for longest, then the least used, then by name.
-    candidates: list[tuple[int, datetime, float, str]] = []
+    candidates: list[_Candidate] = []
     for group, number, info, node in _existing_members(cluster, groups):
         name = info.name
         nodes[name] = node
         if number <= group.minimum:
             result.statuses[name] = f"it is part of its group's minimum of {group.minimum}"
-        elif name in up.awaited:
+        elif name in scale_up.awaited:
             result.statuses[name] = "it is starting, or pending pods need it"
         elif reason := _reason_to_stay(info, node, volumes, pdbs, policy, workloads_checksum):
             result.statuses[name] = reason
         else:
             rank = _removal_rank(info, node)
-            candidates.append((rank, since.get(name, now), _utilization(info), name))
-    order = [name for *_, name in sorted(candidates)]
-    rival_of = partial(competing_pod, simulation, up, groups, daemon_pods) if up.stuck else None
+            candidates.append(_Candidate(rank, since.get(name, now), _utilization(info), name))
+
+    # Simulate the candidates' drains, and take the next step for each node that can go.
+    order = [candidate.name for candidate in sorted(candidates)]
+    rival_of = (
+        partial(competing_pod, simulation, scale_up, groups, daemon_pods)
+        if scale_up.stuck
+        else None
+    )
     is_draining = False
     for name, pods, drain in _find_unneeded(simulation, order, pdbs, rival_of, result.statuses):
         node = nodes[name]
@@ -123,16 +137,12 @@ def plan(
         is_due = (now - start).total_seconds() >= policy.delay_s
         must_wait = is_draining and bool(drain.receivers)  # pods move off one node at a time
         if taint := drain_taint(node):
-            if any(_is_ending(pod, now) and _is_replaced_later(pod) for pod in pods):
-                start = now  # waiting for a pod to end is not a stall
-            elif now - start > STALL_MAX and (left := _evictable_pods(pods)):
-                limit = f"{STALL_MAX.total_seconds():.0f} s"
-                result.statuses[name] = f"pod {_title(left[0])} could not be evicted within {limit}"
+            progress_at = _continue_drain(
+                node, taint, pods, drain, scale_up, pdbs, result, progress_at=start, now=now
+            )
+            if progress_at is None:
                 continue  # given up: without an entry in `since`, it is untainted below
-            elif drain.moving or drain.last:
-                result.evict += _next_evictions(drain, taint, up, pdbs)
-            else:
-                _finish_drain(node, taint, pods, now, result)
+            start = progress_at
             result.statuses[name] = DRAINING
             is_draining = True
         elif is_due and not must_wait:
@@ -141,13 +151,48 @@ def plan(
             is_draining = True
             start = now
         else:
-            delay = durations.format(round(policy.delay_s * 1e9))
-            result.statuses[name] = f"it is unneeded, and is removed once that has lasted {delay}"
+            result.statuses[name] = _unneeded_status(policy)
         result.since[name] = start
+
     kept = (node for name, node in nodes.items() if name not in result.since)
     result.untaint = [node for node in kept if drain_taint(node)]
     result.workloads = workloads_checksum() if result.untaint else ""
     return result
+
+
+def _unneeded_status(policy: Policy) -> str:
+    delay = durations.format(round(policy.delay_s * 1e9))
+    return f"it is unneeded, and is removed once that has lasted {delay}"
+
+
+def _continue_drain(
+    node: Node,
+    taint: Taint,
+    pods: Sequence[Pod],
+    drain: Drain,
+    scale_up: ScaleUp,
+    pdbs: PdbIndex,
+    result: ScaleDown,
+    *,
+    progress_at: datetime,
+    now: datetime,
+) -> datetime | None:
+    """Add a draining node's next step to `result`.
+
+    Returns when the drain last made progress, or None if it has stalled and is given up.
+    """
+    if any(_is_ending(pod, now) and _is_replaced_later(pod) for pod in pods):
+        return now  # waiting for a pod to end is not a stall
+    if now - progress_at > STALL_MAX and (left := _evictable_pods(pods)):
+        limit = f"{STALL_MAX.total_seconds():.0f} s"
+        status = f"pod {_title(left[0])} could not be evicted within {limit}"
+        result.statuses[node.metadata.name] = status
+        return None
+    if drain.moving or drain.last:
+        result.evict += _next_evictions(drain, taint, scale_up, pdbs)
+    else:
+        _finish_drain(node, taint, pods, now, result)
+    return progress_at
 
 
 def _existing_members(
@@ -194,10 +239,8 @@ def _reason_to_stay(
             return f"pod {title} has no controller that would replace it"
         if tolerates(pod.pod.spec.tolerations, TAINT):
             return f"pod {title} tolerates the taint {TAINT.key}, so it could return"
-        if (
-            taint
-            and _seconds_since_taint(taint, pod.pod.metadata.creation_timestamp) >= TAINT_MIN_S
-        ):
+        created_at = pod.pod.metadata.creation_timestamp
+        if taint and _seconds_since_taint(taint, created_at) >= TAINT_MIN_S:
             return f"pod {title} was put on it during the drain"
         if taint:
             continue  # the drain itself uses up the PDBs
@@ -260,7 +303,7 @@ def _find_unneeded(
         else:
             receivers |= drain.receivers
             yield name, pods, drain
-            continue
+            continue  # its drain stays in the simulation, for the nodes that follow
         simulation.undo(mark)
 
 
@@ -270,12 +313,14 @@ def _is_replaced_later(pod: Pod) -> bool:
     return owner is not None and owner.kind != "ReplicaSet" and not is_daemon(pod)
 
 
-def _next_evictions(drain: Drain, taint: Taint, up: ScaleUp, pdbs: PdbIndex) -> list[Pod]:
+def _next_evictions(drain: Drain, taint: Taint, scale_up: ScaleUp, pdbs: PdbIndex) -> list[Pod]:
     """Return the pods to evict now: the next moving one, or else all of the last ones."""
     if not drain.moving:
         return [] if pdbs.violating(drain.last, Counter()) else [info.pod for info in drain.last]
     # A pending pod that is younger than the taint may replace the previously evicted one.
-    if any(_seconds_since_taint(taint, pod.metadata.creation_timestamp) >= 0 for pod in up.placed):
+    if any(
+        _seconds_since_taint(taint, pod.metadata.creation_timestamp) >= 0 for pod in scale_up.placed
+    ):
         return []
     return [drain.moving[0].pod]
 
@@ -309,7 +354,7 @@ def _evictable_pods(pods: Iterable[Pod]) -> list[Pod]:
     ]
 
 
-def _checksum(cluster: Cluster, up: ScaleUp, pdbs: PdbIndex) -> str:
+def _checksum(cluster: Cluster, scale_up: ScaleUp, pdbs: PdbIndex) -> str:
     """Return a checksum of the PDBs, and of the number of pods of each controller."""
     pods = [
         pod
@@ -317,7 +362,7 @@ def _checksum(cluster: Cluster, up: ScaleUp, pdbs: PdbIndex) -> str:
         for pod in (info.pod for info in node.pods.values())
         if _is_replaced_later(pod) or not (is_daemon(pod) or pod.metadata.deletion_timestamp)
     ]
-    pods += (pod for pod, _ in up.refused)
+    pods += (pod for pod, _ in scale_up.refused)
     counts = Counter(map(owner_uid, pods))
     counts.update({key: pdb.metadata.generation for key, pdb in pdbs.items()})
     return f"{zlib.crc32(repr(sorted(counts.items())).encode()):08x}"

@@ -10,6 +10,7 @@ Apart from the sampling in step 2, the result equals that of `schedule`, which w
 
 `FilterResults` holds a "code" for each row: 0 while the node is feasible, otherwise the index of
 its rejection in the list `reasons`. That list only grows, so a later filter has higher codes.
+For example, with the codes [0, 2, 1, 0], rows 0 and 3 are feasible, and row 1 has `reasons[2]`.
 
 Source: kube-scheduler schedule_one.go.
 """
@@ -44,7 +45,7 @@ class _PerNodeFilter:
     """A filter that must be called for each node."""
 
     plugin: Filter
-    after: int
+    last_earlier_code: int
     """The last rejection code before this filter; later plugins' rejections have higher codes."""
 
 
@@ -73,29 +74,39 @@ class Columns:
         for prefilter in profile.prefilters:
             if rejection := prefilter.prefilter(pod):
                 return Unschedulable(SameForAll(table.names, rejection), is_for_all=True)
+
+        # Step 1: filter all rows at once.
         filtered = FilterResults(len(table))
         if named := named_nodes(pod, profile):
             filtered.reject(table.other_than(named), NOT_NAMED)
-        per_node = self._filter_vectorised(pod, profile.filters, filtered)
-        vectorised_count = len(filtered.reasons)
+        per_node_filters = self._filter_vectorised(pod, profile.filters, filtered)
+        vectorised_codes_end = len(filtered.reasons)
         self._filter_nominated(pod, profile, nominations, filtered)
         rows = filtered.feasible
+
+        # Step 2: filter node by node, beginning with the node that the pod is nominated for.
         nominated_row = table.row(nominated_node)
         fits_nominated_node = nominated_row in rows and not _first_rejection(
-            pod, table.nodes[nominated_row], per_node
+            pod, table.nodes[nominated_row], per_node_filters
         )
         if fits_nominated_node:
             rows = np.array([nominated_row])
-        elif per_node or any(self._form(plugin) is None for plugin, _ in profile.scores):
+        elif per_node_filters or any(self._form(plugin) is None for plugin, _ in profile.scores):
             rows = self._candidate_order(pod, profile, rows, rng)
-            rows = self._filter_per_node(pod, rows, per_node, filtered, FEASIBLE_NODES_MIN)
+            rows = self._filter_per_node(pod, rows, per_node_filters, filtered, FEASIBLE_NODES_MIN)
         if not len(rows):
-            self._fix_reason_order(pod, per_node, filtered, vectorised_count)
+            self._fix_reason_order(pod, per_node_filters, filtered, vectorised_codes_end)
             unschedulable = Unschedulable(Rejections(table.names, filtered))
             # The cache's key covers only the inputs of plugins that have a form.
-            if not per_node and not nominated_node and all(map(self._form, profile.prefilters)):
+            if (
+                not per_node_filters
+                and not nominated_node
+                and all(map(self._form, profile.prefilters))
+            ):
                 self._cache.put(pod, profile, unschedulable)
             return unschedulable
+
+        # Step 3: score.
         totals = self._totals(pod, profile, rows)
         best = np.flatnonzero(totals == totals.max())
         best_row = rows[best[rng.randrange(len(best))]]
@@ -111,12 +122,12 @@ class Columns:
         self.table.refresh()
         filtered = FilterResults(len(self.table))
         per_node = self._filter_vectorised(pod, profile.filters, filtered)
-        vectorised_count = len(filtered.reasons)
+        vectorised_codes_end = len(filtered.reasons)
         self._filter_nominated(pod, profile, nominations, filtered)
         rows = filtered.feasible
         if per_node:
             rows = self._filter_per_node(pod, rows, per_node, filtered, len(rows))
-            self._fix_reason_order(pod, per_node, filtered, vectorised_count)
+            self._fix_reason_order(pod, per_node, filtered, vectorised_codes_end)
         by_plugin = self._scores(pod, profile, rows) if len(rows) else ()
         scores = [np.broadcast_to(plugin_scores, len(rows)).tolist() for plugin_scores in by_plugin]
         return filtered.by_name(self.table.names), [self.table.names[row] for row in rows], scores
@@ -134,7 +145,7 @@ class Columns:
                 # Such a plugin may add reasons for the nodes that its own form has rejected.
                 is_rechecked = getattr(form, "is_rechecked_per_node", False)
                 last_code = last_code_before if is_rechecked else len(filtered.reasons) - 1
-                per_node.append(_PerNodeFilter(plugin, after=last_code))
+                per_node.append(_PerNodeFilter(plugin, last_earlier_code=last_code))
         return per_node
 
     def _filter_nominated(
@@ -148,6 +159,8 @@ class Columns:
         def check(pod: PodInfo, node: NodeInfo) -> Rejection | None:
             return nominations.rejection(pod, node, profile)
 
+        # First reject, all at once, the nodes that lack resources. Then run the filters on each
+        # remaining node that has nominated pods.
         reserved = reserved_amounts(pod, self.table, nominations)
         for plugin in profile.filters:
             form = self._form(plugin)
@@ -203,15 +216,18 @@ class Columns:
         pod: PodInfo,
         per_node: Sequence[_PerNodeFilter],
         filtered: FilterResults,
-        vectorised_count: int,
+        vectorised_codes_end: int,
     ) -> None:
         """Give each rejected node the reason of the first filter in the profile that rejects it.
 
-        The per-node filters ran last, so each is run here on the nodes that a vectorised filter
-        after it has rejected. The codes below `vectorised_count` are those of vectorised filters.
+        Suppose that the profile has a per-node filter A and then a vectorised filter B. B ran
+        first, so A never saw the nodes that B rejected. A is run on them here, and its reason
+        replaces B's. The codes below `vectorised_codes_end` are those of vectorised filters.
         """
         for entry in per_node:
-            later = (filtered.codes > entry.after) & (filtered.codes < vectorised_count)
+            later = (filtered.codes > entry.last_earlier_code) & (
+                filtered.codes < vectorised_codes_end
+            )
             for row in np.flatnonzero(later).tolist():
                 if rejection := entry.plugin.filter(pod, self.table.nodes[row]):
                     filtered.reject_one(row, rejection)

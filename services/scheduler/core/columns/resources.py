@@ -3,6 +3,9 @@
 Each array has one entry per row of the node `Table`. The arithmetic is that of the two plugins in
 `plugins/`, which are easier to read. The table caches scores by the pod's requests, so the next
 such pod recomputes only the nodes that have changed.
+
+A *form* is a plugin's version for all nodes at once; `decide.py` calls its `reject` and `scores`.
+`Ints`, `Floats` and `Flags` are arrays, and `rows` holds the row numbers of the nodes to score.
 """
 
 from collections.abc import Callable, Sequence
@@ -58,8 +61,9 @@ class FitForm:
         Nodes that lack the same resources share one rejection, which `check` computes for one of
         them.
         """
-        # Each node gets a mask with a bit for each resource that it lacks. Bit 0 is set if a
-        # request exceeds even its allocatable amount.
+        # Each node gets a mask with a bit for each resource that it lacks. For a pod that requests
+        # CPU and then memory, bit 1 is the pod count, bit 2 CPU and bit 3 memory. Bit 0 is set if a
+        # request exceeds even the allocatable amount.
         insufficient = np.zeros(len(table), np.int64)
         is_any_short = False
         for bit, (name, amount) in enumerate({PODS: 1, **pod.requests}.items(), 1):
@@ -72,30 +76,23 @@ class FitForm:
                     is_any_short = True
                     insufficient |= short.astype(np.int64) << min(bit, _LAST_BIT)
                     insufficient |= short & (amount > allocatable)
-        if not is_any_short:
-            return
-        insufficient[filtered.codes > 0] = 0  # an earlier plugin has rejected these nodes
-        if insufficient.any():
-            # Group the nodes by mask. For [0, 4, 8, 4], `masks` is [0, 4, 8], `first_rows` is
-            # [0, 1, 2], and `codes`, each node's index in `masks`, is [0, 1, 2, 1].
-            masks, first_rows, codes = np.unique(
-                insufficient, return_index=True, return_inverse=True
-            )
-            reasons = [check(pod, table.nodes[row]) for row in first_rows[masks > 0].tolist()]
-            offset = 1 if masks[0] > 0 else 0  # code 0 is only for nodes that lack nothing
-            filtered.reject_each(codes + offset, [None, *reasons])
+        if is_any_short:
+            _reject_by_mask(insufficient, pod, table, filtered, check)
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
         """Return the weighted average of the resources' scores."""
         scored = scored_requests(pod)
         requested = tuple(scored.get(resource.name, 0) for resource in self._strategy.resources)
-        vectorised = partial(self._scores, requested, table)
+        vectorised = partial(self._compute_scores, requested, table)
         score_node = partial(self._plugin.score, pod)
         if any(scored.get(name) and table.is_backed_by_dra(name) for name in self._extended):
             return table.compute_per_node(score_node, rows)
         return table.vectorised_column((self, requested), vectorised, score_node)[rows]
 
-    def _scores(self, amounts: Sequence[int], table: Table, rows: Ints) -> Ints:
+    def _compute_scores(self, amounts: Sequence[int], table: Table, rows: Ints) -> Ints:
+        """Compute the scores of `rows` for a pod that requests `amounts` of the scored
+        resources.
+        """
         total = np.zeros(len(rows), np.int64)
         weights = np.zeros(len(rows), np.int64)
         for resource, requested in zip(self._strategy.resources, amounts, strict=True):
@@ -103,17 +100,17 @@ class FitForm:
                 continue
             allocatable = table.allocatable(resource.name)[rows]
             weight = np.where(allocatable > 0, resource.weight, 0)
-            allocatable = np.maximum(allocatable, 1)
-            score = self._resource_score(
-                np.minimum(table.counted(resource.name)[rows] + requested, allocatable), allocatable
-            )
+            allocatable = np.maximum(
+                allocatable, 1
+            )  # avoids a division by 0, where the weight is 0
+            used = np.minimum(table.counted(resource.name)[rows] + requested, allocatable)
+            score = self._resource_score(used, allocatable)
             if self._score_by_percent is not None:
                 weight[score == 0] = 0
             total += score * weight
             weights += weight
-        if (
-            self._score_by_percent is not None
-        ):  # makes the division below round to the nearest integer
+        if self._score_by_percent is not None:
+            # This strategy rounds to the nearest integer: t / w + 1/2 is (2t + w) / 2w.
             total = 2 * total + weights
             weights = 2 * weights
         scores: Ints = total // np.maximum(weights, 1)
@@ -126,6 +123,25 @@ class FitForm:
             return rates
         amount: Ints = used if self._strategy.type == "MostAllocated" else allocatable - used
         return amount * SCORE_MAX // allocatable
+
+
+def _reject_by_mask(
+    insufficient: Ints,
+    pod: PodInfo,
+    table: Table,
+    filtered: FilterResults,
+    check: Callable[[PodInfo, NodeInfo], Rejection | None],
+) -> None:
+    """Reject each node whose mask is not 0, calling `check` once for each distinct mask."""
+    insufficient[filtered.codes > 0] = 0  # an earlier plugin has rejected these nodes
+    if not insufficient.any():
+        return
+    # Group the nodes by mask. For [0, 4, 8, 4], `masks` is [0, 4, 8], `first_rows` is [0, 1, 2],
+    # and `codes`, each node's index in `masks`, is [0, 1, 2, 1].
+    masks, first_rows, codes = np.unique(insufficient, return_index=True, return_inverse=True)
+    reasons = [check(pod, table.nodes[row]) for row in first_rows[masks > 0].tolist()]
+    offset = 1 if masks[0] > 0 else 0  # code 0 is only for nodes that lack nothing
+    filtered.reject_each(codes + offset, [None, *reasons])
 
 
 class BalancedForm:
@@ -141,13 +157,14 @@ class BalancedForm:
         requested = tuple(pod.requests.get(name, 0) for name in self._resources)
         if not any(requested):
             return 0
-        vectorised = partial(self._scores, requested, table)
+        vectorised = partial(self._compute_scores, requested, table)
         score_node = partial(self._plugin.score, pod)
         if any(pod.requests.get(name) and table.is_backed_by_dra(name) for name in self._extended):
             return table.compute_per_node(score_node, rows)
         return table.vectorised_column((self, requested), vectorised, score_node)[rows]
 
-    def _scores(self, amounts: Sequence[int], table: Table, rows: Ints) -> Ints:
+    def _compute_scores(self, amounts: Sequence[int], table: Table, rows: Ints) -> Ints:
+        """Compute the scores of `rows` from their utilization before and after adding the pod."""
         before = []
         after = []
         for name, requested in zip(self._resources, amounts, strict=True):
@@ -161,10 +178,12 @@ class BalancedForm:
             after.append((has_resource, np.minimum(1.0, (used + requested) / total)))
         if not self._plugin.scores_gain:
             return _balance(after)
+        # Score the change: 75 if the pod leaves the balance as it is, more if it improves it.
         return HALF + (HALF + _balance(after) - _balance(before)) // 2
 
 
 def _balance(shares: Sequence[tuple[Flags, Floats]]) -> Ints:
+    """Return each node's balance. With 20 % of its CPU and 60 % of its memory in use, it is 80."""
     return ((1 - _deviation(shares)) * SCORE_MAX).astype(np.int64)
 
 

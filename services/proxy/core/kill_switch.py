@@ -1,0 +1,92 @@
+"""Detects a *kill switch*: iptables rules that deny the host's own outgoing connections.
+
+VPN clients install one, so that nothing leaves except through their interface. This module follows
+a new connection through the chain OUTPUT, once for each interface that the rules name. It skips the
+rules for particular addresses or ports. `openings` then applies the result to pods.
+
+A *listing* is the output of `iptables -S`, line by line.
+"""
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
+
+ANY_INTERFACE: Final = "+"
+"""The pattern for all interfaces: in iptables, a final `+` is a wildcard."""
+
+_EXCEPTION: Final = (
+    r"(?:mark|connmark|owner|cgroup) ! \S+ \S+"
+    r"|(?:addrtype|iprange) ! --dst-\w+ \S+"
+    r"|set ! --match-set \S+ dst"
+)
+"""A negated match that exempts a few packets from a rule, such as those of the VPN itself."""
+_NEW_CONNECTIONS: Final = r"(?:conntrack|state) --(?:ct)?state \S*NEW\S*"
+_COMMENT: Final = r'comment --comment (?:"(?:\\.|[^"\\])*"|\S+)'
+_GENERAL: Final = re.compile(
+    r"-A (?P<chain>\S+)(?: ! -d \S+)?(?: (?P<negated>! )?-o (?P<interface>[\w.+-]+))?"
+    rf"(?: -m (?:{_EXCEPTION}|{_NEW_CONNECTIONS}|{_COMMENT}))*"
+    r" -(?P<jump>[jg]) (?P<target>\S+)"
+)
+"""Matches a *general* rule: one for all new connections through an interface, bar exceptions.
+
+An example is `-A OUTPUT ! -o wg0 -m mark ! --mark 0xca6c -j REJECT`.
+"""
+
+
+def denied_interfaces(listing: Sequence[str]) -> dict[str, bool]:
+    """Return, by interface, whether the host's connections are denied; empty if none are.
+
+    A name overrides the patterns before it, such as `tun+` and ANY_INTERFACE. For example, `-A
+    OUTPUT ! -o wg0 -j REJECT` yields `{"+": True, "wg0": False}`: all are denied, except wg0.
+    """
+    chains = _general_rules(listing)
+    policy = "DROP" if "-P OUTPUT DROP" in listing else "ACCEPT"
+    names = {rule["interface"] or ANY_INTERFACE for rules in chains.values() for rule in rules}
+    patterns_first = sorted(
+        names | {ANY_INTERFACE}, key=lambda name: (not name.endswith("+"), name)
+    )
+    denies = {
+        name: (_verdict(chains, "OUTPUT", name) or policy) != "ACCEPT"
+        for name in patterns_first
+        if name != "lo" and not name.startswith("pyb")
+    }
+
+    def differs_from_default(name: str) -> bool:
+        if name == ANY_INTERFACE:
+            return denies[name]
+        return any(_covers(pattern, name) and denies[pattern] != denies[name] for pattern in denies)
+
+    return {name: is_denied for name, is_denied in denies.items() if differs_from_default(name)}
+
+
+def is_denied_by_rule(listing: Iterable[str], interface: str) -> bool:
+    """Whether a rule, as opposed to OUTPUT's policy, denies connections through an interface."""
+    return _verdict(_general_rules(listing), "OUTPUT", interface) in ("DROP", "REJECT")
+
+
+def _general_rules(listing: Iterable[str]) -> dict[str, list[re.Match[str]]]:
+    """Return the rules that match `_GENERAL`, by chain."""
+    chains: dict[str, list[re.Match[str]]] = {}
+    for rule in filter(None, map(_GENERAL.match, listing)):
+        chains.setdefault(rule["chain"], []).append(rule)
+    return chains
+
+
+def _verdict(chains: Mapping[str, Sequence[re.Match[str]]], chain: str, interface: str) -> str:
+    """Return the target that ends a new connection's way through a chain; empty if it returns."""
+    for rule in chains.get(chain, ()):
+        is_covered = _covers(rule["interface"] or ANY_INTERFACE, interface)
+        applies = not is_covered if rule["negated"] else is_covered
+        if not applies:
+            continue
+        if (target := rule["target"]) in ("ACCEPT", "DROP", "REJECT"):
+            return target
+        verdict = _verdict(chains, target, interface)  # the kernel refuses loops
+        is_goto = rule["jump"] == "g"  # it does not come back to this chain
+        if verdict or target == "RETURN" or is_goto:
+            return verdict
+    return ""
+
+
+def _covers(pattern: str, interface: str) -> bool:
+    return interface.startswith(pattern[:-1]) if pattern.endswith("+") else interface == pattern
