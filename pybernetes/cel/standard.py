@@ -9,6 +9,12 @@ that of a call from its result and arguments, and `estimate` predicts it from th
 before anything runs. `TRAVERSAL` is the cost per character of a string, and `PATTERN` that per
 character of a regular expression.
 
+An argument's `size` is a range, `Size(least, most)`, and `size.times(factor)` is the worst-case
+cost, `most * factor`. An `Estimate` has a worst-case cost, and perhaps the size of the result.
+`traversal(text)` is the actual cost of reading a text once.
+
+`int64`, `uint64`, `duration` and `timestamp` build a value, and raise an error on overflow.
+
 Source: cel-go common/stdlib/standard.go.
 """
 
@@ -59,7 +65,7 @@ def _binary(
     cost: int | CostFunction = 1,
     estimate: Estimator | None = None,
 ) -> Overload:
-    """Return a binary operator whose operands have the same type."""
+    """Return a binary operator on two operands of type `kind`, which is also the default result."""
     return Overload(name, (kind, kind), result or kind, function, cost=cost, estimate=estimate)
 
 
@@ -77,7 +83,7 @@ def _remainder(left: int, right: int) -> int:
     return abs(left) % abs(right) * (-1 if left < 0 else 1)
 
 
-def _ratio(left: float, right: float) -> float:
+def _divide_doubles(left: float, right: float) -> float:
     """Divide doubles. Dividing by zero gives an infinity or NaN, where Python would raise."""
     if right:
         return left / right
@@ -124,7 +130,7 @@ _ARITHMETIC: Final = (
         ),
     ),
     _binary("_+_", INT, lambda a, b: int64(a + b)),
-    # Differs: lists are copied, so that long ones cost a little
+    # Differs from cel-go: concatenation copies the lists, so every 128 items cost one more unit.
     _binary(
         "_+_",
         _LIST,
@@ -150,7 +156,7 @@ _ARITHMETIC: Final = (
     _binary("_*_", DOUBLE, operator.mul),
     _binary("_*_", INT, lambda a, b: int64(a * b)),
     _binary("_*_", UINT, lambda a, b: uint64(a * b)),
-    _binary("_/_", DOUBLE, _ratio),
+    _binary("_/_", DOUBLE, _divide_doubles),
     _binary("_/_", INT, lambda a, b: int64(_quotient(a, b))),
     _binary("_/_", UINT, lambda a, b: uint64(_quotient(int(a), int(b)))),
     _binary("_%_", INT, _remainder),
@@ -162,22 +168,24 @@ _ARITHMETIC: Final = (
 
 
 def _comparisons(name: str, compare: Callable[[Any, Any], bool]) -> tuple[Overload, ...]:
-    def moments(left: Timestamp | Duration, right: Timestamp | Duration) -> bool:
+    """Return the overloads of an operator such as `<`. Numbers of different types may be mixed."""
+
+    def compare_times(left: Timestamp | Duration, right: Timestamp | Duration) -> bool:
         return compare(left.nanoseconds, right.nanoseconds)
 
-    def reals(left: float, right: float) -> bool:
+    def compare_floats(left: float, right: float) -> bool:
         return compare(float(left), float(right))
 
     integers = (INT, UINT)
     return (
         _binary(name, BOOL, compare, BOOL),
         *(Overload(name, (left, right), BOOL, compare) for left in integers for right in integers),
-        *(Overload(name, (left, DOUBLE), BOOL, reals) for left in (*integers, DOUBLE)),
-        *(Overload(name, (DOUBLE, right), BOOL, reals) for right in integers),
+        *(Overload(name, (left, DOUBLE), BOOL, compare_floats) for left in (*integers, DOUBLE)),
+        *(Overload(name, (DOUBLE, right), BOOL, compare_floats) for right in integers),
         _binary(name, STRING, compare, BOOL, cost=_compare_cost, estimate=_compare_estimate),
         _binary(name, BYTES, compare, BOOL, cost=_compare_cost, estimate=_compare_estimate),
-        _binary(name, TIMESTAMP, moments, BOOL),
-        _binary(name, DURATION, moments, BOOL),
+        _binary(name, TIMESTAMP, compare_times, result=BOOL),
+        _binary(name, DURATION, compare_times, result=BOOL),
     )
 
 
@@ -206,6 +214,10 @@ def _contains_cost(result: Any, left: str, right: str) -> int:
 
 
 def _contains_estimate(text: Any, part: Any) -> Estimate:
+    """Multiply the costs of reading both strings.
+
+    They are Sizes because `product` caps the result.
+    """
     text_cost = Size(0, text.size.times(TRAVERSAL))
     part_cost = Size(0, part.size.times(TRAVERSAL))
     return Estimate(text_cost.product(part_cost).most)
@@ -264,6 +276,10 @@ _STRINGS: Final = (
 
 
 def _timestamp_getters(name: str, part: Callable[[Any], int]) -> tuple[Overload, ...]:
+    """Return a getter such as `getHours`, without and with a time zone argument.
+
+    `local` converts the timestamp to a datetime in that zone, from which `part` takes the number.
+    """
     return (
         Overload(name, (TIMESTAMP,), INT, lambda timestamp: part(local(timestamp)), member=True),
         Overload(

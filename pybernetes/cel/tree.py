@@ -17,6 +17,7 @@ class Node:
 
     at: int
     type: CelType = ERROR
+    """The expression's type. ERROR is a placeholder until the checker has run."""
 
 
 @dataclass(slots=True, eq=False, kw_only=True)
@@ -53,6 +54,7 @@ class Call(Node):
     arguments: list[Node]
     """The call arguments, starting with the receiver if there is one."""
     member: bool = False
+    """Whether the call is written with a receiver, as in `a.f()`."""
     overloads: tuple[Overload, ...] = ()
     """The candidate overloads; if there are several, one is selected at run time."""
 
@@ -75,7 +77,10 @@ class Choice(Node):
 
 
 class Entry:
-    """An item of a list, an entry of a map or a field of an object; `?` makes it optional."""
+    """An item of a list, an entry of a map or a field of an object; `?` makes it optional.
+
+    `key` is None in a list, the key's Node in a map, and the field's name in an object.
+    """
 
     __slots__ = ("at", "key", "optional", "value")
 
@@ -114,6 +119,7 @@ class Loop(Node):
 
     macro: str
     range: Node
+    """The list or map to iterate over."""
     names: tuple[str, ...]
     """One variable for items or keys, or two: index and item, or key and value."""
     test: Node | None

@@ -29,6 +29,7 @@ def add_command(commands: Commands) -> None:
 
 
 def _monitoring(arguments: argparse.Namespace) -> int:
+    """Write the configuration and credentials to DIR, and print how to start both programs."""
     import asyncio
 
     from pybernetes.client.kubeconfig import KubeconfigError
@@ -46,9 +47,10 @@ def _monitoring(arguments: argparse.Namespace) -> int:
     check_path(path)
     is_default = spec.data_dir == data_dirs.resolve("~/.pybernetes")
     cluster_flag = "" if is_default else f"--data-dir={shlex.quote(str(spec.data_dir))}"
-    files = configuration.files(path, plan.scrape_targets(spec)[0], port, cluster_flag)
+    apiserver = plan.scrape_targets(spec)[0]
+    files = configuration.files(path, apiserver, port, cluster_flag)
     directory = Directory(path)
-    directory.check([*files, CA, TOKEN])
+    directory.check([*files, CA, TOKEN])  # refuses to overwrite the user's own files
     try:
         token, expiry = asyncio.run(account.issue_token(spec.kubeconfig))
     except (ApiError, KubeconfigError) as error:

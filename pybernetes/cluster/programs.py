@@ -43,9 +43,11 @@ def run(
     log: Path,
     prepare: Callable[[], None] | None = None,
 ) -> int:
-    """Run a program in a fresh fork, resetting the process as exec would; return its exit code.
+    """Turn this freshly forked process into a program, as exec would; return its exit code.
 
-    `prepare` is called first, in the interpreter that runs the program.
+    `name` becomes the process's name, and `program` is a key of MODULES or ON_DEMAND. On Linux the
+    program runs in this interpreter; on macOS, `forks.run_as` starts a new one. `prepare` is called
+    first, in the interpreter that runs the program.
     """
     detach(directory, log)
     argv = [program, *flags]
@@ -53,7 +55,7 @@ def run(
 
 
 def _main(name: str, argv: list[str], log: Path, prepare: Callable[[], None] | None) -> int:
-    write_to(log)
+    write_to(log)  # again, because on macOS this is a new interpreter
     if prepare is not None:
         prepare()
     sys.argv = argv
@@ -69,7 +71,7 @@ def detach(directory: Path, log: Path) -> None:
         signal.signal(number, signal.SIG_DFL)
     write_to(log)
     os.chdir(directory)
-    gc.enable()
+    gc.enable()  # the parent turns it off while it imports the programs
 
 
 def write_to(log: Path) -> None:

@@ -30,7 +30,10 @@ DESCRIPTORS = 65_536
 HEARTBEAT_S = 1.0
 """Interval of heartbeats to the supervisor, which restarts a service that sends none."""
 BUGS = (AssertionError, AttributeError, LookupError, NameError, RuntimeError, TypeError)
-"""Errors that get a traceback even during startup; others come from settings or the host."""
+"""Errors that indicate a bug, and so get a traceback even during startup.
+
+Any other error during startup is blamed on the settings or the host, and gets only one line.
+"""
 
 
 async def _no_drain() -> None:
@@ -77,14 +80,16 @@ async def serve(
         pass
 
 
-def run(program: str, config: type[C], start: Start[C], argv: Sequence[str] | None = None) -> int:
+def run(
+    program: str, config_class: type[C], start: Start[C], argv: Sequence[str] | None = None
+) -> int:
     """Parse settings, serve until SIGTERM or SIGINT, return the exit code.
 
     0: clean shutdown; 1: crashed; 2: bad settings.
     """
     try:
         settings = configuration.parse(
-            config, program, sys.argv[1:] if argv is None else argv, os.environ
+            config_class, program, sys.argv[1:] if argv is None else argv, os.environ
         )
     except configuration.ConfigError as error:
         sys.stderr.write(f"{program}: {error}\n")
@@ -104,10 +109,10 @@ def run_with(program: str, settings: C, start: Start[C]) -> int:
     stop = asyncio.Event()
 
     async def start_unless_stopped(
-        config: C, tasks: asyncio.TaskGroup, resources: AsyncExitStack
+        settings: C, tasks: asyncio.TaskGroup, resources: AsyncExitStack
     ) -> Service:
         abort_task = tasks.create_task(_abort_start(stop), name="abort-start")
-        service = await _with_gc_tuning(start)(config, tasks, resources)
+        service = await _with_gc_tuning(start)(settings, tasks, resources)
         abort_task.cancel()
         started.set()
         return service
@@ -122,7 +127,8 @@ def run_with(program: str, settings: C, start: Start[C]) -> int:
     try:
         uvloop.run(main())
     except Exception as error:
-        causes = leaves(error)
+        causes = leaves(error)  # flattens exception groups
+        # `Fatal` is an intentional exit with a message, rather than a crash.
         unexpected = [cause for cause in causes if not isinstance(cause, crashes.Fatal)]
         if any(started.is_set() or isinstance(cause, BUGS) for cause in unexpected):
             log.exception("crashed")
@@ -142,6 +148,7 @@ async def _abort_start(stop: asyncio.Event) -> None:
 
 
 def _send_heartbeats(loop: asyncio.AbstractEventLoop) -> None:
+    """Tell the supervisor that the event loop is alive, now and at each multiple of HEARTBEAT_S."""
     activation.notify(activation.ALIVE)
     loop.call_later(until_tick_s(HEARTBEAT_S), _send_heartbeats, loop)
 
@@ -153,7 +160,8 @@ def _with_gc_tuning(start: Start[C]) -> Start[C]:
         config: C, tasks: asyncio.TaskGroup, resources: AsyncExitStack
     ) -> Service:
         service = await start(config, tasks, resources)
-        # A full collection would empty the free lists, which makes a fork copy shared pages.
+        # Collect only the young generations. A full collection would also empty Python's free
+        # lists, and so write to memory pages that this forked process still shares with its parent.
         gc.collect(1)
         gc.freeze()
         gc.set_threshold(*GC_THRESHOLDS)

@@ -18,6 +18,8 @@ _BINARY = {"Ki": 10, "Mi": 20, "Gi": 30, "Ti": 40, "Pi": 50, "Ei": 60}
 _DECIMAL = {"n": -9, "u": -6, "m": -3, "": 0, "k": 3, "M": 6, "G": 9, "T": 12, "P": 15, "E": 18}
 """The power of ten that each decimal suffix stands for."""
 _SUFFIX_OF_EXPONENT = {exponent: suffix for suffix, exponent in _DECIMAL.items()}
+# Splits `-01.5Gi` into the sign `-`, the whole part `1`, the fraction `5` and the suffix `Gi`.
+# Leading zeros are dropped, so the whole part of `0.5` is empty.
 _SYNTAX = re.compile(
     r"(?P<sign>[+-]?)0*(?P<whole>[0-9]*)(?:\.(?P<fraction>[0-9]*))?"
     r"(?P<suffix>[eEinumkKMGTP]*[+-]?[0-9]*)"
@@ -45,7 +47,10 @@ _BINARY_DIGITS_MAX = 14
 
 
 def parse(value: str | int | float) -> Decimal:
-    """Return the exact amount, rounded away from zero at nano. Raises ValueError if malformed."""
+    """Return the amount, rounded away from zero to nine decimals.
+
+    Raises ValueError if malformed.
+    """
     amount, _ = _parse(value if isinstance(value, str) else _text(value))
     return amount
 
@@ -75,7 +80,8 @@ def is_whole(quantity: str) -> bool:
         return not fraction and len(whole or "0") <= _binary_digits_max(suffix)
     exponent = _decimal_exponent(suffix)
     digits = len(whole or "0") + len(fraction)
-    return digits <= _DIGITS_MAX and exponent >= len(fraction) and abs(parse(quantity)) < 2**63
+    is_integer = exponent >= len(fraction)  # as in `1.5k`, where the suffix absorbs the fraction
+    return digits <= _DIGITS_MAX and is_integer and abs(parse(quantity)) < 2**63
 
 
 def format_like(amount: Decimal, other: str | int | float) -> str:
@@ -133,7 +139,10 @@ def _split(text: str) -> tuple[str, str, str, str]:
 
 
 def _binary_digits_max(suffix: str) -> int:
-    """Return how many digits surely fit an int64 before a suffix: ten bits take three digits."""
+    """Return how many digits may precede a binary suffix, so that the amount surely fits an int64.
+
+    Each factor of 1024 (ten bits) uses up three digits: `Ki` leaves 11, and `Mi` leaves 8.
+    """
     return _BINARY_DIGITS_MAX - _BINARY[suffix] * 3 // 10
 
 
@@ -159,13 +168,13 @@ def _passes_as_canonical(text: str) -> bool:
         return not fraction and len(whole) <= digits_max and int(whole or 0) % 8 != 0
     exponent = _decimal_exponent(suffix)
     digits = whole + fraction
-    scale = exponent - len(fraction)
+    scale = exponent - len(fraction)  # the amount is digits * 10**scale: `1.500` is 1500 * 10**-3
     return (
         whole != ""
-        and len(digits) <= _DIGITS_MAX
-        and scale >= _NANO_EXPONENT
-        and scale % 3 == 0
-        and not digits.endswith("000")
+        and len(digits) <= _DIGITS_MAX  # the digits fit an int64
+        and scale >= _NANO_EXPONENT  # no rounding is needed
+        and scale % 3 == 0  # suffixes exist only for multiples of three
+        and not digits.endswith("000")  # no larger suffix fits
     )
 
 
@@ -181,6 +190,7 @@ def _format(amount: Decimal, form: int) -> str:
     sign, digits, exponent = amount.as_tuple()
     assert isinstance(exponent, int)
     mantissa = int("".join(map(str, digits)))
+    # Strip all trailing zeros, then put back up to two: 1.5 becomes 15e-1, then 1500e-3 or `1500m`.
     while mantissa % 10 == 0:
         mantissa //= 10
         exponent += 1

@@ -49,7 +49,7 @@ class Table:
     """The contents of `releases.toml`."""
 
     releases: tuple[Feature, ...]
-    """What arrived, or was removed, without a gate."""
+    """For each release, the parts of the API that it added or removed without a feature gate."""
     gates: Mapping[str, Feature]
     """The feature gates that a user can switch, by name."""
     fixed: Mapping[str, Feature]

@@ -35,7 +35,10 @@ from .machines import local
 TAKEOVER_GRACE_S = 3.0
 """How long the services of a previous supervisor may drain."""
 STORE_METRICS_VARIABLE = "PYBERNETES_STORE_METRICS_LISTEN"
-"""If it is set, the store gets no --metrics-listen flag, which would override it."""
+"""The variable for the store's metrics address.
+
+If the user sets it, no port is chosen: the resulting --metrics-listen flag would override it.
+"""
 
 
 def prepare(
@@ -55,32 +58,37 @@ def prepare(
     stopped with `down`, its settings are restored to the environment. Raises ClusterError.
     """
     progress.refuse_half_restored(spec.data_dir)
-    local.require_member(spec)
-    spec = preflight.with_node_groups(spec)
+    local.require_member(spec)  # refuses a machine that is still joining, or was removed
+    spec = preflight.with_node_groups(spec)  # notes whether simulated nodes are autoscaled
     spec = _restore_saved_variables(spec)
     spec = _with_transport(spec, overrides)
-    spec = platforms.adapted(spec)  # the environment may have chosen the transport
-    if spec.machine:  # the machines of a cluster must not drift apart because one was restarted
+    # Check for Linux-only settings only now, since the environment may have chosen the transport.
+    spec = platforms.adapted(spec)
+    # In a multi-machine cluster, save the variables for good, so that a restart of one machine
+    # does not leave it with other settings than the rest.
+    if spec.machine:
         spec = replace(spec, environment=launch.settings_of(os.environ))
     is_new = saved is None or not spec.pki.exists()
     if not is_new:
         store_data.check(spec)
         certificates.require_cas(spec, is_running=False)
-    listening = _stop_leftover_services(spec)
+    still_running = _stop_leftover_services(spec)
     if saved is None:
         spec, sockets = _choose_networks(spec, overrides)
     else:
         sockets = [*reserved] or networks.reserve_all(spec)
     if not reserved:
-        has_api_port = ports.take(spec.api_port, sockets, spec.api_address)
-        if not has_api_port and saved is None and "api_port" not in overrides:
+        # Each of these calls appends the sockets that reserve its ports to `sockets`.
+        reserved_api_port = ports.take(spec.api_port, sockets, spec.api_address)
+        if not reserved_api_port and saved is None and "api_port" not in overrides:
             spec = replace(spec, api_port=ports.free_port(claims=sockets))
-        spec = replace(spec, ports=ports.choose(spec, listening, sockets))
+        spec = replace(spec, ports=ports.choose(spec, still_running, sockets))
     if STORE_METRICS_VARIABLE in os.environ:
         spec = replace(spec, ports=ports.without_store_metrics(spec.ports))
-    preflight.check(spec, listening)
+    preflight.check(spec, still_running)
     _print_warnings(spec)
     spec.data_dir.chmod(0o700)  # the user may have created the directory
+    # Also save the spec if the data directory has moved, since cluster.json records its path.
     if spec != saved or not moves.is_recorded(spec.data_dir):
         save(spec)
     if is_new:
@@ -90,6 +98,8 @@ def prepare(
     save_backup_credentials(spec, overrides)
     if spec.machine:
         local.prepare(spec)
+    # Clear the last shutdown's note that the pods are not needed again. Then record the code
+    # version, variables and owner of this start, for a later `up`.
     run_dir.remove_marker(spec.run / run_dir.DISCARD_PODS)
     launch.record(spec, owner)
     return spec, sockets
@@ -121,7 +131,11 @@ def save_backup_credentials(spec: ClusterSpec, overrides: Mapping[str, Any]) -> 
 
 
 def _restore_saved_variables(spec: ClusterSpec) -> ClusterSpec:
-    """Add the saved variables to the environment. An empty one is removed from cluster.json."""
+    """Add the saved variables that configure services to this process's environment.
+
+    The current environment overrides the record of the last start, which overrides cluster.json. A
+    user removes a variable from cluster.json by setting it to "".
+    """
     settings = {**spec.environment, **launch.read(spec).settings, **launch.settings_of(os.environ)}
     os.environ.update(settings)
     for name, value in settings.items():
@@ -145,13 +159,15 @@ def _with_transport(spec: ClusterSpec, overrides: Mapping[str, Any]) -> ClusterS
 def _stop_leftover_services(spec: ClusterSpec) -> list[str]:
     """Stop a previous supervisor's services, not the pods; return the remaining processes' names.
 
-    The proxy forwards traffic until its successor has taken over.
+    Two processes are spared. The proxy forwards traffic until its successor has taken over, and the
+    NETWORK process holds a rootless cluster's namespaces.
     """
     running = run_dir.running_pids(spec.run)
     agents = [pid for name, pid in running.items() if name.startswith("node-")]
     run_dir.end(agents, grace_s=0)  # on SIGTERM they may be configured to stop their pods
     survivors = (*old_proxy.NAMES, NETWORK)
-    # In order: leaders release their Leases, requests finish, the store's leadership moves.
+    # STOP_ORDER has groups of name prefixes. In that order, leaders can release their Leases,
+    # requests can finish, and the store's leadership can move. A last round stops all the rest.
     any_name = ("",)
     for prefixes in (*STOP_ORDER, any_name):
         pids = [

@@ -2,8 +2,8 @@
 
 An atomic value is owned and replaced as a whole. A granular one has parts with owners of their own:
 the fields of a struct, the entries of a map, or the items of an associative list, which are
-identified by key fields or by their value. A step is the path element of such a part in
-managedFields, such as `f:name` or `k:{"port":80}`.
+identified by key fields or by their value. A *step*, or path element, names such a part in
+managedFields, such as `f:name` or `k:{"port":80}`. A *member* is a struct's field or a map's entry.
 
 For example, a PodSpec is a struct. Its `nodeSelector` is atomic. Its `containers` are an
 associative list with steps such as `k:{"name":"web"}`, and each item is a struct again.
@@ -90,7 +90,9 @@ def _of_message(type_: Type) -> Shape:
 def shape_of(field: Field) -> Shape:
     """Return the shape of a field's value.
 
-    `field.list` is its merge type, also for a map or struct.
+    Despite its name, `field.list` is the merge type of any field: "atomic", "granular", "set", or
+    "map" for a list with key fields. `field.map` says that the field itself is a map. `field.type`
+    is None for scalars.
     """
     if field.list == "atomic":
         return ATOMIC
@@ -110,9 +112,10 @@ def shape_of(field: Field) -> Shape:
 
 
 def _key_default(field: Field) -> Any:
-    """Return the default of an omitted key: Go writes an unset required string as ""."""
-    is_written = field.scalar is Scalar.STRING and field.keep and not field.presence
-    return "" if is_written and field.default is ABSENT else field.default
+    """Return the value that an omitted key field counts as; ABSENT if it has none."""
+    # Go writes an unset string as "" if it has no `omitempty` (`keep`) and is no pointer.
+    is_always_written = field.scalar is Scalar.STRING and field.keep and not field.presence
+    return "" if is_always_written and field.default is ABSENT else field.default
 
 
 def resolved(shape: Shape, *values: Any) -> Shape:
@@ -121,8 +124,8 @@ def resolved(shape: Shape, *values: Any) -> Shape:
     That is `shape` itself, except that a schemaless one becomes ATOMIC if any value is a list or a
     scalar.
     """
-    is_tree = all(value is None or value.__class__ is dict for value in values)
-    return shape if is_tree or not shape.is_open else ATOMIC
+    are_all_objects = all(value is None or value.__class__ is dict for value in values)
+    return shape if are_all_objects or not shape.is_open else ATOMIC
 
 
 def by_value(item: Any) -> str:
@@ -137,7 +140,10 @@ def by_value(item: Any) -> str:
 
 
 def by_keys(keys: Sequence[tuple[str, Any]]) -> Step:
-    """Return a function from a list item to its path element; a key may have a default."""
+    """Return a function from a list item to its path element.
+
+    `keys` has the name and the default of each key field; ABSENT stands for no default.
+    """
 
     def step(item: Any) -> str:
         if item is None:
@@ -182,7 +188,7 @@ def steps(shape: Shape, value: Any) -> list[tuple[str, Any]]:
 
 def empty(type_: Type) -> dict[str, Any]:
     """Return a type's zero value as Go serializes it. The result must not be modified."""
-    is_built_in = type_.handling is None
+    is_built_in = type_.handling is None  # only custom resources have `handling`
     return _empty_message(type_) if is_built_in else {}
 
 
@@ -191,9 +197,10 @@ def _empty_message(type_: Type) -> dict[str, Any]:
     result: dict[str, Any] = {}
     for field in type_.fields.values():
         if field.value and field.single and field.type is not None:  # a non-pointer struct
-            form = field.type.json
-            result[field.json] = scalars.ZERO.get(form) if form else empty(field.type)
+            special_form = field.type.json  # set for a type such as Quantity
+            zero = scalars.ZERO.get(special_form) if special_form else empty(field.type)
+            result[field.json] = zero  # `field.json` is the field's name in JSON
         elif field.keep:  # no `omitempty`
-            can_be_nil = field.presence or not field.single
+            can_be_nil = field.presence or not field.single  # a pointer, a slice or a map
             result[field.json] = None if can_be_nil else ZERO[field.scalar]
     return result

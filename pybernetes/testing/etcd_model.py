@@ -117,9 +117,8 @@ class World:
 
     def leased(self, lease: int, revision: int) -> set[bytes]:
         """Return the keys attached to a lease at a revision."""
-        return {
-            record.key for record in self.range(b"\0", b"\0", revision) if record.lease == lease
-        }
+        all_records = self.range(b"\0", b"\0", revision)
+        return {record.key for record in all_records if record.lease == lease}
 
 
 class Evaluation:
@@ -127,15 +126,16 @@ class Evaluation:
 
     def __init__(self, world: World, revision: int) -> None:
         self._world = world
-        self._base = revision
+        self._base_revision = revision
         self._written: dict[bytes, KeyValue | None] = {}
+        """The records that this request has written so far; None for a key that it has deleted."""
         self.events: list[Event] = []
-        """The events of its writes, in order."""
+        """The events of the request's writes, in order."""
 
     @property
     def revision(self) -> int:
         """The revision after the request."""
-        return self._base + 1 if self.events else self._base
+        return self._base_revision + 1 if self.events else self._base_revision
 
     def range(self, request: pb.RangeRequest) -> pb.RangeResponse:
         """Evaluate a Range request."""
@@ -156,7 +156,8 @@ class Evaluation:
     def _read(self, key: bytes, end: bytes, revision: int = 0) -> list[KeyValue]:
         """Return a key range at a past revision or, for 0, with this request's writes so far."""
         records = {
-            record.key: record for record in self._world.range(key, end, revision or self._base)
+            record.key: record
+            for record in self._world.range(key, end, revision or self._base_revision)
         }
         if not revision:
             for name, state in self._written.items():
@@ -169,7 +170,7 @@ class Evaluation:
     def put(self, request: pb.PutRequest) -> pb.PutResponse:
         """Evaluate a Put request."""
         before = next(iter(self._read(request.key, b"")), None)
-        revision = self._base + 1
+        revision = self._base_revision + 1
         after = KeyValue(
             key=request.key,
             value=request.value,
@@ -187,7 +188,7 @@ class Evaluation:
         deleted = self._read(request.key, request.range_end)
         for record in deleted:
             self._written[record.key] = None
-            tombstone = KeyValue(key=record.key, mod_revision=self._base + 1)
+            tombstone = KeyValue(key=record.key, mod_revision=self._base_revision + 1)
             self.events.append(Event(type=Event.DELETE, kv=tombstone))
         return pb.DeleteRangeResponse(
             deleted=len(deleted), prev_kvs=deleted if request.prev_kv else None
@@ -202,7 +203,8 @@ class Evaluation:
             kind = operation.WhichOneof("request")
             assert kind is not None
             response = self.evaluate(getattr(operation, kind))
-            responses.append(pb.ResponseOp(**{kind.replace("request", "response"): response}))
+            response_field = kind.replace("request", "response")  # such as `response_put`
+            responses.append(pb.ResponseOp(**{response_field: response}))
         return pb.TxnResponse(succeeded=succeeded, responses=responses)
 
     def evaluate(self, request: Any) -> Any:
@@ -216,7 +218,11 @@ class Evaluation:
         return handlers[type(request)](request)
 
     def _holds(self, compare: pb.Compare) -> bool:
-        """Return whether a comparison holds. A missing key has zeros, but no value."""
+        """Return whether a comparison holds.
+
+        For a missing key, the version, revisions and lease count as 0, and any comparison of the
+        value fails.
+        """
         records = self._read(compare.key, compare.range_end)
         if not records:
             if compare.target == pb.Compare.VALUE:
@@ -225,15 +231,15 @@ class Evaluation:
         return all(self._holds_for_record(compare, record) for record in records)
 
     def _holds_for_record(self, compare: pb.Compare, record: KeyValue) -> bool:
-        field = {
+        field_name = {
             pb.Compare.VERSION: "version",
             pb.Compare.CREATE: "create_revision",
             pb.Compare.MOD: "mod_revision",
             pb.Compare.VALUE: "value",
             pb.Compare.LEASE: "lease",
         }[compare.target]
-        actual = getattr(record, field)
-        expected = getattr(compare, field)
+        actual = getattr(record, field_name)
+        expected = getattr(compare, field_name)
         if compare.result == pb.Compare.EQUAL:
             return bool(actual == expected)
         if compare.result == pb.Compare.NOT_EQUAL:

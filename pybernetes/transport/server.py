@@ -61,16 +61,19 @@ class Server:
         """
         self.receive_max = receive_max
         self.send_max = send_max
-        # The last message that `ServerCall.write_now` has broadcast, and its framed bytes.
+        # A cache that `ServerCall.write_now` maintains: the last small message, and the same with
+        # its gRPC length prefix. A message that goes to many calls is thus framed only once.
         self.shared = (b"", b"")
         self.failure = failure
         self._limits = limits or Limits()
         self.methods = methods or Methods()
         self._listeners: list[Listener] = []
         self._anonymous = AnonymousConnections()
+        """Limits the unauthenticated connections, so that they cannot lock out other clients."""
         self._connections: set[ServerConnection] = set()
         self._tasks: set[asyncio.Task[None]] = set()
         self._idle = asyncio.Event()
+        """Set while no connection is open."""
         self._idle.set()
         self._stopped = asyncio.Event()
 
@@ -110,16 +113,16 @@ class Server:
             connection.drain()
         if grace:
             await self._wait_idle(grace)
-        calls = 0
+        cancelled_calls = 0
         for connection in list(self._connections):
             for stream in connection.streams:
                 if isinstance(stream.handler, ServerCall):
-                    calls += 1
+                    cancelled_calls += 1
                     stream.handler.stop()
             connection.flush()
             connection.close()
-        if calls:
-            log.info("calls cancelled", calls=calls)
+        if cancelled_calls:
+            log.info("calls cancelled", calls=cancelled_calls)
         await self._wait_idle(CLOSE_TIMEOUT_S)
         for connection in list(self._connections):
             connection.abort()
@@ -160,7 +163,8 @@ class Server:
         )
 
     def _accept_own(self, stream: ServerStream) -> StreamHandler:
-        # TLS has verified the client, or this listener trusts every client
+        """Accept a stream on one of this server's own connections, and mark it as authenticated."""
+        # Either TLS has verified the client, or the listener trusts every client.
         stream.peer.authenticated()
         return self.accept(stream)
 
@@ -206,7 +210,7 @@ class Server:
             stream.respond([*RESPONSE_HEADERS, *error_headers], end=True)
         else:
             return ServerCall(stream, method, self)
-        return CLOSED_HANDLER
+        return CLOSED_HANDLER  # the request was rejected above, so nothing is left to handle
 
     def run(self, main: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
         """Run a call as a task that `stop` waits for."""

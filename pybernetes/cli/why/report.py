@@ -3,6 +3,10 @@
 The diagnosis itself is in `pybernetes.diagnosis`, and needs only the API. If the cluster runs on
 this machine, its `ClusterSpec` is known too (otherwise `spec` is None), and the result also covers
 the host, the components and the other control-plane machines.
+
+A `Report` has *findings*, each a root cause with the steps that fix it, and *gaps*, which name what
+could not be read and so was not checked. Text from the cluster passes through `printable`, which
+escapes control characters for the terminal.
 """
 
 import argparse
@@ -120,7 +124,11 @@ async def _explain_unreachable(
 
 
 async def _diagnose_machines(spec: ClusterSpec | None) -> Report:
-    """Return the control-plane machines that are out of service, if this is one of several."""
+    """Report the control-plane machines that are out of service.
+
+    The report is empty unless this host is part of a multi-machine cluster. Only then is
+    `spec.machine`, the host's name in that cluster, set.
+    """
     if spec is None or not spec.machine:
         return Report([], [])
     from pybernetes.operations.machines import listing
@@ -150,8 +158,8 @@ async def _connect(
             f"{spec.api_address}:{spec.api_port}", TlsFiles.of_admin(spec.pki), "default"
         )
         return await resources.enter_async_context(connection_to(admin)), spec
-    is_named = arguments.name is not None or arguments.data_dir is not None
-    named_cluster = running_control_plane(arguments) if is_named else None
+    names_local_cluster = arguments.name is not None or arguments.data_dir is not None
+    named_cluster = running_control_plane(arguments) if names_local_cluster else None
     opening = open_connection(arguments.kubeconfig, context=arguments.context)
     connection = await resources.enter_async_context(opening)
     if named_cluster and not is_same_cluster(named_cluster, connection.access):
@@ -176,7 +184,8 @@ class _Reporter:
         self._namespace = namespace
         self._name = name
         self._arguments = arguments
-        # `up` can enlarge or add nodes only in a local cluster of a single machine.
+        # Whether the advice may suggest larger or more nodes. `pybernetes up` can provide them only
+        # in a local cluster of a single machine.
         self._can_resize_nodes = spec is not None and not spec.machine
 
     async def report_cluster(self) -> str:
@@ -211,6 +220,7 @@ class _Reporter:
             if ref.resource == "nodes":
                 diagnosis = await self._with_machines(diagnosis, ref)
             elif ref.resource == "services" and self._spec:
+                # A rootless cluster cannot bind some ports; note which ones it uses instead.
                 notes += moved_ports(self._spec, msgspec.convert(tree, Service))
             elif ref.resource == "pods":
                 try:
@@ -251,6 +261,7 @@ class _Reporter:
     async def _with_machines(self, diagnosis: Report, node: Ref | None = None) -> Report:
         """Add the control-plane machines that are down: all, or only that of `node`."""
         findings, gaps, _ = await _diagnose_machines(self._spec)
+        # A finding's chain of causes starts with the affected object, here the machine's Node.
         findings = [finding for finding in findings if node in (None, finding.chain[0])]
         return Report(findings + diagnosis.findings, diagnosis.gaps + gaps, diagnosis.checked)
 
@@ -275,7 +286,11 @@ class _Reporter:
         reply: ExplainReply | None = None,
         notes: Sequence[str] = (),
     ) -> str:
-        """Return the output as text or JSON. `subject` is named if there are no findings."""
+        """Return the output as text or JSON.
+
+        `subject` says what was examined, such as "the cluster", for the message that nothing was
+        found. An empty subject omits that message. `reply` is the scheduler's explanation of a pod.
+        """
         diagnosis = diagnosis._replace(findings=await self._adapt_to_host(diagnosis.findings))
         if self._arguments.json:
             tree: Json = {
@@ -303,6 +318,8 @@ class _Reporter:
         if spec := self._spec:
             if not data_dirs.is_in_docker(spec.data_dir):
                 client = self._connection.client
+                # Add hints for typical errors in logs, and findings for the host's firewall rules
+                # and routes that block pods.
                 hinted = [await with_hint(spec, client, finding) for finding in findings]
                 findings = of_host(spec) + hinted
             add_cluster_flag = partial(hints.with_flag, flag=hints.flag_for(spec.data_dir))

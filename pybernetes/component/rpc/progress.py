@@ -1,6 +1,7 @@
 """The Progress gRPC service: a component's pending work and the revision that it has seen.
 
-The client's `settle` calls it on every component, to wait until the cluster is idle.
+The API client's `settle` function calls this service on every component, to wait until the cluster
+is idle.
 
 Each service has one Progress. Its caches report the revision that they reflect, and its parts (the
 sources of work, such as controllers) list their pending items. There is no polling: a part calls
@@ -133,12 +134,12 @@ class Progress:
         """Wait until no work is pending; on timeout, return the remaining work."""
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + timeout_s
-        while left := self.left(revision, ignore_blocked=ignore_blocked):
+        while pending := self.left(revision, ignore_blocked=ignore_blocked):
             try:
                 async with asyncio.timeout_at(deadline_s):
                     await self._next_change()
             except TimeoutError:
-                return left
+                return pending
         return []
 
     async def reach(self, cache: Cache, revision: int) -> None:
@@ -156,10 +157,11 @@ class Progress:
 
 
 def _describe_pending(part: Part, ignore_blocked: bool) -> Iterable[str]:
-    left = (text for text in part.left() if not (ignore_blocked and isinstance(text, Blocked)))
-    for text in islice(left, LISTED_MAX):
+    pending = (text for text in part.left() if not (ignore_blocked and isinstance(text, Blocked)))
+    for text in islice(pending, LISTED_MAX):
         yield f"{part.name}: {text}"
-    if remaining := sum(1 for _ in left):
+    # `islice` has consumed the listed items, so this counts only the others.
+    if remaining := sum(1 for _ in pending):
         yield f"{part.name}: {remaining} more"
 
 

@@ -14,7 +14,7 @@ class Lines:
     """Splits a byte stream into lines, buffering a partial line. Invalid UTF-8 becomes U+FFFD."""
 
     def __init__(self) -> None:
-        self._rest = b""
+        self._partial_line = b""
         self._is_skipping = False
         """Whether the rest of an overlong line is being dropped."""
 
@@ -23,16 +23,16 @@ class Lines:
         if self._is_skipping:
             _, newline, chunk = chunk.partition(b"\n")
             self._is_skipping = not newline
-        *lines, self._rest = (self._rest + chunk).split(b"\n")
-        if len(self._rest) > LINE_BYTES_MAX:
-            lines.append(self._rest)
-            self._rest = b""
+        *lines, self._partial_line = (self._partial_line + chunk).split(b"\n")
+        if len(self._partial_line) > LINE_BYTES_MAX:
+            lines.append(self._partial_line)
+            self._partial_line = b""
             self._is_skipping = True
         return [_decode_line(line) for line in lines]
 
     def end(self) -> list[str]:
         """Return the last line, if it has no newline."""
-        return [_decode_line(self._rest)] if self._rest else []
+        return [_decode_line(self._partial_line)] if self._partial_line else []
 
 
 def _decode_line(line: bytes) -> str:
@@ -49,7 +49,7 @@ class Run:
     is_running: bool
     has_log: bool
     message: str = field(compare=False)
-    """The reason that no log lines are available."""
+    """Why the log has ended or not yet begun, for the user; empty while the container runs."""
 
 
 def latest_run(pod: Json | None, container: str) -> Run:

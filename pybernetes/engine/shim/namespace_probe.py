@@ -12,8 +12,9 @@ NO_USER_NAMESPACE = 1
 NO_CAPABILITIES = 2
 """Ubuntu allows creating a user namespace, but grants no capabilities in it."""
 NO_MOUNTS = 3
-"""An engine that masks parts of /proc thereby forbids mounting a new one."""
+"""A container engine, such as Docker, that masks parts of /proc forbids mounting a new /proc."""
 LIMIT_REACHED = 4
+"""The kernel's limit on the number or the nesting of namespaces is reached."""
 
 NEEDED_KINDS = namespaces.MOUNT | namespaces.PID | namespaces.IPC | namespaces.UTS
 
@@ -23,7 +24,8 @@ def probe(*, is_root: bool, extra_flags: int = 0) -> int:
     child = os.fork()
     if child != 0:
         return _wait(child)
-    result = NO_USER_NAMESPACE  # it always names the step that comes next
+    # The rest runs in the child. `result` is what to report if the next step fails.
+    result = NO_USER_NAMESPACE
     try:
         if not is_root:
             outer = users.Ids(os.geteuid(), os.getegid())
@@ -34,8 +36,8 @@ def probe(*, is_root: bool, extra_flags: int = 0) -> int:
         result = NO_MOUNTS
         grandchild = os.fork()  # only a process inside a PID namespace can mount its /proc
         if grandchild == 0:
-            change("/", MS.REC | MS.PRIVATE)
-            mount("proc", "/proc", "proc", MS.INERT)
+            change("/", MS.REC | MS.PRIVATE)  # keeps the next mount from propagating to the host
+            mount("proc", "/proc", "proc", MS.INERT)  # nosuid, nodev and noexec
             result = ALLOWED
         else:
             result = _wait(grandchild)

@@ -49,7 +49,7 @@ _GENERATED: dict[str, Any] = {
 }
 """The skeletons of kind's documents, with the parent fields that JSON patches rely on."""
 _NEW_ARGUMENT = re.compile(r"(?P<list>.*[eE]xtraArgs)/(-|[0-9]+)")
-"""The JSON pointer to an item in one of v1beta4's lists of arguments."""
+"""The JSON pointer to an item in a v1beta4 list of arguments, such as `/apiServer/extraArgs/-`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,14 +69,14 @@ class Settings:
     """The settings that are one string, by the name that VALUES gives: `pod_subnet`."""
     labels: dict[str, str] = field(default_factory=dict)
     arguments: dict[str, dict[str, list[str]]] = field(default_factory=dict)
-    """The values of flags, without dashes, by component or KUBELET."""
+    """The flags by component or KUBELET, without dashes: `{"apiServer": {"v": ["2"]}}`."""
     volumes: dict[str, dict[str, str]] = field(default_factory=dict)
     """For each component, its extraVolumes: the hostPath by mountPath."""
     cert_sans: list[str] = field(default_factory=list)
     taints: list[str] | None = None
     """The node's taints, as KEY[=VALUE]:EFFECT; None leaves the default."""
     feature_gates: dict[str, str] = field(default_factory=dict)
-    """The gates of any component: a cluster has one set."""
+    """The feature gates of all components together, because the cluster has only one set."""
     kubelet: dict[str, Any] = field(default_factory=dict)
     """The fields of the KubeletConfiguration."""
     warnings: list[str] = field(default_factory=list)
@@ -99,7 +99,8 @@ def json_patch(kind: str, text: str) -> Iterator[Patch]:
         argument = _NEW_ARGUMENT.fullmatch(path)
         if argument and operation.get("op") == "add":
             # Our documents keep arguments in mappings, so the new item becomes a new key.
-            ((name, value),) = _with_mappings([operation.get("value")], argument["list"]).items()
+            as_mapping = _with_mappings([operation.get("value")], argument["list"])
+            ((name, value),) = as_mapping.items()
             path = f"{argument['list']}/{name}"
         else:
             value = _with_mappings(operation.get("value"), path)
@@ -155,14 +156,20 @@ def settings(patches: list[Patch]) -> Settings:
                 if name != "featureGates" and value != {}
             }
             fields = {"featureGates": fields.get("featureGates")}
-        for path, value in _leaves(fields, "" if kind in (CLUSTER, INIT) else kind):
+        # Paths in other documents start with their kind: `KubeletConfiguration.featureGates.X`.
+        path_prefix = "" if kind in (CLUSTER, INIT) else kind
+        for path, value in _leaves(fields, path_prefix):
             if not _store_field(result, path, value):
                 result.warnings.append(f"{path} is ignored: the cluster has no such setting")
     return result
 
 
 def _store_field(result: Settings, path: str, value: Any) -> bool:
-    """Store a field; return whether it is known."""
+    """Store a field in `result`; return whether it is known.
+
+    For example, the path `apiServer.extraArgs.v` is the flag `v` of the component `apiServer`. If a
+    setting with a single value is repeated, the last value wins.
+    """
     section, _, name = path.rpartition(".")
     component = KUBELET if section == KUBELET_ARGS else section.removesuffix(".extraArgs")
     is_flag = component != section and component in (*COMPONENTS, KUBELET)

@@ -1,7 +1,8 @@
-"""Reads and changes the roster: a Secret that has the record of each machine under its ID.
+"""Reads and changes the roster: a Secret with a record for each of the cluster's machines.
 
-One object makes names, addresses and subnets unique without a lock. It is a Secret because writing
-it admits a node, as writing a bootstrap token does.
+Each key is a machine's ID, and its value is a `Machine` as JSON. All records are in one object, so
+a conditional write keeps names, addresses and subnets unique without a lock. The object is a Secret
+because whoever can write it can admit a node, just as with a bootstrap token.
 """
 
 from base64 import b64decode, b64encode
@@ -65,7 +66,8 @@ async def read(client: ObjectsClient) -> Machines:
 async def change(client: ObjectsClient, decide: Callable[[Machines], Changes]) -> Machines:
     """Atomically apply the changes that `decide` returns; return the new records.
 
-    Raises ApiError, and any error of `decide`.
+    `decide` gets the current records by machine ID. It returns the records to write, with None for
+    each one to delete. Raises ApiError, and any error of `decide`.
     """
     while True:
         secret = await _get(client)

@@ -3,6 +3,9 @@
 Machines is the gRPC service through which other machines join the cluster. It records them in the
 *roster*, a Secret. One port serves both gRPC and a plain GET of the CA certificate, which a joining
 machine does not have yet.
+
+After a restore from a backup, the former control-plane machines are *fenced*: they learn
+of the restore, and stop their control planes.
 """
 
 import asyncio
@@ -62,39 +65,47 @@ async def start(
     roster_informer = Informer(
         client, Secret, namespace=NAMESPACE, field_selector=selector, rng=random.Random()
     )
-    service = Service(spec, client, store, roster_informer)
-    rpc, running = await _listen(spec, service, tasks, service.wake)
+    servicer = Service(spec, client, store, roster_informer)
+    rpc, shutdown_handle = await _listen(spec, servicer, tasks, servicer.wake)
     tasks.create_task(roster_informer.run(), name="roster")
     tasks.create_task(_label_node(client, spec.machine), name="label")
-    tasks.create_task(_register(service, rpc), name="register")
-    tasks.create_task(service.keep_fencing(), name="fencing")
-    tasks.create_task(service.record_new_nodes(), name="new-nodes")
+    tasks.create_task(_register(servicer, rpc), name="register")
+    tasks.create_task(servicer.keep_fencing(), name="fencing")
+    tasks.create_task(servicer.record_new_nodes(), name="new-nodes")
 
     def keys_installed() -> None:
-        service.wake()
+        servicer.wake()  # other machines' long polls then check for changes
         on_new_keys()
 
     tasks.create_task(follower.follow(spec, client, keys_installed), name="rotation")
-    return running
+    return shutdown_handle
 
 
 async def start_fenced(spec: ClusterSpec, tasks: asyncio.TaskGroup) -> run.Service:
-    """Start the service of a machine whose cluster was restored elsewhere; see `fencing`.
+    """Start the service of a fenced machine.
 
-    It serves only Fence, which tells other machines of the restore. Raises OSError.
+    It serves only the Fence call, which tells other machines of the restore. Raises OSError.
     """
-    rpc, running = await _listen(spec, fencing.Fenced(spec), tasks, wake=lambda: None)
+    rpc, shutdown_handle = await _listen(
+        spec, fencing.Fenced(spec), tasks, wake_long_polls=lambda: None
+    )
     rpc.set_serving(True)
-    return running
+    return shutdown_handle
 
 
 async def _listen(
-    spec: ClusterSpec, service: MachinesServicer, tasks: asyncio.TaskGroup, wake: Callable[[], None]
+    spec: ClusterSpec,
+    servicer: MachinesServicer,
+    tasks: asyncio.TaskGroup,
+    wake_long_polls: Callable[[], None],
 ) -> tuple[RpcServer, run.Service]:
-    """Start the server. On shutdown, `wake` ends the long polls."""
+    """Start the gRPC server; return it, and the handle with which the caller shuts it down.
+
+    The shutdown calls `wake_long_polls`, so that waiting calls do not delay it.
+    """
     tls = fencing.credentials(spec)
     rpc = RpcServer(local.own_server(spec), tls, receive_max=REQUEST_BYTES_MAX)
-    add_MachinesServicer_to_server(service, rpc.server)
+    add_MachinesServicer_to_server(servicer, rpc.server)
     rpc.add(pb.DESCRIPTOR.services_by_name["Machines"].full_name)
 
     async def serve_ca(request: Request, reply: Reply) -> None:
@@ -104,13 +115,14 @@ async def _listen(
         else:
             await reply.respond(404, (("Content-Type", "text/plain"),), b"404 page not found\n")
 
+    # `Front` owns the port. It passes gRPC calls to `rpc`, and other requests to `serve_ca`.
     front = Front(serve_ca, tasks, SystemClock(), context=status_ssl_context(tls), grpc=rpc.accept)
     await front.start(rpc.listen)
     await rpc.start(is_serving=False, binds=False)
 
     async def drain() -> None:
-        rpc.health.end()
-        wake()
+        rpc.health.end()  # reports NOT_SERVING, and ends the health watches
+        wake_long_polls()
         await front.drain(DRAIN_S)
         await rpc.drain(DRAIN_S)
 
@@ -136,12 +148,12 @@ async def _label_node(client: ObjectsClient, name: str) -> None:
                     changed.set()
 
 
-async def _register(service: Service, rpc: RpcServer) -> None:
-    """Retry the service's registration until it succeeds, then report the server as healthy."""
+async def _register(servicer: Service, rpc: RpcServer) -> None:
+    """Add this machine to the roster, with retries, and then report the server as healthy."""
     delay_s = RETRY_FIRST_S
     while True:
         try:
-            await service.register()
+            await servicer.register()
         except ApiError as error:  # e.g. while the store member is a learner
             log.info("not serving yet", error=error.message)
             await asyncio.sleep(delay_s)

@@ -16,41 +16,46 @@ _LEVEL_LABELS = ("priority_level",)
 
 
 def collect(control: FlowControl) -> "Iterator[Metric]":
+    """Yield the current metrics. A *flow* has the request counters of one FlowSchema."""
     flows = [((flow.schema.name, flow.level.name), flow) for flow in control.flows.values()]
     levels = [((name,), level) for name, level in control.levels.items()]
     yield labelled(
         f"{_PREFIX}dispatched_requests_total",
         "Requests dispatched.",
         _FLOW_LABELS,
-        [(key, flow.dispatched) for key, flow in flows if flow.dispatched],
+        [(labels, flow.dispatched) for labels, flow in flows if flow.dispatched],
     )
     yield labelled(
         f"{_PREFIX}rejected_requests_total",
         "Requests rejected.",
         (*_FLOW_LABELS, "reason"),
-        [((*key, reason), count) for key, flow in flows for reason, count in flow.rejected.items()],
+        [
+            ((*labels, reason), count)
+            for labels, flow in flows
+            for reason, count in flow.rejected.items()
+        ],
     )
     yield labelled_histogram(
         f"{_PREFIX}request_wait_duration_seconds",
         "Time that queued requests waited.",
         _FLOW_LABELS,
-        [(key, flow.waits) for key, flow in flows if flow.waits.count],
+        [(labels, flow.waits) for labels, flow in flows if flow.waits.count],
     )
     yield labelled(
         f"{_PREFIX}current_inqueue_requests",
         "Requests in queues.",
         _LEVEL_LABELS,
-        [(key, level.waiting) for key, level in levels],
+        [(labels, level.waiting) for labels, level in levels],
     )
     yield labelled(
         f"{_PREFIX}current_executing_seats",
         "Seats in use.",
         _LEVEL_LABELS,
-        [(key, level.used) for key, level in levels],
+        [(labels, level.used) for labels, level in levels],
     )
     yield labelled(
         f"{_PREFIX}nominal_limit_seats",
         "Nominal seats of each priority level.",
         _LEVEL_LABELS,
-        [(key, level.seats) for key, level in levels],
+        [(labels, level.seats) for labels, level in levels],
     )

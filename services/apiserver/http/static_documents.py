@@ -29,6 +29,7 @@ class Document:
 
     @cached_property
     def raw(self) -> bytes:
+        """The uncompressed content. `trimmed` copies it, to free the encoder's spare capacity."""
         return trimmed(self._make())
 
     @cached_property
@@ -43,12 +44,12 @@ class Document:
     def respond(self, request: Request, **headers: str) -> Response:
         """Return the response to a request; 304 if the client's ETag matches.
 
-        `headers` are extra response headers; `_` stands for a hyphen.
+        `headers` are extra response headers, such as `Cache_Control` for Cache-Control.
         """
         return self.with_etag(self.digest, request, **headers)
 
     def with_etag(self, digest: str, request: Request, **headers: str) -> Response:
-        """Return the response with `digest` as its ETag."""
+        """Like `respond`, but with `digest` as the ETag instead of the document's own digest."""
         etag = f'"{digest}"'
         extra = {name.replace("_", "-"): value for name, value in headers.items()}
         response_headers: Headers = [("ETag", etag), *extra.items()]

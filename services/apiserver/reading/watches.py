@@ -1,4 +1,9 @@
-"""Opens watches: finds the start revision and the kind of watch that a resource needs."""
+"""Opens watches: finds the start revision and the kind of watch that a resource needs.
+
+Watches are served from caches, which may lag behind the store. `caches.revision` is how far they
+have come, and `caches.barrier.revision()` fetches the store's current revision. A `Worker` is this
+process of the API server, which may have several.
+"""
 
 import random
 from collections.abc import Collection, Mapping
@@ -34,7 +39,7 @@ class Watches:
         return {resource: counter.count for resource, counter in self._counters.items()}
 
     def forget(self, deleted: Collection[Owner]) -> None:
-        """Drop the counters of deleted resources."""
+        """Drop the counters of deleted resources, each given as (group, plural)."""
         for resource in list(self._counters):
             if (resource.group, resource.plural) in deleted:
                 del self._counters[resource]
@@ -61,6 +66,7 @@ class Watches:
         start_revision, sends_initial_events = await self._start_point(options)
         self._caches.check_watchable()
         if sends_initial_events:
+            # Fail if the initial events would omit a stored object that cannot be read.
             stored = versions.stored_as(served)
             self._caches.unreadable.check(stored, selection.namespace, selection.name)
         length_s = options.timeout_s or WATCH_MIN_S * (1 + self._rng.random())
@@ -79,7 +85,7 @@ class Watches:
             length_s=length_s,
             tally=self._counters.setdefault(served.resource, EventCounter()),
         )
-        await watch.prepare(served)
+        await watch.prepare(served)  # a ConvertedWatch converts its initial objects here
         return watch
 
     async def _start_point(self, options: WatchOptions) -> tuple[int, bool]:
@@ -87,7 +93,7 @@ class Watches:
         version = options.resource_version
         if version == "":
             return await self._start_at_newest(options)
-        if version == "0":
+        if version == "0":  # the client accepts any state; initial events are the default
             return self._caches.revision, options.send_initial_events is not False
         revision = parse_version(version)
         if options.send_initial_events:
@@ -98,14 +104,15 @@ class Watches:
     async def _start_at_newest(self, options: WatchOptions) -> tuple[int, bool]:
         """Like `_start_point`, for a watch without a resourceVersion.
 
-        If the cache is late, a plain watch starts from its state, as in Kubernetes without
-        WatchList. A watch that gets the initial-events-end bookmark fails instead, because that
-        bookmark promises a current state.
+        If the caches do not catch up in time, a plain watch starts from their older state, as in
+        Kubernetes without WatchList. A watch that gets the initial-events-end bookmark fails
+        instead (`catch_up` raises), because that bookmark promises a current state.
         """
         if options.send_initial_events is False:
             return max(await self._caches.barrier.revision(), self._caches.revision), False
         if options.send_initial_events or options.bookmarks:
             return await self._caches.catch_up(), True
         revision = await self._caches.barrier.revision()
+        # The result is ignored: the watch starts even after a timeout.
         await self._caches.wait_for(revision, CONSISTENT_READ_TIMEOUT_S)
         return self._caches.revision, True

@@ -2,6 +2,12 @@
 
 The other components use it, and the typed services forward their calls to it. Every method passes
 its call through the `Gate`, which authenticates and authorizes it, and then calls `Operations`.
+
+- A request's `ref` names a resource, and perhaps a namespace, an object and a subresource.
+- A `Target` is a resolved ref; `target.served` is the resource's type in the requested version.
+- A `Call` has the user, and records the request and response for metrics and the audit log.
+- A `Payload` is the encoding of objects that the client has chosen, such as JSON or protobuf.
+- The *typed services* have one gRPC service for each resource, such as `kube.apps.v1.Deployments`.
 """
 
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
@@ -51,6 +57,7 @@ from .watch_messages import watch_messages
 if TYPE_CHECKING:
     from ..http.extensions import Extension
 
+_SUCCESS: Json = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success"}
 _DISCOVERY = Access(verb="get", path="/apis")
 _DRY_RUN = Query([("dryRun", "All")])
 _PATCH_TYPES = {
@@ -80,7 +87,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         self._requires_namespace = requires_namespace
         self._operations = operations
         self._gate = gate
-        self._extension = extension
+        self._find_aggregated_server = extension
 
     async def Get(self, request: pb.GetRequest, context: Context) -> pb.ObjectReply:
         """Return one object."""
@@ -89,7 +96,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
             target = await self._resolve_target(call, ref, "get", body=b"")
             payload = payload_of(request.payload, target)
             version = request.resource_version
-            if target.subresource == "scale":
+            if target.subresource == "scale":  # a Scale is derived, so it has no cache entry
                 body = payload.of_json(await self._operations.get(target, version))
             else:
                 entry = await self._operations.entry(target, version)
@@ -150,7 +157,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         async with self._authorized_write(request, "create", context, body) as (call, target):
             payload = payload_of(request.payload, target)
             options = _options(request.options)
-            # admission needs the namespace
+            # If the ref has no namespace, take it from the object, because admission needs it.
             if target.served.resource.namespaced and not target.namespace:
                 request_body = read(
                     body, payload.media_type, target.served.type, options.validation
@@ -175,9 +182,11 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         """Patch an object."""
         body = request.patch
         async with self._authorized_write(request, "patch", context, body) as (call, target):
-            # `patch_type` raises the error for a type that is unknown, or that the target lacks.
+            # `patch_type` is called only for its UnsupportedMediaType error: first for an unknown
+            # type, then for a strategic merge patch of a custom resource.
             kind = _PATCH_TYPES.get(request.type) or patch_type(str(request.type))
-            patch_type(kind.value, is_strategic=not isinstance(target.served, CustomResource))
+            supports_strategic = not isinstance(target.served, CustomResource)
+            patch_type(kind.value, is_strategic=supports_strategic)
             if kind is PatchType.APPLY:
                 call.recording.verb = "APPLY"
             options = replace(_options(request.options), force=request.force)
@@ -187,7 +196,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
 
     async def Delete(self, request: pb.DeleteRequest, context: Context) -> pb.ObjectReply:
         """Delete an object."""
-        body = request.options
+        body = request.options  # encoded DeleteOptions, which can ask for a dry run themselves
         async with self.authorized(request.ref, "delete", context, body=body) as (call, target):
             payload = payload_of(request.payload, target)
             written = await self._operations.delete(
@@ -208,7 +217,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
             try:
                 target = await self._resolve_target(call, ref, verb, body)
             except NotFound:
-                extension = await self._extension(ref.group, ref.version, call.user)
+                extension = await self._find_aggregated_server(ref.group, ref.version, call.user)
                 if extension is None or ref.name or ref.subresource:
                     raise
                 path = rest_path(ref)
@@ -237,7 +246,9 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         check_size(request)
         access, group, version = access_of_path(request.path)
         async with self._gate.call(context, access, lambda: request.path) as call:
-            extension = await self._extension(group, version, call.user) if group else None
+            extension = (
+                await self._find_aggregated_server(group, version, call.user) if group else None
+            )
             if extension is None:
                 raise NotFound(NOT_FOUND_TEXT)
             body = await extension.fetch(request.path)
@@ -248,7 +259,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         """Return every resource that is served, or those with objects in a namespace."""
         if namespace := request.non_empty_in:
             everything = pb.ResourceRef(group="*", version="*", resource="*", namespace=namespace)
-            async with self._gated_call(everything, "list", context, None) as call:
+            async with self._gated_call(everything, "list", context, selection=None) as call:
                 check_segments(everything)
                 resources = await self._operations.non_empty_in(namespace)
                 call.record_response(200)
@@ -334,7 +345,9 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
 
     def _deletion_query(self, request: pb.DeleteCollectionRequest, media_type: str) -> str:
         """Return selectors and DeleteOptions as the query for an aggregated API server."""
-        options = self._operations.delete_options(request.options, None, media_type)
+        options = self._operations.delete_options(
+            request.options, overrides=None, media_type=media_type
+        )
         if options.get("preconditions"):
             raise BadRequest("preconditions are not supported for aggregated resources")
         query = {
@@ -343,9 +356,6 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
             **{key: value for key, value in options.items() if key not in ("kind", "apiVersion")},
         }
         return urlencode({key: value for key, value in query.items() if value != ""}, doseq=True)
-
-
-_SUCCESS: Json = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success"}
 
 
 def _selectors(selection: pb.Selection) -> Selectors:
@@ -370,6 +380,7 @@ def _media_type(delete_options: bytes, payload: Payload) -> str:
 
 
 def _reply(call: Call, written: Written, payload: Payload) -> pb.ObjectReply:
+    """Return and record the reply to a write; the write's warnings precede the call's others."""
     call.notes.warnings[:0] = written.warnings
     body = payload.of_json(written.raw)
     call.record_response(201 if written.is_new else 200, body)

@@ -1,4 +1,9 @@
-"""One etcd watch: ordered changes, progress notifications, and explicit termination."""
+"""One etcd watch: ordered changes, progress notifications, and explicit termination.
+
+A *progress notification* says that all changes up to a revision have been delivered. The watch
+stays with one *member*, a server of the etcd cluster. etcd splits a large response into
+*fragments*, even within a revision; a `Batch` has only whole revisions.
+"""
 
 import asyncio
 from collections.abc import AsyncGenerator
@@ -18,7 +23,10 @@ if TYPE_CHECKING:
     from .encryption.transformer import Transformer
 
 MARKER = "progress"
-"""The key under the prefix that is written to force an event if progress requests are unsafe."""
+"""The key under the prefix that is written in place of a progress request to an older etcd.
+
+The resulting event shows how far the watch has come.
+"""
 
 ORDERED_PROGRESS_SINCE = ((3, 4, 31), (3, 5, 13), (3, 6, 0))
 """Older etcd versions sent progress notifications ahead of pending events (etcd issue 15220)."""
@@ -78,14 +86,15 @@ class EtcdWatch:
                 batch, pending = _assemble_batch(response, pending)
                 if pending and not batch.changes:
                     continue
-                if self._etcd.vault is not None:
+                if self._etcd.vault is not None:  # encryption at rest is configured
                     batch = await _decrypt(batch, self._etcd.vault)
                 yield batch
         except grpc.aio.AioRpcError as error:
             self._etcd.fail_over_from(self._member)
             raise translate_error(error) from None
         except asyncio.CancelledError:
-            if not self._is_abandoned or _is_cancelled():
+            # `abandon` cancels the gRPC call, which raises the same error as cancelling this task.
+            if not self._is_abandoned or _is_task_cancelled():
                 raise
             raise Unavailable("the watch of the store timed out") from None
         finally:
@@ -97,8 +106,9 @@ class EtcdWatch:
     async def _requests(self) -> AsyncGenerator[pb.WatchRequest, None]:
         """Yield the stream's requests, of which the first must create the watch.
 
-        A stream without a watch reports the newest revision as its progress, and the caches would
-        skip all changes up to it. grpc.aio does not keep the order of two tasks' writes.
+        If a progress request came first, etcd would answer with its newest revision, and the caches
+        would skip all changes up to it. So this one generator sends all requests: grpc.aio does not
+        keep the order of two tasks' writes.
         """
         create = pb.WatchCreateRequest(
             key=self._prefix.encode(),
@@ -125,7 +135,7 @@ class EtcdWatch:
         if self._call is None:
             return
         if not self._has_ordered_progress:
-            with suppress(ApiError):  # the reader will notice the failure
+            with suppress(ApiError):  # `batches` will notice the failure
                 await self._etcd.touch(self._prefix + MARKER)
             return
         self._wants_progress.set()
@@ -151,7 +161,7 @@ async def _decrypt(batch: Batch, vault: "Transformer") -> Batch:
     return Batch(changes, batch.revision)
 
 
-def _is_cancelled() -> bool:
+def _is_task_cancelled() -> bool:
     """Return whether this task was cancelled; a cancelled gRPC call raises the same error."""
     task = asyncio.current_task()
     return task is not None and task.cancelling() > 0

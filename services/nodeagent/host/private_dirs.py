@@ -1,7 +1,8 @@
 """The data directories of this user's clusters and nodes, which pods must not see.
 
-Each node agent registers its own as a symlink in the user's state directory, so that the agents of
-other clusters can hide it, wherever it is and whether or not it is running.
+The *registry* is a directory of symlinks in the user's state directory. Each node agent adds links
+to its own directories. The agents of other clusters can then hide these from their pods, even while
+the cluster that owns them is stopped.
 """
 
 import hashlib
@@ -16,7 +17,10 @@ if TYPE_CHECKING:  # `pybernetes up` reads the registry before it loads anything
     from ..config import Config
 
 MARKER: Final = ".hidden-from-pods"
-"""Marks a registered directory. Without it or a CA key, its link is out of date."""
+"""The file that marks a registered directory.
+
+A link in the registry is out of date if its target has neither this file nor a CA key.
+"""
 MODE: Final = 0o700
 PARENTS_OF_POD_FILES: Final = ("pods", "volumes", "memory", "local-volumes")
 
@@ -25,7 +29,8 @@ def protect(config: "Config") -> None:
     """Create the node's data directory for its owner only, and register the private directories."""
     config.data_dir.mkdir(parents=True, exist_ok=True, mode=MODE)
     dir_stat = config.data_dir.stat()
-    if dir_stat.st_uid == os.geteuid() and not dir_stat.st_mode & stat.S_ISVTX:  # not /tmp itself
+    is_shared = dir_stat.st_mode & stat.S_ISVTX  # the sticky bit, as on /tmp
+    if dir_stat.st_uid == os.geteuid() and not is_shared:
         _stop_inheritance(config.data_dir)
         config.data_dir.chmod(MODE)
     for directory in own_directories(config):
@@ -35,7 +40,7 @@ def protect(config: "Config") -> None:
 def _stop_inheritance(data_dir: Path) -> None:
     """Prevent pods' files from inheriting a default ACL or a group from the user's home."""
     stop_inheritance(data_dir)
-    for name in PARENTS_OF_POD_FILES:  # an earlier release may have created them with both
+    for name in PARENTS_OF_POD_FILES:  # under an earlier release, these may have inherited both
         directory = data_dir / name
         is_user_provided = directory.is_symlink() or os.path.ismount(directory)
         if directory.is_dir() and not is_user_provided and directory.stat().st_uid == os.geteuid():
@@ -43,7 +48,11 @@ def _stop_inheritance(data_dir: Path) -> None:
 
 
 def own_directories(config: "Config") -> list[Path]:
-    """Return the cluster's directories if the cluster is on this machine, otherwise the node's."""
+    """Return the cluster's directories if the cluster is on this machine, otherwise the node's.
+
+    In the first case, the node's data directory is CLUSTER/nodes/NAME. CLUSTER/pki is listed too if
+    it is a symlink that leads outside.
+    """
     data_dir = config.data_dir.resolve()
     cluster = data_dir.parent.parent
     if data_dir.parent.name != "nodes" or not _has_ca_key(cluster):

@@ -1,7 +1,8 @@
 """Graceful node shutdown: terminates pods in order before the host shuts down.
 
-The agent also gets SIGTERM on a restart, when pods must keep running, so it queries systemd for the
-system state. Units that the agent is ordered after, such as the engine or network, stop after it.
+The agent also gets SIGTERM when it is restarted, and then pods must keep running. To tell the two
+cases apart, it asks systemd for the system's state. systemd stops units in reverse order, so the
+container engine and the network are still there while the pods terminate.
 
 Differs: the kubelet holds a logind inhibitor lock; here the time is limited by the TimeoutStopSec
 of the agent's unit. Source: kubelet, pkg/kubelet/nodeshutdown/nodeshutdown_manager.go.
@@ -45,6 +46,7 @@ class Shutdown:
     ) -> None:
         self._config = config
         self._periods = periods(settings)
+        """The grace period for each range of pod priorities; empty if graceful shutdown is off."""
         self._pods = pods
         self._heartbeat = heartbeat
         self._recorder = recorder
@@ -64,6 +66,7 @@ class Shutdown:
         log.info("the host is shutting down", seconds=self.longest_s)
         text = "Shutdown manager detected shutdown event"
         self._recorder.event(self._heartbeat.node_ref, "Normal", "Shutdown", text)
+        # Reject new pods, and report the Node as not ready.
         self._pods.refusal = REJECTION
         self._heartbeat.not_ready(FAULT)
         workers = {
@@ -71,6 +74,8 @@ class Shutdown:
             for worker in self._pods.workers()
             if not is_terminal(worker.pod)
         }
+        # Terminate one group at a time, lowest priority first. Each pod has a worker, whose `fail`
+        # stops the pod within the grace period and reports it as failed.
         for group in groups(self._periods, [worker.pod for worker in workers.values()]):
             members = [workers[pod.metadata.uid] for pod in group.pods]
             for worker in members:
@@ -83,7 +88,10 @@ class Shutdown:
 
 
 async def is_host_shutting_down(mode: str, systemd: Path = SYSTEMD) -> bool:
-    """Return whether the host is shutting down. Source: systemctl(1), is-system-running."""
+    """Return whether the host is shutting down. Source: systemctl(1), is-system-running.
+
+    `mode` is the setting --shutdown-on-sigterm. Only "auto" asks systemd.
+    """
     if mode != "auto":
         return mode == "always"
     if not await in_thread(systemd.is_dir):

@@ -18,10 +18,10 @@ DETECT_TIMEOUT_S: Final = 1.0
 START_TIMEOUT_S: Final = 15.0
 """The engine timeout at node startup: systemd may start Docker only at the first call."""
 LEGACY_CHOICE_FILE: Final = "auto-runtime"
-"""A legacy file in the node's data directory, with a boot ID and the runtime of its pods."""
+"""A file that older releases wrote in the node's data directory: `<boot ID> <runtime>`."""
 ENGINE_PATHS: Final = ("/run/docker.sock", "/var/run/docker.sock", "~/.docker")
 ENGINE_VARIABLES: Final = ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG")
-"""Environment variables that select an engine. Without them or an engine path, none is queried."""
+"""Environment variables that tell Docker's client which engine to use."""
 
 
 async def auto_choice(data_dir: Path, image_store: Path) -> RuntimeChoice:
@@ -54,6 +54,9 @@ async def detect_runtime(timeout_s: float = DETECT_TIMEOUT_S) -> RuntimeChoice:
 
 
 def _may_have_engine() -> bool:
+    """Return whether the environment or a file suggests an engine, so that a query is
+    worthwhile.
+    """
     is_named = any(os.environ.get(name) for name in ENGINE_VARIABLES)
     return is_named or any(os.path.exists(os.path.expanduser(path)) for path in ENGINE_PATHS)
 

@@ -1,8 +1,9 @@
 """Lets a backend see the client's IP, although the proxy connects to it.
 
-The proxy puts the address into its socket's priority. A rule of `core.firewall` makes that the
-connection's source, and conntrack brings the replies back. Unlike IP_TRANSPARENT, this needs no
-policy routing, and if the rule is missing, connections still work.
+The proxy stores the client's IPv4 address in its socket's 32-bit priority (SO_PRIORITY). An
+nftables rule from `core/firewall.py` makes this value the connection's source address, and
+conntrack brings the replies back. Unlike IP_TRANSPARENT, this needs no policy routing, and if the
+rule is missing, connections still work.
 """
 
 import socket
@@ -17,7 +18,10 @@ ADDRESSES_MAX: Final = 16_384
 
 class _Address(NamedTuple):
     priority: bytes
-    """The address as a socket priority; empty for the host's, which appears as the node's IP."""
+    """The address as a socket priority.
+
+    It is empty for the host's own addresses, which are not preserved: backends see the node's IP.
+    """
     is_in_pod_network: bool
     is_remote_pod: bool
 
@@ -46,7 +50,8 @@ class ClientAddresses:
             return  # the replies would not come back through this machine
         try:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, client.priority)
-        except PermissionError:  # without CAP_NET_ADMIN there is no rule either, which is logged
+        except PermissionError:
+            # Without CAP_NET_ADMIN the rule is missing too, and that failure is logged elsewhere.
             return
 
     def _classify_uncached(self, text: str) -> _Address:

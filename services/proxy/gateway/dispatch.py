@@ -2,7 +2,8 @@
 
 The client connections call `dispatch`. It responds to errors and redirects itself. Otherwise it
 starts an `Exchange`, which forwards the request to a backend, and one more for each mirror. A rule
-with a policy, such as authentication, goes through `policies` first, which calls `dispatch` again.
+with a policy, such as authentication, first holds the request in a `HeldRequest`. If the policy
+admits the request, `dispatch` is called again, with a copy of the rule that has no policy.
 """
 
 from dataclasses import replace
@@ -44,8 +45,9 @@ def dispatch(
 ) -> None:
     """Serve a request.
 
-    `body` is the part of its body that has arrived, and `is_end` says that this is all of it.
-    `route` is the rule, path and query if the request has been routed already.
+    `origin` has the client's IP and TLS server name. `body` is the part of the request's body that
+    has arrived, and `is_end` says that this is all of it. `route` is the rule, path and query if
+    the request has been routed already.
     """
     owner = NO_OWNER  # names the route in metrics, once it is known
     started_s = monotonic()
@@ -53,7 +55,7 @@ def dispatch(
         rule, path, query = route or router.route(request, origin.server_name)
         owner = rule.owner
         port = router.port.number
-        if rule.status:
+        if rule.status:  # the rule answers every request with this HTTP status
             raise HttpError(rule.status, "the route is closed or invalid; see its status or events")
         if rule.policy is not None:
             from .policies import HeldRequest
@@ -72,7 +74,7 @@ def dispatch(
             gateway.metrics.observe(owner, response.status, monotonic() - started_s)
             respond_directly(client, response)
             return
-        if 0 < rule.body_bytes_max < (request.length or len(body)):
+        if 0 < rule.body_bytes_max < (request.length or len(body)):  # 0 means no limit
             raise HttpError(413, "the request body is too large")
         target = filters.pick_target(rule.targets, gateway.rng)
         if target is None or target.service is None:
@@ -91,6 +93,7 @@ def dispatch(
         refuse(gateway, client, failure, is_grpc=request.is_grpc, owner=owner, started_s=started_s)
         return
     exchange = Exchange(gateway, client, origin.client_ip, forwarded, rule, target)
+    # The client may be waiting for "100 Continue" before it sends the body.
     exchange.owes_continue = request.expects_continue and not is_end
     if mirrors:
         exchange.mirrors = mirrors
@@ -116,16 +119,16 @@ def refuse(
 def _create_mirrors(
     gateway: Gateway, origin: Origin, request: Request, port: int, rule: Rule, path_and_query: str
 ) -> tuple["_Mirror", ...]:
-    """Draw the mirrors that get a copy of this request, and prepare an exchange for each."""
+    """Choose at random which mirrors get a copy of this request; prepare an exchange for each."""
     mirrors = []
     for target, fraction in rule.mirrors:
         is_possible = target.service and not request.upgrade and gateway.subrequests < MIRRORS_MAX
         if is_possible and gateway.rng.random() < fraction:
             forwarded = filters.backend_request(request, origin, port, rule, target, path_and_query)
-            limited = replace(rule, request_timeout_s=MIRROR_TIMEOUT_S)
+            mirror_rule = replace(rule, request_timeout_s=MIRROR_TIMEOUT_S)
             mirror = _Mirror()
             mirror.forwarding = Exchange(
-                gateway, mirror, origin.client_ip, forwarded, limited, target
+                gateway, mirror, origin.client_ip, forwarded, mirror_rule, target
             )
             mirrors.append(mirror)
     return tuple(mirrors)
@@ -135,6 +138,10 @@ class _Mirror(Subrequest):
     """Stands in for the client of a mirrored request: a copy whose response is discarded."""
 
     forwarding: Exchange
+    """The exchange that sends the copy.
+
+    While it runs, it also registers itself as the inherited `exchange`, which is None otherwise.
+    """
     _lag_bytes: int | None = None
     """The bytes sent since the mirror's backend stopped reading; None while it keeps up."""
 
@@ -148,6 +155,7 @@ class _Mirror(Subrequest):
             self.exchange.request_data(data)
 
     def pause_reading(self) -> None:
+        """Start to count the lag. The exchange calls this when the backend cannot keep up."""
         if self._lag_bytes is None:
             self._lag_bytes = 0
 

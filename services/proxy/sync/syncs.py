@@ -40,14 +40,18 @@ class Syncs:
         self.queued_at_s = 0.0
         """When a sync was last queued."""
         self.synced_at_s = 0.0
+        """When the last sync ended; 0 until the first one has."""
         self.latency_s = Histogram(LATENCIES_S)
         """Network programming latency: from a pod's change until the table reflects it."""
         self._started_s = 0.0
         self._clock = clock
         self._trigger_times: list[str] = []
+        """For each EndpointSlice change since the last sync, when its cause occurred, as RFC 3339
+        text.
+        """
 
     def record_change(self, changes: Changes) -> None:
-        """Count a change."""
+        """Count a change in `changes`, which is either `self.services` or `self.slices`."""
         changes.total += 1
         self.queued_at_s = monotonic()
 

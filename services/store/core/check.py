@@ -56,6 +56,10 @@ def check(operation: Operation, *, operations_max: int = TXN_OPERATIONS_MAX) -> 
 
 
 def _check_txn(txn: Txn, operations_max: int) -> None:
+    """Check a transaction's size and operations.
+
+    Nested transactions get what is left of the limit.
+    """
     longest = max(len(txn.compare), len(txn.success), len(txn.failure))
     if longest > operations_max:
         raise TooManyOperations
@@ -71,26 +75,26 @@ def _check_txn(txn: Txn, operations_max: int) -> None:
 def _write_set(operations: Iterable[Operation]) -> tuple[list[bytes], list[DeleteRange]]:
     """Return the keys that are put (sorted) and the ranges that are deleted.
 
-    Raises DuplicateKey if a key is put twice, or put and deleted, on any path. Two branches of a
-    nested transaction may do the same: only one of them happens.
+    Raises DuplicateKey if one execution could put a key twice, or both put and delete it. The two
+    branches of a nested transaction may write the same key, because only one of them runs.
     """
     operations = tuple(operations)
     deletes = [operation for operation in operations if isinstance(operation, DeleteRange)]
-    puts: list[bytes] = []
+    nested_puts: list[bytes] = []
     for operation in operations:
         if not isinstance(operation, Txn):
             continue
         success_puts, success_deletes = _write_set(operation.success)
         failure_puts, failure_deletes = _write_set(operation.failure)
-        _reject_overlap(puts, deletes, success_puts, success_deletes)
-        _reject_overlap(puts, deletes, failure_puts, failure_deletes)
-        puts = sorted({*puts, *success_puts, *failure_puts})
+        _reject_overlap(nested_puts, deletes, success_puts, success_deletes)
+        _reject_overlap(nested_puts, deletes, failure_puts, failure_deletes)
+        nested_puts = sorted({*nested_puts, *success_puts, *failure_puts})
         deletes += success_deletes + failure_deletes
-    put_keys = [operation.key for operation in operations if isinstance(operation, Put)]
-    if len(set(put_keys)) < len(put_keys):
+    direct_puts = [operation.key for operation in operations if isinstance(operation, Put)]
+    if len(set(direct_puts)) < len(direct_puts):
         raise DuplicateKey
-    _reject_overlap(puts, deletes, put_keys, [])
-    return sorted({*puts, *put_keys}), deletes
+    _reject_overlap(nested_puts, deletes, direct_puts, [])
+    return sorted({*nested_puts, *direct_puts}), deletes
 
 
 def _reject_overlap(

@@ -10,11 +10,13 @@ The tracer emulates a container with ptrace where the host forbids namespaces.
     a signal                         delivers the signal
 
 An action is None to let the call run, an integer to answer it with that result, or a `Rewrite`. A
-rewrite has new arguments, and perhaps an `on_return` function. That gets the kernel's result, and
-returns the one for the program, or None to have the call repeated.
+rewrite has new arguments, and perhaps an `on_return` function. This function gets the kernel's
+result, and returns the result for the program, or None to have the call repeated. A new argument
+may name one of the tracer's descriptors by its link in /proc. Such a *lent* descriptor is closed
+when the call ends.
 
-Changed arguments need memory in the thread. So the tracer turns a thread's first such call into an
-mmap, and then lets the thread repeat the call.
+Changed arguments, such as paths, need a buffer in the thread's memory. So the tracer turns a
+thread's first such call into an mmap, and then lets the thread repeat the call.
 
 After a change, Linux next stops the thread at the call's return, but gVisor first stops it at the
 entry. Both stops look the same, so the tracer probes: its very first change is always that mmap,
@@ -58,6 +60,7 @@ class StopLoop:
         self._child_pid = child_pid
         self._handlers = handlers
         self._threads = Thread(child_pid).all_threads
+        """The traced threads by TID. Each new `Thread` adds itself to this dictionary."""
         self._unreported_tids: set[int] = set()
         """New threads that stopped before their parent reported them."""
         self._last_killed: Thread | None = None
@@ -99,6 +102,7 @@ class StopLoop:
         self._resume_orphans()
 
     def _forget(self, tid: int) -> None:
+        """Drop a thread, and leave its buffer to the other threads of its address space."""
         self._unreported_tids.discard(tid)
         if thread := self._threads.pop(tid, None):
             thread.close_lent_descriptor()
@@ -119,28 +123,31 @@ class StopLoop:
             with suppress(ProcessLookupError):
                 ptrace.request(ptrace.CONT, new_thread.tid)
 
-    def _on_stop(self, thread: Thread, stop_signal: int, event: int) -> None:
+    def _on_stop(self, thread: Thread, stop_signal: int, ptrace_event: int) -> None:
         signal_to_deliver = 0
-        if event == ptrace.EVENT_SECCOMP:
+        if ptrace_event == ptrace.EVENT_SECCOMP:
             self._on_call(thread)
         elif stop_signal == ptrace.SYSCALL_STOP:
             self._on_entry_or_return(thread)
-        elif event in (ptrace.EVENT_FORK, ptrace.EVENT_VFORK, ptrace.EVENT_CLONE):
-            self._on_fork(thread, is_vfork=event == ptrace.EVENT_VFORK)
-        elif event == ptrace.EVENT_EXEC:
+        elif ptrace_event in (ptrace.EVENT_FORK, ptrace.EVENT_VFORK, ptrace.EVENT_CLONE):
+            self._on_fork(thread, is_vfork=ptrace_event == ptrace.EVENT_VFORK)
+        elif ptrace_event == ptrace.EVENT_EXEC:
             thread = self._on_exec(thread)
-        elif event == ptrace.EVENT_STOP and stop_signal != signal.SIGTRAP:
+        elif ptrace_event == ptrace.EVENT_STOP and stop_signal != signal.SIGTRAP:
             ptrace.request(ptrace.LISTEN, thread.tid)  # job control: stay stopped until SIGCONT
             return
-        elif not event and not self._is_outdated_freeze(thread, stop_signal):
+        elif not ptrace_event and not self._is_outdated_freeze(thread, stop_signal):
             signal_to_deliver = stop_signal
+        # A thread is RUNNING unless its call was changed. SYSCALL stops it again at that call's
+        # entry or return.
         resume = ptrace.CONT if thread.state is State.RUNNING else ptrace.SYSCALL
         ptrace.request(resume, thread.tid, 0, signal_to_deliver)
 
     def _is_outdated_freeze(self, thread: Thread, stop_signal: int) -> bool:
         """Return whether a signal is the SIGSTOP with which `pybernetes save` froze the container.
 
-        The tracer was frozen too, so the freeze is over. gVisor would still deliver the signal.
+        Such a signal comes from outside the container. The tracer was frozen too, so the freeze is
+        over by the time that it sees the signal. gVisor would still deliver it.
         """
         if stop_signal != signal.SIGSTOP:
             return False
@@ -148,6 +155,7 @@ class StopLoop:
         return sender is not None and sender not in self._threads
 
     def _on_fork(self, parent: Thread, *, is_vfork: bool) -> None:
+        """Register a new thread or process, whose TID is the message of the ptrace event."""
         child = Thread(ptrace.event_message(parent.tid), parent)
         flags = CLONE_VM if is_vfork else 0
         with suppress(ProcessLookupError):  # the child must run even if its parent was just killed
@@ -171,6 +179,7 @@ class StopLoop:
         return thread
 
     def _on_call(self, thread: Thread) -> None:
+        """Run the handler of the call at which a thread has stopped, and carry out its action."""
         # A filter of the program's own may stop the thread at a call that has no handler.
         handler = self._handlers.get(thread.load_call())
         try:
@@ -182,14 +191,16 @@ class StopLoop:
             action = -(error.errno or errno.EIO)
         except (OverflowError, ValueError):  # an address or a path that no call accepts
             action = -errno.EFAULT
-        thread.repetitions = 0
+        thread.repetitions = 0  # counts how often a handler has had the current call repeated
         if isinstance(action, int):
             thread.close_lent_descriptor()
             thread.skip_call(action)
 
     def _rewrite_call(self, thread: Thread, rewrite: Rewrite) -> None:
+        """Change the thread's call, or first make it allocate a buffer that is large enough."""
         if thread.buffer is NO_BUFFER and thread.spare_buffers:
             thread.buffer = thread.spare_buffers.pop()
+        # `arguments` are the new register values, and `memory` is the data that they point to.
         arguments, memory = encode_arguments(rewrite.arguments, thread.buffer.address)
         if len(memory) > thread.buffer.size or self._change_event is Event.FIRST_CHANGE:
             _allocate_buffer_first(thread, size=max(BUFFER_BYTES_MIN, 2 * len(memory)))
@@ -202,6 +213,9 @@ class StopLoop:
         thread.advance(self._change_event)
 
     def _on_entry_or_return(self, thread: Thread) -> None:
+        """Handle a stop in a changed call: pass over its entry, and finish or repeat it on
+        return.
+        """
         kernel_result = thread.read_result()
         if thread.state is State.PROBING:
             is_entry = kernel_result in (0, -errno.ENOSYS)  # mmap returns neither of these

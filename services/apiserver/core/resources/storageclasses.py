@@ -36,7 +36,7 @@ def _is_default(storage_class: Json) -> bool:
 class StorageClasses(Strategy):
     """storage.k8s.io/v1 StorageClass."""
 
-    skips_schema_validation = True
+    skips_schema_validation = True  # `validate` covers all structural checks
     columns = (
         Column(
             "Name",
@@ -52,8 +52,8 @@ class StorageClasses(Strategy):
     )
 
     def arrange(self, rows: list[Json]) -> None:
-        """Of several default classes, mark only the one that PVCs get: the newest."""
-        # The cell is tested, because a client may request rows without their objects.
+        """Edit a table's rows so that only the newest default class, which PVCs get, is marked."""
+        # Test the Name cell, not the annotation: a client may request rows without their objects.
         marked = [row for row in rows if row["cells"][0].endswith(_DEFAULT_SUFFIX)]
         marked.sort(
             key=lambda row: trees.text(row, "object.metadata.creationTimestamp"), reverse=True
@@ -92,7 +92,7 @@ class VolumeAttributesClasses(Strategy):
     """storage.k8s.io/v1 VolumeAttributesClass."""
 
     skips_schema_validation = True
-    update_errors_first = True
+    update_errors_first = True  # errors of `validate_update` are listed before those of `validate`
     columns = (cols.NAME, cols.at("DriverName", "driverName"), cols.AGE)
 
     def validate(self, obj: Json) -> Causes:

@@ -1,5 +1,8 @@
 """Validation of the rules, selectors and matchConditions of webhooks and policies.
 
+Each function yields `Causes`, the field errors that it finds. `path` is the field path for those
+errors, such as `webhooks[0].rules[1]`.
+
 Source: Kubernetes pkg/apis/admissionregistration/validation.
 """
 
@@ -24,7 +27,10 @@ _SCOPES: Final = ("*", "Cluster", "Namespaced")
 
 
 def rule(path: str, rule_spec: Json) -> Causes:
-    """Validate a rule's operations, API groups, versions, resources and scope."""
+    """Validate a rule's operations, API groups, versions, resources and scope.
+
+    Each of the first three lists must be "all or some": either just `*`, or values without `*`.
+    """
     field = f"{path}.operations"
     operations = trees.items(rule_spec, "operations")
     yield from checks.all_or_some(field, operations, "operations")
@@ -54,11 +60,11 @@ def match_resources(path: str, match_spec: Json) -> Causes:
         yield from checks.label_selector(f"{path}.{key}", match_spec.get(key))
     for key in ("resourceRules", "excludeResourceRules"):
         for item_path, resource_rule in trees.indexed(match_spec, key, f"{path}."):
-            items = trees.items(resource_rule, "resourceNames")
-            for index, name in enumerate(items):
+            resource_names = trees.items(resource_rule, "resourceNames")
+            for index, name in enumerate(resource_names):
                 field = f"{item_path}.resourceNames[{index}]"
                 yield from checks.named(field, name, names.path_segment)
-                if name in items[:index]:
+                if name in resource_names[:index]:
                     yield checks.duplicate(field, name)
             yield from rule(item_path, resource_rule)
 

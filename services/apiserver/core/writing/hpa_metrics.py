@@ -53,12 +53,13 @@ _REQUIRED: Final = {
         "external": "currentValue",
     },
 }
-"""The quantity that v1 always has; it is 0 if v2 lacks it."""
+"""By member and kind of source, the quantity that v1 requires; it is 0 if v2 lacks it."""
 _TARGET_TYPES: Final = {
     "averageUtilization": "Utilization",
     "averageValue": "AverageValue",
     "value": "Value",
 }
+"""The `target.type` of v2 for each field of a target. The first field that is present decides."""
 
 
 def to_v2(metrics: Any, member: str) -> list[Json]:
@@ -111,6 +112,7 @@ def _source_to_v1(kind: str, source: Any, member: str) -> Any:
     for template, path in _PATHS[kind].items():
         field = template.format(member)
         value = trees.at(source, path.format(member))
+        # In v1, `target` is the reference to the object that an `object` source describes.
         if field == "target" and isinstance(value, dict):
             value = {key: value[key] for key in ("kind", "name", "apiVersion") if key in value}
         if value is not None or field == _REQUIRED[member].get(kind):

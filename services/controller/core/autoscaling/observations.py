@@ -23,7 +23,11 @@ class UsageHistory:
     """Usage by container name, plus the per-container state needed to update it."""
 
     usage: Mapping[str, Usage] = field(default_factory=dict)
+    """Histograms of CPU and memory usage, over the containers of the same name in all pods."""
     peaks: Mapping[ContainerKey, Peak] = field(default_factory=dict)
+    """Each container's highest memory use in its current day; only daily peaks enter the
+    histogram.
+    """
     measured: Mapping[ContainerKey, datetime] = field(default_factory=dict)
     """The time of each container's last sample, so that no sample counts twice."""
     killed: Mapping[ContainerKey, datetime] = field(default_factory=dict)
@@ -88,7 +92,11 @@ class _HistoryBuilder:
         self._store(key, usage, peak)
 
     def add_oom_kill(self, key: ContainerKey, requested: int, killed_at: datetime) -> None:
-        """Add an OOM kill, unless it was already counted."""
+        """Count an OOM kill as a memory sample of the estimated need, unless it was already
+        counted.
+
+        `requested` is the container's memory request in bytes.
+        """
         if key in self._killed and killed_at <= self._killed[key]:
             return
         self._killed[key] = killed_at

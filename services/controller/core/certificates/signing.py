@@ -26,7 +26,7 @@ VALIDITY_MIN = timedelta(minutes=10)
 BACKDATE = timedelta(minutes=5)
 """How far a certificate's notBefore is backdated, to allow for clock skew."""
 SHORT = timedelta(hours=8)
-"""Shorter lifetimes are not reduced by BACKDATE: they count in full from now."""
+"""A lifetime below this counts from now; a longer one counts from the backdated start."""
 
 _USAGES = {
     "signing": "digital_signature",
@@ -40,6 +40,7 @@ _USAGES = {
     "encipher only": "encipher_only",
     "decipher only": "decipher_only",
 }
+"""The argument of `x509.KeyUsage` for each key usage in a CSR's `spec.usages`."""
 _PURPOSES = {
     "any": "2.5.29.37.0",
     "server auth": "1.3.6.1.5.5.7.3.1",
@@ -55,6 +56,7 @@ _PURPOSES = {
     "microsoft sgc": "1.3.6.1.4.1.311.10.3.3",
     "netscape sgc": "2.16.840.1.113730.4.1",
 }
+"""The OID of each extended key usage in a CSR's `spec.usages`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,6 +143,7 @@ def issue_certificate(observed: Observed, csr: "x509.CertificateSigningRequest")
     key_id = x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key())
     builder = builder.add_extension(key_id, critical=False)
     if names := requests.subject_alt_names(csr):
+        # RFC 5280 requires the SANs to be critical if the subject is empty.
         builder = builder.add_extension(names, critical=not list(subject_in(csr)))
     return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
@@ -155,7 +158,8 @@ def _validity(observed: Observed, ca_not_after: datetime) -> tuple[datetime, dat
         lifetime = min(max(timedelta(seconds=requested_s), VALIDITY_MIN), lifetime)
     not_after = observed.now + (lifetime if lifetime < SHORT else lifetime - BACKDATE)
     # Nodes renew at 70 % of the validity period; backdating must not put that point in the past.
-    return observed.now - min(BACKDATE, observed.validity / 10), min(not_after, ca_not_after)
+    backdate = min(BACKDATE, observed.validity / 10)
+    return observed.now - backdate, min(not_after, ca_not_after)
 
 
 def _extensions(usages: Sequence[str]) -> "Iterator[tuple[x509.ExtensionType, bool]]":

@@ -1,5 +1,8 @@
 """Updates a PV's phase, and applies its reclaim policy once its PVC is deleted.
 
+A *recycler* is a pod that *scrubs* a volume: it deletes all its files. The functions yield the
+writes to make. A write with `is_versioned` fails if the object has changed since it was observed.
+
 Source: Kubernetes pkg/controller/volume/persistentvolume/pv_controller.go (syncVolume,
 reclaimVolume, recycleVolumeOperation) and pkg/volume/util/recyclerclient.
 """
@@ -41,7 +44,7 @@ class Observed:
     claim: PersistentVolumeClaim | None = None
     """The PVC named by the PV's claimRef; None only if it certainly does not exist."""
     users: tuple[str, ...] = ()
-    """Running pods that use a PVC of that name; if such a PVC exists, it may be a different one."""
+    """The running pods that use a PVC with the claimRef's name, which may be a newer PVC."""
     recycler: Pod | None = None
     """The PV's recycler pod."""
     has_node: bool = True
@@ -54,7 +57,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     volume = observed.volume
     pvc = observed.claim
     ref = volume.spec.claim_ref
-    if ref is None or not ref.uid:
+    if ref is None or not ref.uid:  # without a uid, the PV is only reserved for a PVC
         yield from set_phase(volume, "Available", is_versioned=True)
     elif pvc is None or pvc.metadata.uid != ref.uid:  # its PVC was deleted
         yield from _release(observed)
@@ -85,7 +88,9 @@ def recycled_by(pod: Pod) -> str:
 
 
 def _release(observed: Observed) -> Iterator[Action]:
-    """Set Released, which triggers a reconcile, then reclaim. Failed is kept for users to see.
+    """Mark the PV as Released; in the reconcile that this triggers, apply its reclaim policy.
+
+    A Failed PV keeps its phase, so that users see the failure.
 
     Kubernetes: `reclaimVolume`.
     """
@@ -137,6 +142,7 @@ def _scrub(observed: Observed) -> Iterator[Action]:
     pod = observed.recycler
     should_delete = volume.spec.persistent_volume_reclaim_policy == "Delete"
     reason = _FAILED_DELETE if should_delete else "VolumeFailedRecycle"
+    # If a PVC of that name exists, it is a newer one, and the pods use that PVC's volume instead.
     if observed.users and observed.claim is None:
         text = f"Volume is used by pods: {','.join(observed.users)}"
         yield RecordEvent(volume, "Normal", reason, text)
@@ -145,7 +151,7 @@ def _scrub(observed: Observed) -> Iterator[Action]:
     elif pod.metadata.deletion_timestamp is not None:
         return  # an earlier recycler; its removal triggers a reconcile
     elif pod.metadata.annotations.get(_RELEASED_BY) != _claim_uid(volume):
-        yield Delete(pod)  # it scrubbed after an earlier PVC
+        yield Delete(pod)  # this recycler is left over from an earlier PVC
     elif pod.status.phase == "Succeeded":
         yield Delete(pod)  # delete it first, so that it is not mistaken for the next recycler
         if should_delete:
@@ -210,13 +216,16 @@ def _report_mode_mismatch(volume: PersistentVolume, pvc: PersistentVolumeClaim) 
 
 
 def _remove_directory_finalizer(volume: PersistentVolume) -> Iterator[Action]:
-    """Remove the finalizer of a deleted PV whose node is gone and cannot remove the directory."""
+    """Let a deleted local PV go although its node is gone.
+
+    Normally the node removes the volume's directory, and then this finalizer.
+    """
     meta = volume.metadata
     if (
         meta.deletion_timestamp is not None
         and _is_provisioned(volume)
         and local_volumes.FINALIZER in meta.finalizers
-        and well_known.PV_FINALIZER not in meta.finalizers
+        and well_known.PV_FINALIZER not in meta.finalizers  # the PV is no longer in use
     ):
         remaining = [name for name in meta.finalizers if name != local_volumes.FINALIZER]
         yield Patch(volume, {"metadata": {"finalizers": remaining or None}})

@@ -74,27 +74,28 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         text = "This daemon set is selecting all pods. A non-empty selector is required."
         yield RecordEvent(owner, "Warning", "SelectingAll", text)
         return
+    # `claim` yields adoptions and releases, and returns the objects that the DaemonSet then owns.
     revisions = yield from claim(owner, selector, observed.revisions)
-    owned = yield from claim(owner, selector, observed.pods)
-    matching: list[ControllerRevision] = []
-    old: list[ControllerRevision] = []
+    owned_pods = yield from claim(owner, selector, observed.pods)
+    current_revisions: list[ControllerRevision] = []
+    old_revisions: list[ControllerRevision] = []
     for revision in history.in_order(revisions):
         if history.template_of(revision) == owner.spec.template:
-            matching.append(revision)
+            current_revisions.append(revision)
         else:
-            old.append(revision)
+            old_revisions.append(revision)
     revision_hash = yield from _sync_current_revision(
-        observed, matching, history.next_number(old), owned
+        observed, current_revisions, history.next_number(old_revisions), owned_pods
     )
     if revision_hash is None:
         return
-    daemons = _group_by_node(observed, revision_hash, owned)
+    daemons = _group_by_node(observed, revision_hash, owned_pods)
     yield from write_status(daemons)
     step = yield from _plan_nodes(observed, daemons)
     if not (step.deleted or step.created):
         step = daemonset_rollout.next_step(daemons)
     yield from _step_actions(daemons, step)
-    yield from _truncate_history(old, owner.spec.revision_history_limit, owned)
+    yield from _truncate_history(old_revisions, owner.spec.revision_history_limit, owned_pods)
 
 
 def _sync_current_revision(
@@ -102,8 +103,8 @@ def _sync_current_revision(
 ) -> Generator[Action, None, str | None]:
     """Find or create the template's ControllerRevision, and give it the highest revision number.
 
-    `matching` are the revisions with the current template, oldest first. Return the hash of the
-    current revision; None on a name collision.
+    `matching` are the revisions with the current template, oldest first. `number` is above that of
+    every old revision. Return the hash of the current revision; None on a name collision.
 
     Kubernetes: `constructHistory`.
     """
@@ -166,6 +167,7 @@ def write_status(daemons: Daemons) -> Iterator[Action]:
     status = daemons.owner.status
     eligible = {name for name, fit in daemons.fits.items() if fit is Fit.ELIGIBLE}
     oldest = [on_node[0] for name, on_node in daemons.pods.items() if name in eligible]
+    # One entry for each ready pod: `available_at` returns None for a pod that is not ready.
     available_times = [
         when
         for pod in oldest
@@ -174,7 +176,7 @@ def write_status(daemons: Daemons) -> Iterator[Action]:
     available = sum(when <= daemons.now for when in available_times)
     misscheduled = sum(name in daemons.fits and name not in eligible for name in daemons.pods)
     if auto_rollback.is_rejected(status.conditions):
-        updated = 0  # no pod will get the spec's template
+        updated = 0  # automatic rollback has rejected the spec's template, so no pod will get it
     else:
         updated = sum(map(daemons.is_current, oldest))
     counts = {  # field: (stored value, new value)
@@ -211,25 +213,26 @@ def _plan_nodes(observed: Observed, daemons: Daemons) -> Generator[Action, None,
 
     Kubernetes: `manage`, `podsShouldBeOnNode`.
     """
-    deleted: list[Pod] = []
-    created: list[str] = []
+    pods_to_delete: list[Pod] = []
+    nodes_needing_pod: list[str] = []
+    # A percentage is rounded up, so any maxSurge above zero gives at least 1 for a single node.
     allows_surge = daemonset_rollout.max_surge(daemons.owner, desired=1) > 0
     for name, fit in daemons.fits.items():
         on_node = daemons.pods.get(name, ())
         undeleted = [pod for pod in on_node if pod.metadata.deletion_timestamp is None]
         if fit is Fit.EXCLUDED:
-            deleted += undeleted
+            pods_to_delete += undeleted
             continue
         terminated = [pod for pod in undeleted if pods.is_terminal(pod)]
-        deleted += yield from _replaceable_pods(observed, name, terminated)
+        pods_to_delete += yield from _replaceable_pods(observed, name, terminated)
         running = [pod for pod in undeleted if not pods.is_terminal(pod)]
         # With maxSurge, a new pod need not wait for one that is being deleted.
         blocking_pods = running if allows_surge and not terminated else on_node
         if fit is Fit.ELIGIBLE and not blocking_pods:
-            created.append(name)
-        deleted += _surplus_pods(daemons, running) if allows_surge else running[1:]
-    deleted += _unscheduled_pods_without_node(daemons)
-    return Step(deleted, created)
+            nodes_needing_pod.append(name)
+        pods_to_delete += _surplus_pods(daemons, running) if allows_surge else running[1:]
+    pods_to_delete += _unscheduled_pods_without_node(daemons)
+    return Step(pods_to_delete, nodes_needing_pod)
 
 
 def _unscheduled_pods_without_node(daemons: Daemons) -> Iterator[Pod]:
@@ -305,5 +308,6 @@ def _hash_of(revision: ControllerRevision) -> str:
 
 
 def _oldest_first(pod: Pod) -> tuple[bool, datetime, str]:
+    """Return the sort key that puts scheduled pods first, and then older before newer ones."""
     meta = pod.metadata
     return (not pod.spec.node_name, meta.creation_timestamp or _MIN_TIME, meta.name)

@@ -2,6 +2,7 @@
 
 Its decisions are in `core/devices/eviction.py`. A device gets taints from its ResourceSlice, and
 from DeviceTaintRules if the Kubernetes release has them. Indexes name a device `driver/pool/name`.
+A claim's *consumers* are the pods that it is reserved for.
 """
 
 from collections.abc import Iterable, Iterator
@@ -38,19 +39,19 @@ class _Evictions:
         _add_indexes(self._claims, self._slices)
         self._pending_evictions: set[str] = set()
         """The uids of the pods that wait for a toleration to expire."""
-        needs: list[Informer[Any]] = [self._pods, self._claims, self._slices]
+        required_informers: list[Informer[Any]] = [self._pods, self._claims, self._slices]
         self.rules = None
         if not config.release.disables("DRADeviceTaintRules"):
             from .taint_rules import TaintRules
 
             self.rules = TaintRules(context, enqueue_pod=self._enqueue)
-            needs.append(self.rules.rules)
+            required_informers.append(self.rules.rules)  # the informer of DeviceTaintRules
         self.controller = context.controller(
             "device-taint-eviction",
             observe=self._observe,
             reconcile=eviction.reconcile,
             keys=self._pods_with_tainted_devices,
-            needs=needs,
+            needs=required_informers,
         )
         self._slices.add_handler(self._slice_changed)
         self._claims.add_handler(self._claim_changed)
@@ -72,6 +73,9 @@ class _Evictions:
         return keys
 
     async def _observe(self, key: Key) -> eviction.Observed | None:
+        """Gather the inputs of a pod's reconcile, and note whether its eviction is still to
+        come.
+        """
         pod = self._pods.get(*key)
         if pod is None:
             return None
@@ -96,7 +100,7 @@ class _Evictions:
 
     def _slice_changed(self, old: ResourceSlice | None, new: ResourceSlice | None) -> None:
         """Enqueue the users of a slice's tainted devices. Kubernetes: `handleSliceChange`."""
-        for key in _users_of(self._claims, _affected_devices(self._slices, old, new)):
+        for key in _consumers_of_devices(self._claims, _affected_devices(self._slices, old, new)):
             self._enqueue(key)
 
     def _claim_changed(self, old: ResourceClaim | None, new: ResourceClaim | None) -> None:
@@ -127,10 +131,9 @@ def _add_indexes(claims: Informer[ResourceClaim], slices: Informer[ResourceSlice
 def _published_taints(slices: Informer[ResourceSlice], device: DeviceId) -> tuple[DeviceTaint, ...]:
     """Return a device's NoExecute taints in the newest generation of its pool."""
     for resource_slice in slices.by_index("tainted device", "/".join(device)):
-        others = slices.by_index("pool", _pool(resource_slice))
-        if resource_slice.spec.pool.generation == max(
-            other.spec.pool.generation for other in others
-        ):
+        pool_slices = slices.by_index("pool", _pool(resource_slice))
+        newest_generation = max(other.spec.pool.generation for other in pool_slices)
+        if resource_slice.spec.pool.generation == newest_generation:
             return no_execute_taints(resource_slice)[device]
     return ()
 
@@ -138,7 +141,11 @@ def _published_taints(slices: Informer[ResourceSlice], device: DeviceId) -> tupl
 def _affected_devices(
     slices: Informer[ResourceSlice], old: ResourceSlice | None, new: ResourceSlice | None
 ) -> Iterable[DeviceId]:
-    """Return a change's tainted devices; a new pool generation also affects the other slices."""
+    """Return the tainted devices that a change of a slice may affect.
+
+    If the pool's newest generation may have changed, this includes the devices of the pool's other
+    slices, because only the taints of the newest generation count.
+    """
     affected = {**no_execute_taints(old), **no_execute_taints(new)}
     if old is None or new is None or old.spec.pool != new.spec.pool:
         for resource_slice in filter(None, (old, new)):
@@ -147,7 +154,9 @@ def _affected_devices(
     return affected
 
 
-def _users_of(claims: Informer[ResourceClaim], devices: Iterable[DeviceId]) -> Iterator[Key]:
+def _consumers_of_devices(
+    claims: Informer[ResourceClaim], devices: Iterable[DeviceId]
+) -> Iterator[Key]:
     """Yield the pods that use any of the devices."""
     for device in devices:
         for claim in claims.by_index("device", "/".join(device)):

@@ -1,7 +1,8 @@
 """Wires up the storage version migrator, whose decisions are in `core/storage/migration.py`.
 
 A queue key is the group and plural of a resource, whose StorageVersionMigrations run one at a time.
-The rewriting of objects takes long, so it is a background task that enqueues the key to report.
+Rewriting all objects takes long, so a `Rewriter` does it in a background task. When it has progress
+to report, it enqueues the key, and the next reconcile sees its state.
 """
 
 import asyncio
@@ -25,6 +26,8 @@ from .rewriting import Rewriter
 
 @dataclass(frozen=True, slots=True)
 class _Running:
+    """A Rewriter's background task, and the uid of the migration that it works for."""
+
     uid: str
     rewriter: Rewriter
     task: asyncio.Task[None]
@@ -41,8 +44,11 @@ class Migrator:
         migrations.add_index("resource", lambda obj: ("/".join(_key(obj)),))
         self._running: dict[GroupResource, _Running] = {}
         self._undiscovered: set[GroupResource] = set()
-        """The keys whose resource discovery did not know; they are retried when it changes."""
-        self._tasks = TaskGroup()
+        """The resources that API discovery did not list.
+
+        They are retried when discovery changes.
+        """
+        self._tasks = TaskGroup()  # a placeholder until `run` replaces it
         self._controller = context.controller(
             self.name,
             observe=self._observe,
@@ -52,10 +58,13 @@ class Migrator:
         )
         migrations.add_handler(on_change(lambda obj: self._controller.queue.add(_key(obj))))
         context.discovery.add_handler(self._retry_undiscovered)
+        # The progress tracker calls `left`, for clients that wait until the cluster is idle.
         context.client.progress.add(self)
 
     def left(self) -> Iterator[str]:
-        """Yield the resources that are being rewritten."""
+        """Yield the resources that are being rewritten; `Blocked` marks those held up by an
+        error.
+        """
         for (group, plural), running in self._running.items():
             name = errors.qualified(group, plural)
             error = running.rewriter.state.error
@@ -70,6 +79,11 @@ class Migrator:
             self._running.clear()
 
     async def _observe(self, key: GroupResource) -> migration.Observed | None:
+        """Gather the inputs for the resource's running or oldest waiting migration; None without
+        one.
+
+        This also starts or stops the resource's Rewriter.
+        """
         current = migration.pick(self._migrations.by_index("resource", "/".join(key)))
         rewritten = self._sync_rewriter(key, current)
         if current is None:
@@ -80,7 +94,8 @@ class Migrator:
         version = ""
         if discovered is not None:
             self._undiscovered.discard(key)
-            # Read it after the CRD, so that it covers all writes before the CRD's last change.
+            # Read the version after the CRD, so that it covers all writes before the CRD's last
+            # change.
             if not current.status.resource_version:
                 version = await self._latest_version(discovered)
         resource = None if discovered is None else discovered.resource
@@ -98,21 +113,22 @@ class Migrator:
         self, key: GroupResource, current: StorageVersionMigration | None
     ) -> migration.RewriteProgress:
         """Start or stop the resource's Rewriter, and return its state."""
-        uid = current.metadata.uid if current and migration.is_rewriting(current) else ""
-        if key in self._running and self._running[key].uid != uid:
+        rewriting_uid = current.metadata.uid if current and migration.is_rewriting(current) else ""
+        if key in self._running and self._running[key].uid != rewriting_uid:
             self._running.pop(key).task.cancel()
-        if current is None or not uid:
+        if current is None or not rewriting_uid:
             return migration.RewriteProgress()
         if key not in self._running:
             version = int(current.status.resource_version)
             queue = self._controller.queue
-            rewriter = Rewriter(self._context, key, version, lambda: queue.add(key))
+            rewriter = Rewriter(self._context, key, version, on_progress=lambda: queue.add(key))
             _, plural = key
             task = self._tasks.create_task(rewriter.run(), name=f"migration-{plural}")
-            self._running[key] = _Running(uid, rewriter, task)
+            self._running[key] = _Running(rewriting_uid, rewriter, task)
         return self._running[key].rewriter.state
 
     async def _get_crd(self, key: GroupResource) -> CustomResourceDefinition | None:
+        """Return the resource's CRD, whose name is `plural.group`; None if it has none."""
         try:
             return await self._context.client.get(CustomResourceDefinition, errors.qualified(*key))
         except errors.NotFound:

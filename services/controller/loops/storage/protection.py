@@ -1,4 +1,9 @@
-"""The PVC, PV and VolumeAttributesClass protection controllers."""
+"""The PVC, PV and VolumeAttributesClass protection controllers.
+
+Each keeps a finalizer on its objects, so that none disappears while it is in use. Their `observe`
+functions find out whether an object is in use, and the shared `protection.reconcile` then adds or
+removes the finalizer.
+"""
 
 from typing import Any
 
@@ -127,10 +132,11 @@ def attributes_protection(context: ControllerContext, _: Config) -> Loop:
             controller.queue.add(key_of(new))
 
     def user_changed(old: Any, new: Any) -> None:
+        """Enqueue the classes that a changed or deleted PV or PVC referred to until now."""
         if old is None:
             return
         for name in protection.attributes_of(old):
-            controller.queue.add(("", name))
+            controller.queue.add(("", name))  # a class has no namespace
 
     classes.add_handler(class_changed)
     for informer in users:

@@ -1,8 +1,10 @@
 """Node admission: rejects bound pods that cannot run, since nodeName bypasses the scheduler.
 
-Source: kubelet, pkg/kubelet/lifecycle/predicate.go, and Admit of eviction_manager.go. Differs:
-taints and extended resources, which other clients can change, are not rechecked, and node labels
-only for a pod that was not scheduled. A critical pod is admitted without preempting other pods.
+Source: kubelet, pkg/kubelet/lifecycle/predicate.go, and Admit of eviction_manager.go.
+
+Differs: taints and extended resources are not rechecked, because other clients can change them.
+Node labels are checked only for a pod that has bypassed the scheduler. A critical pod is admitted
+as if no other pod used any resources, and does not preempt them.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -95,7 +97,7 @@ def insufficient_resource(pod: Pod, active: Sequence[Pod], host: Host) -> Reject
         return None
     requests = {PODS: 1, **requested(pod.spec)}
     used_total = {PODS: len(active)}
-    if len(requests) > 1:  # the pod requests more than its slot
+    if len(requests) > 1:  # other pods' requests matter only if this pod has requests too
         for other in active:
             used_total = plus(used_total, requested(with_allocated_resources(other).spec))
     for name, amount in requests.items():
@@ -126,7 +128,8 @@ def _check_pressure(pod: Pod, host: Host) -> Rejection | None:
 
 def _check_security(pod: Pod, host: Host) -> Rejection | None:
     """Reject a pod with a forbidden sysctl, or an unsupported `supplementalGroupsPolicy`."""
-    newly_safe = () if host.release.disables("1.37") else SAFE_SINCE_37
+    is_before_1_37 = host.release.disables("1.37")  # the Kubernetes release that is emulated
+    newly_safe = () if is_before_1_37 else SAFE_SINCE_37
     if message := forbidden_reason(pod, (*host.sysctls, *newly_safe)):
         return Rejection("SysctlForbidden", message)
     if has_strict_groups(pod) and not host.supports_strict_groups:
@@ -141,7 +144,7 @@ def _check_features(pod: Pod, release: Release) -> Rejection | None:
     if not required:
         return None
     features = node_features(release)
-    if features is None:
+    if features is None:  # nodes declare no features in this Kubernetes release
         return None
     missing = ", ".join(feature for feature in required if feature not in features)
     text = f"Pod requires node features that are not available: {missing}"
@@ -162,8 +165,8 @@ def needs_affinity_check(pod: Pod) -> bool:
     """Return whether a pod has a node selector or affinity, and has bypassed the scheduler."""
     affinity = pod.spec.affinity and pod.spec.affinity.node_affinity
     was_scheduled = any(condition.type == "PodScheduled" for condition in pod.status.conditions)
-    was_checked = is_static(pod) or was_scheduled
-    return bool(pod.spec.node_selector or affinity) and not was_checked
+    is_exempt = is_static(pod) or was_scheduled
+    return bool(pod.spec.node_selector or affinity) and not is_exempt
 
 
 def is_admitted(pod: Pod) -> bool:

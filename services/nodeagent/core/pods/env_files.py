@@ -9,6 +9,10 @@ from typing import Final
 _BLANK: Final = re.compile(r"[ \t]*(?:#[^\n]*)?(?:\n|$)")
 """A line that is empty or only a comment."""
 _NAME: Final = re.compile(r"[ \t]*(?P<key>[^=\s]+)(?P<space>[ \t]*)=")
+"""The start of an assignment, `NAME=`.
+
+Space before the `=` is captured to report it as an error.
+"""
 _VALUE: Final = re.compile(r"'(?P<text>[^']*)'[ \t]*(?:#[^\n]*)?(?:\n|$)")
 """A quoted value and the rest of its last line, which may have a comment."""
 _EMPTY_VALUE: Final = re.compile(r"[ \t][^\n]*(?:\n|$)")

@@ -1,4 +1,8 @@
-"""Maps /var/lib/kubelet, which plugins' manifests name, into a node's data directory. Pure."""
+"""Maps paths under /var/lib/kubelet into a node's data directory, without any I/O.
+
+The manifests of CSI drivers and device plugins expect the kubelet's directory. So the path that
+they use "on the node", such as /var/lib/kubelet/pods/x, is really DATA_DIR/volumes/x "on the host".
+"""
 
 from pathlib import Path
 from typing import Final

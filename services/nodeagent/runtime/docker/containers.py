@@ -27,7 +27,10 @@ class DockerContainers:
         return await find(self._docker, self._labels | dict(labels), with_sizes=with_sizes)
 
     async def running_id(self, uid: str, name: str) -> str:
-        """Return the ID of a running container. Raises StartError."""
+        """Return the ID of the running container `name` in the pod with this uid.
+
+        Raises StartError.
+        """
         for entry in await self.list({POD: uid, NAME: name}):
             if entry["State"] == "running":
                 return str(entry["Id"])
@@ -38,14 +41,19 @@ class DockerContainers:
         return dict(await self._docker.containers.container(id).show())
 
     async def create(self, tree: Mapping[str, Any], name: str) -> str:
-        """Create and start a container; return its ID. Raises DockerError or TimeoutError."""
+        """Create and start a container; return its ID. Raises DockerError or TimeoutError.
+
+        `tree` is the JSON body of Docker's create request.
+        """
         async with asyncio.timeout(CREATE_TIMEOUT_S):
             container = await self._docker.containers.create(dict(tree), name=name)
             await container.start()
             return str(container.id)
 
     async def remove(self, name: str) -> None:
-        """Force-remove a container by ID or name, if it exists."""
+        """Force-remove a container by ID or name, if it exists, with its anonymous volumes
+        (`v`).
+        """
         try:
             await self._docker.containers.container(name).delete(force=True, v=True)
         except DockerError as error:

@@ -45,6 +45,7 @@ from ..protocol import KEPT_RUNS, exit_reason
 from ..sandbox_files import ETC
 
 REFUSED_BYTES_MAX = 4096
+"""How much is read of the file in which the tracer lists what it has refused to do."""
 # These two limits leave room for the advice in an event's 1024 characters.
 REFUSALS_SHOWN = 3
 REFUSAL_CHARS_MAX = 120
@@ -133,7 +134,8 @@ class PodFiles:
         if not content or not _is_of_this_boot(content):
             return None
         mount_points = [content.get(name) for name in ("netns", "ipcns", "userns", "shm")]
-        # Comparing devices shows what is still mounted. `ismount` would take ten times as long.
+        # A path on the same device as the pod's directory is no longer mounted. `ismount` would
+        # take ten times as long.
         try:
             directory_device = os.stat(self.path).st_dev
             mount_devices = [os.stat(path).st_dev for path in mount_points if path]
@@ -149,15 +151,19 @@ class PodFiles:
         return datetime.fromtimestamp((self.path / "sandbox.json").stat().st_mtime, UTC)
 
     def pause_pids(self) -> tuple[int, ...]:
-        """Return the PIDs of the pause process's shim and of that process; empty if none runs."""
+        """Return (the shim's PID, the pause process's PID); empty if no pause process runs."""
         content = read_record(self.path / "sandbox.json") or {}
         pause = content.get("pause") if _is_of_this_boot(content) else None
+        # The start time shows that the PID has not been reused by another process.
         if pause and start_time(pause["shim"]) == pause["shim_started"]:
             return pause["shim"], pause["first"]
         return ()
 
     def write_etc(self, texts: Mapping[str, str], owners: OwnerKeeping) -> dict[str, str]:
-        """Write the files in /etc that the containers share; map their paths to the host's."""
+        """Write the files in /etc that the containers share, from their texts by file name.
+
+        Return the host's path for each path in a container, such as `/etc/hosts`.
+        """
         shared = {}
         for name, text in texts.items():
             if text:
@@ -187,7 +193,7 @@ class PodFiles:
         That one is removed too if it is a leftover of `attempt` itself, from a start that failed.
         """
         runs = self.runs(name)
-        newest = runs[-(KEPT_RUNS - 1) :]  # the new run will be one of those kept
+        newest = runs[-(KEPT_RUNS - 1) :]  # KEPT_RUNS is 2, and includes the new run
         kept = [run for run in newest if run.path.name != str(attempt)]
         return [run for run in runs if run not in kept]
 
@@ -201,7 +207,10 @@ class PodFiles:
             yield from self.runs(container)
 
     def storage(self) -> dict[str, Storage]:
-        """Return the disk usage of each container: its newest writable layer, and all its logs."""
+        """Return the disk usage of each container: its newest writable layer, and all its logs.
+
+        The shared files in /etc are counted under the key SHARED.
+        """
         by_container = {SHARED: Storage(files_usage(self.path / name for name in ETC))}
         for run in self.all_runs():
             before = by_container.get(run.path.parent.name, Storage())
@@ -214,8 +223,8 @@ class PodFiles:
         """Return the pod's observed state."""
         sandbox = self.sandbox()
         runs: dict[str, list[ContainerRun]] = {}
-        for files in self.all_runs():
-            run = _observe_run(files)
+        for container in self.all_runs():
+            run = _observe_run(container)
             if run is not None:
                 runs.setdefault(run.name, []).append(run)
         return Observed(
@@ -235,7 +244,7 @@ def _observe_run(run: Container) -> ContainerRun | None:
     if state is None:
         return None
     is_running = run.is_alive(state)
-    if not (run.path / "spec.json").exists():
+    if not (run.path / "spec.json").exists():  # the run is being removed
         return None
     uid, _, name, attempt = run.path.parts[-4:]  # UID/containers/NAME/ATTEMPT
     image = labels.get("image", "")
@@ -253,7 +262,7 @@ def _observe_run(run: Container) -> ContainerRun | None:
     )
     if is_running:
         return observed
-    if (exited := run.exited()) is None:
+    if (exited := run.exited()) is None:  # it has ended without a record of its exit
         return replace(
             observed, finished_at=observed.started_at, exit_code=UNKNOWN_CODE, reason=UNKNOWN
         )
@@ -264,11 +273,11 @@ def _observe_run(run: Container) -> ContainerRun | None:
         exit_code=exited.code,
         reason=START_ERROR if exited.start_error else reason,
         message=exited.start_error,
-        tracer_limit=_tracer_limit(run, labels.get("traced_because", "")) if exited.code else "",
+        tracer_limit=_tracer_warning(run, labels.get("traced_because", "")) if exited.code else "",
     )
 
 
-def _tracer_limit(run: Container, restriction: str) -> str:
+def _tracer_warning(run: Container, restriction: str) -> str:
     """Return a warning about the last things that the tracer refused; empty if there are none.
 
     `restriction` is why the container is traced; it is empty if the container is not.

@@ -1,8 +1,9 @@
 """The nftables table that enforces NetworkPolicies: a few fixed chains, and sets with the data.
 
-`compiler` fills the sets, so most changes touch no rule. Its terms are used here. A *group* stands
-for all policies with the same podSelector, in one direction. A *grant* is a set element that allows
-a group one range of peers and ports. Only the first packet of a connection is checked.
+The sets are filled by `compiler.py`, so most policy changes touch no rule. A *group* stands for all
+policies with the same podSelector, in one direction. A *grant* is a set element that allows a group
+one range of peers and ports. A `Layout` has all that the rules depend on: which sets of grants
+exist, and how long the lists can be. Only the first packet of a connection is checked.
 
 nftables has neither variables nor loops. So fields of the packet serve as variables, lists are
 linked through maps, and a loop is the same rule repeated as often as the longest list needs.
@@ -25,7 +26,8 @@ the packet passes only if the client may reach one of the backends. These are a 
 packet's mark and the connection's mark hold the address and port that are being checked. A frontend
 with too many backends is left to the proxy.
 
-The table runs before those that usually set marks, and resets the three fields that it borrows.
+The table borrows the priority and both marks, and resets them to 0 (ALLOWED is 0). It runs before
+the tables that usually set marks.
 
 Here a rule is bytes: its matches and actions, joined with `+`. The kernel runs them in order, and
 goes on to the next rule at the first match that fails.
@@ -100,11 +102,15 @@ class _SetType(NamedTuple):
 
 _SETS: Final[Mapping[str, _SetType]] = {
     NODES: _SetType(key=(_ADDRESS_TYPE,)),
+    # The pods whose policies are enforced: IP and checksum of the UID. No rule uses this set.
     PODS: _SetType(key=(_ADDRESS_TYPE, _MARK_TYPE)),
+    # Each pod's IP twice, to recognise a connection from a pod to itself.
     SELF: _SetType(key=(_ADDRESS_TYPE, _ADDRESS_TYPE)),
+    # The frontends that have a list of backends, and those with too many backends for a list.
     FRONTS: _SetType(key=_FRONT_TYPES),
     LARGE_FRONTS: _SetType(key=_FRONT_TYPES),
     NAMED_PORTS: _SetType(key=(_ADDRESS_TYPE, _CURSOR_TYPE, _PROTOCOL_TYPE, _PORT_TYPE)),
+    # The lists of backends: (frontend, backend's address and port) -> the next backend.
     NEXT_ADDRESS: _SetType(key=(*_FRONT_TYPES, _ADDRESS_TYPE, _MARK_TYPE), value=_ADDRESS_TYPE),
     NEXT_PORT: _SetType(key=(*_FRONT_TYPES, _ADDRESS_TYPE, _MARK_TYPE), value=_MARK_TYPE),
     EGRESS: _SetType(key=(_ADDRESS_TYPE, _CURSOR_TYPE), value=_CURSOR_TYPE),
@@ -139,13 +145,14 @@ class _Field(NamedTuple):
         return nft.expression("ct", {nfta.CT_KEY: self.number, nfta.CT_SREG: register})
 
     def set(self, value: int) -> bytes:
-        """Set the field to a constant."""
+        """Set the field to a constant. `cursor` encodes any number as a register's four bytes."""
         return nft.constant(cursor(value), RESULT) + self.store(RESULT)
 
     def prefix(self, length: int, bits: int) -> "_Field":
         """Return this field of `bits` bits, masked to the first `length` of them."""
         if length == bits:
             return self
+        # For example, the first 24 of 32 bits give ff ff ff 00.
         mask = ((1 << bits) - (1 << (bits - length))).to_bytes(bits // 8)
         if self.kind != "payload":
             mask = mask.ljust(FIELD_BYTES, b"\0")  # a mark has four bytes, even if it holds a port
@@ -170,7 +177,8 @@ def creation(
 ) -> list[nft.Message]:
     """Return the messages that replace the table. It filters only once the last is applied.
 
-    `bridge` is that of a cluster which is isolated from other machines.
+    `pods` is the pod network. `bridge` names the pods' network bridge if the cluster is isolated
+    from other machines, and is empty otherwise.
     """
     return [
         *nft.empty_table(table),
@@ -222,7 +230,7 @@ def _set_definitions(table: str, layout: Layout) -> Iterator[nft.Message]:
     """Yield the messages that create the fixed sets, and a set of grants for each shape."""
     sets = dict(_SETS)
     for shape in sorted(layout.shapes):
-        has_port_in_key = shape.port_bits >= 0
+        has_port_in_key = shape.port_bits >= 0  # ANY_PROTOCOL and BY_NAME are negative
         ports = (_PROTOCOL_TYPE, _PORT_TYPE) if has_port_in_key else ()
         sets[_set_name(shape)] = _SetType(key=(_CURSOR_TYPE, _ADDRESS_TYPE, *ports))
     for set_id, (name, (field_types, value_type)) in enumerate(sets.items()):
@@ -355,8 +363,9 @@ def _walk_groups(
 def _grant_rule(shape: Shape, pod: _Field, peer: _Field, port: _Field) -> bytes:
     """Return the rule that sets the cursor to ALLOWED if the set of this shape has a match."""
     fields = [_CURSOR, peer.prefix(shape.address_bits, ADDRESS_BITS)]
-    if shape.port_bits >= 0:
+    if shape.port_bits >= 0:  # a port prefix, rather than ANY_PROTOCOL or BY_NAME
         fields += [_L4PROTO, port.prefix(shape.port_bits, PORT_BITS)]
+    # A named port has a different number in each pod, so it needs a lookup of its own.
     named_port_match = (
         _is_in_set(NAMED_PORTS, pod, _CURSOR, _L4PROTO, port) if shape.port_bits == BY_NAME else b""
     )
@@ -369,6 +378,7 @@ def _grant_rule(shape: Shape, pod: _Field, peer: _Field, port: _Field) -> bytes:
 
 
 def _set_name(name: Shape | str) -> str:
+    """Return a set's name in nftables, such as `ingress_24_16` for a shape."""
     if isinstance(name, str):
         return name
     ports = {ANY_PROTOCOL: "any", BY_NAME: "named"}.get(name.port_bits, name.port_bits)
@@ -412,6 +422,7 @@ def _encode(pairs: Sequence[tuple[bytes, bytes]]) -> bytes:
 
     All its elements have the same headers. For speed, these are cut out of the first and reused.
     """
+    # An encoded element is: key header, key, value header, value.
     first_key, first_value = pairs[0]
     sample = nft.encode(nft.element(first_key, first_value))
     key_offset = len(nft.encode(nft.element(b"")))

@@ -3,6 +3,9 @@
 Each gets a LoadBalancer Service, at whose IPs the proxy's HTTP gateway listens itself. Each also
 gets ports on the host's 127.0.0.1, so that a browser can reach it. These may have other numbers:
 `on_host` maps the number of a listener, such as 80, to its port there, such as 8080.
+
+The routing model is a tree: a `Port` has listeners, a listener has virtual hosts, and a virtual
+host has rules. Its `locations` are a second list of rules, in the manner of ingress-nginx.
 """
 
 import hashlib
@@ -27,7 +30,7 @@ _SUFFIX: Final = "-pybernetes"
 _WELL_KNOWN_PORTS: Final = {"http": 80, "https": 443}
 _NAME_PREFIX_MAX: Final = 40
 LOCALHOST_HOSTS_MAX: Final = 500
-"""The most host names that a Service's annotation lists. They fit in half of its 256 KiB."""
+"""The most host names in a Service's annotation; they fit in half of the 256 KiB limit."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -109,11 +112,13 @@ def endpoints_for(
 ) -> Endpoints | None:
     """Return the Endpoints of a Service: its ClusterIP, where the gateway itself listens.
 
-    Clients such as Knative probe them, and choose the port by its `appProtocol`.
+    `listening` maps each port's number to the one on which the gateway really listens. Clients such
+    as Knative probe the Endpoints, and choose the port by its `appProtocol`.
     """
     ips = addresses_of(service)
     if service is None or not ips:
         return None
+    cluster_ip = ips[-1]
     meta = service.metadata
     owner = OwnerReference(api_version="v1", kind="Service", name=meta.name, uid=meta.uid)
     endpoint_ports = tuple(
@@ -132,7 +137,9 @@ def endpoints_for(
             labels={well_known.PROXY_NAME: CONTROLLER_NAME},
             owner_references=(owner,),
         ),
-        subsets=(EndpointSubset(addresses=(EndpointAddress(ip=ips[-1]),), ports=endpoint_ports),),
+        subsets=(
+            EndpointSubset(addresses=(EndpointAddress(ip=cluster_ip),), ports=endpoint_ports),
+        ),
     )
 
 
@@ -187,6 +194,7 @@ def addresses_of(service: Service | None) -> list[str]:
         return []
     ips = [ingress.ip for ingress in service.status.load_balancer.ingress]
     ips.append(service.spec.cluster_ip)
+    # Drop duplicates, IPv6 addresses, and the values "" and "None".
     return list(dict.fromkeys(ip for ip in ips if "." in ip and ":" not in ip))
 
 
@@ -207,8 +215,9 @@ def with_addresses(
 ) -> Iterator[Port]:
     """Yield copies of the ports that listen on `ips`, with their redirects adjusted to match.
 
-    `numbers` maps a port's own number to the one to listen on; a port that it lacks is left out.
-    `aliases` maps it to a further number, under which some clients reach the same listeners.
+    `numbers` maps each port's number to the one to listen on, such as `{80: 8080}`. Ports that are
+    not in it are left out. `aliases` maps a port's number to a second number, under which some
+    clients reach the same listeners.
     """
     moved = {old: new for old, new in numbers.items() if old != new}
     for port in ports:
@@ -217,7 +226,7 @@ def with_addresses(
             continue
         listeners = port.listeners
         if moved or aliases:
-            remap = partial(_remap_host, number=port.number, moved=moved, aliases=aliases)
+            remap = partial(_remap_host, listener_port=port.number, moved=moved, aliases=aliases)
             listeners = tuple(
                 replace(listener, hosts=tuple(map(remap, listener.hosts))) for listener in listeners
             )
@@ -226,39 +235,43 @@ def with_addresses(
 
 
 def _remap_host(
-    host: VirtualHost, number: int, moved: Mapping[int, int], aliases: Mapping[int, int]
+    host: VirtualHost, listener_port: int, moved: Mapping[int, int], aliases: Mapping[int, int]
 ) -> VirtualHost:
     """Return a copy of a virtual host whose redirects name a port that the client can reach.
 
-    `number` is the port of its listener. For example, with `moved={443: 8443}`, a redirect to
-    https://app.localhost leads to port 8443. A rule that `aliases` affects gets a second version,
-    in front of it, for the clients that came through the alias.
+    For example, with `moved={443: 8443}`, a redirect to https://app.localhost leads to port 8443.
+    If `aliases` changes a rule's redirect, the rule is preceded by a copy with that change, which
+    matches only the clients that came through the alias.
     """
 
     def remap(rules: Iterable[Rule]) -> Iterator[Rule]:
         for rule in rules:
-            aliased = _remap_rule(rule, number, aliases) if number in aliases else rule
+            aliased = (
+                _remap_rule(rule, listener_port, aliases) if listener_port in aliases else rule
+            )
             if aliased is not rule:
                 # The port in the Host header shows that a client has come through the alias.
-                via_alias = ValueMatch(name="host", value=f".*:{aliases[number]}", is_regex=True)
+                via_alias = ValueMatch(
+                    name="host", value=f".*:{aliases[listener_port]}", is_regex=True
+                )
                 match = replace(rule.match, headers=(*rule.match.headers, via_alias))
                 yield replace(aliased, match=match)
-            yield _remap_rule(rule, number, moved)
+            yield _remap_rule(rule, listener_port, moved)
 
     if not any(rule.redirect for rule in host.rules + host.locations):
         return host
     return replace(host, rules=tuple(remap(host.rules)), locations=tuple(remap(host.locations)))
 
 
-def _remap_rule(rule: Rule, number: int, moved: Mapping[int, int]) -> Rule:
+def _remap_rule(rule: Rule, listener_port: int, moved: Mapping[int, int]) -> Rule:
     """Return a rule whose redirect follows a moved port; the same object if nothing changes."""
     redirect = rule.redirect
-    if redirect is None or redirect.location:
+    if redirect is None or redirect.location:  # `location` is a complete URL, which is kept
         return rule
     _, _, top_level_domain = redirect.hostname.rpartition(".")
-    if top_level_domain not in ("", "localhost"):
+    if top_level_domain not in ("", "localhost"):  # "" keeps the request's host
         return rule  # it may lead to another server
-    old_port = redirect.port or _WELL_KNOWN_PORTS.get(redirect.scheme, number)
+    old_port = redirect.port or _WELL_KNOWN_PORTS.get(redirect.scheme, listener_port)
     if old_port not in moved:
         return rule
     return replace(rule, redirect=replace(redirect, port=moved[old_port]))

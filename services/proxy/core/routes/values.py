@@ -1,4 +1,8 @@
-"""Reads the values of an Ingress's annotations: `Reader`, and the conversions to pass to it."""
+"""Reads the values of an Ingress's annotations: `Reader`, and the conversions to pass to it.
+
+For example, `Reader(annotations)("ssl-redirect", boolean, True)` reads the annotation
+`nginx.ingress.kubernetes.io/ssl-redirect`. NGINX is that prefix.
+"""
 
 import re
 from collections.abc import Callable, Mapping
@@ -24,6 +28,8 @@ class Reader:
         """Return an annotation's converted value, or `default` if it is not set. Raises Invalid."""
         text = self._annotations.get(prefix + name)
         try:
+            # `checked` strips the text, and raises ValueError if it has the wrong form for this
+            # key.
             return default if text is None else convert(checked(prefix + name, text))
         except (Invalid, ValueError) as error:
             raise invalid(name, str(error), prefix) from error

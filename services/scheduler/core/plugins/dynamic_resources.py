@@ -1,5 +1,10 @@
 """DynamicResources (DRA): selects nodes where a pod's devices are, or can be allocated.
 
+A pod's `Needs` has its `pending` claims, which are not allocated yet, and the `extended` resources
+that DRA can provide. `needs.at(node)` returns the pending claims, plus one for the extended
+resources that the node does not advertise. Each request of a claim is a list of *alternatives*: its
+firstAvailable subrequests, or just itself. A node's *rank* is its score before normalisation.
+
 Source: kube-scheduler plugin of the same name.
 """
 
@@ -23,6 +28,7 @@ class DynamicResources:
     """
 
     name = "DynamicResources"
+    # The changes in the cluster after which a rejected pod is tried again.
     wakes_on = frozenset(
         {
             Change.DEVICES,
@@ -35,7 +41,7 @@ class DynamicResources:
 
     def __init__(self, devices: Devices) -> None:
         self._devices = devices
-        # the needs of the pod in the current scheduling cycle
+        # The state of the current scheduling cycle, which `prefilter` resets for each pod.
         self._pod_uid = ""
         self._needs: Needs | str = ""  # a string says why the pod is unschedulable
         self._ranks: dict[str, int] = {}  # the subrequest score, by node
@@ -60,6 +66,8 @@ class DynamicResources:
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         """Try to allocate the pod's claims on a node, and note the score.
 
+        A rejection is *final*: evicting other pods cannot help.
+
         Kubernetes: `DynamicResources.Filter`.
         """
         if not self.concerns(pod):
@@ -68,7 +76,7 @@ class DynamicResources:
         if isinstance(needs, str):
             return Rejection(self.name, (needs,), is_final=True)
         allocations = self._devices.find(needs, node)
-        if isinstance(allocations, str):
+        if isinstance(allocations, str):  # the reason for a failure; else each claim's devices
             return Rejection(self.name, (allocations,), is_final=True)
         if any(map(_has_alternatives, needs.pending)):
             self._ranks[node.name] = sum(
@@ -93,6 +101,7 @@ class DynamicResources:
         return self._ranks if self._pod_uid == pod.uid else {}
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
+        """Scale the scores so that the best node gets 100."""
         return scaled(scores)
 
     def device_nodes(self, pod: PodInfo) -> tuple[Collection[str], Collection[str]] | None:
@@ -117,7 +126,7 @@ def _has_alternatives(pending: PendingClaim) -> bool:
     return any(len(request) > 1 for request in pending.requests)
 
 
-def _rank(pending: PendingClaim, names: Iterable[str]) -> int:
+def _rank(pending: PendingClaim, allocated_names: Iterable[str]) -> int:
     """Score a claim by its allocated subrequests, whose names are `request/subrequest`.
 
     Kubernetes: `computeScore`.
@@ -126,5 +135,5 @@ def _rank(pending: PendingClaim, names: Iterable[str]) -> int:
         ALTERNATIVES_MAX - position
         for request in pending.requests
         for position, alternative in enumerate(request)
-        if "/" in alternative.name and alternative.name in names
+        if "/" in alternative.name and alternative.name in allocated_names
     )
