@@ -1,7 +1,7 @@
 """CEL equality. Unlike in Python, 1 is not equal to true.
 
-Nested lists and maps are compared element by element and charged for it, because Kubernetes' cost
-of a comparison considers only the outermost sizes.
+An expression has a cost budget. Kubernetes' cost of a comparison considers only the sizes of the
+outermost values. So here each list and map that is compared, at any depth, is charged as well.
 """
 
 from collections.abc import Callable, Mapping
@@ -68,6 +68,8 @@ def has_key(entries: Mapping[Any, Any], key: Any) -> bool:
         return False
     if key not in entries:
         return False
+    # Only 0 and 1 are ambiguous, because Python takes them for the same keys as False and True. For
+    # these, the stored key must be a bool exactly if the wanted one is.
     if key not in (0, 1):
         return True
     return any(

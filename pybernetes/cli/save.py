@@ -31,7 +31,8 @@ def _save(arguments: argparse.Namespace) -> int:
         raise ClusterError(f"{arguments.file!r} is not the name of a file")
     target = destinations.destination(location, spec.data_dir)
     saving.check_replaceable(target, name)
-    # SIGTERM must remove the partial file too, and asyncio cancels its task only on SIGINT.
+    # Cancelling the save removes the partial file, but asyncio cancels only on SIGINT, and only if
+    # that has its default handler. So restore this handler, and turn SIGTERM into SIGINT.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT))
     saved = saving.save_whole(spec, target, name, is_down=saving.is_down(spec))

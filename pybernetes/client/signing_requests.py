@@ -38,7 +38,7 @@ class ByClient:
                 csr = await self._client.get(CertificateSigningRequest, name)
                 if certificate := answer(csr):
                     return certificate
-                with suppress(Gone):
+                with suppress(Gone):  # the resourceVersion is too old to watch: read the CSR again
                     await self._wait_for_change(csr)
 
     async def _wait_for_change(self, request: CertificateSigningRequest) -> None:
@@ -54,7 +54,7 @@ class ByClient:
 
 
 def answer(request: CertificateSigningRequest) -> bytes:
-    """Return a CSR's certificate (PEM), or nothing while it is pending. Raises Refused."""
+    """Return a CSR's certificate (PEM), or b"" while it is pending. Raises Refused."""
     for condition in request.status.conditions:
         if condition.type in ("Denied", "Failed") and condition.status != "False":
             raise Refused(f"{request.metadata.name} {condition.type.lower()}: {condition.message}")

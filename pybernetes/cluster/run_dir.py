@@ -1,5 +1,8 @@
 """The pid files and the lock in a cluster's run directory.
 
+The supervisor is the process that starts and restarts a cluster's services. It holds the lock, and
+writes its pid into the lock file. Each `run` parameter is the run directory.
+
 A pid file holds the pid and the start time, so that a reused pid is never mistaken for the process.
 """
 
@@ -24,7 +27,7 @@ LINE_BYTES = 32
 """The fixed size of a pid file."""
 KILL_TIMEOUT_S = 60.0
 DISCARD_PODS = "discard-pods"
-"""A file that exists until the next start, if the pods are not needed again."""
+"""The name of the marker file that `discard_pods` creates. It exists until the next start."""
 
 _lock_descriptors: list[int] = []
 """This process's lock descriptors, which must stay open until it exits."""
@@ -42,7 +45,8 @@ def lock(run: Path) -> None:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             break
         except BlockingIOError as error:
-            # Without a supervisor, another process held the lock briefly in `locked_by`: retry.
+            # `locked_by` tests the lock by taking it for a moment. If no supervisor holds the lock,
+            # we have only collided with such a test in another process, and try again.
             if locked_by(run) is not None:
                 os.close(descriptor)
                 raise ClusterError(f"{run.parent}: this cluster is already running") from error
@@ -51,7 +55,7 @@ def lock(run: Path) -> None:
 
 
 def _overwrite(descriptor: int, line: str) -> None:
-    """Replace a file's line in place, which needs no free space."""
+    """Overwrite a file's only line, padded to a fixed size. This works even on a full disk."""
     os.pwrite(descriptor, f"{line:<{LINE_BYTES - 1}}\n".encode(), 0)
 
 
@@ -128,9 +132,9 @@ def end(pids: Iterable[int], grace_s: float) -> bool:
     return bool(survivors)
 
 
-def _signal_and_wait(pids: set[int], numbers: Iterable[int], wait_s: float) -> set[int]:
+def _signal_and_wait(pids: set[int], signals: Iterable[int], wait_s: float) -> set[int]:
     """Send signals; return the processes that have not exited after `wait_s`."""
-    for pid, number in product(pids, numbers):
+    for pid, number in product(pids, signals):
         with suppress(ProcessLookupError):
             os.kill(pid, number)
     until_s = time.monotonic() + wait_s
@@ -158,21 +162,25 @@ def pause_marker(run: Path, name: str) -> Path:
 
 
 def discard_pods(run: Path) -> None:
-    """Make whichever process stops the cluster kill and remove its pods, which is quicker."""
-    with suppress(OSError):  # as on a full disk; they are then stopped and kept
+    """Leave a marker that the pods are not needed again.
+
+    The process that stops the cluster then kills and removes them, which is quicker than stopping
+    them gracefully.
+    """
+    with suppress(OSError):  # without the marker, as on a full disk, the pods are stopped and kept
         (run / DISCARD_PODS).touch()
 
 
 def supervised() -> set[Path]:
     """Return the data directories of all supervisors on this machine."""
     command_parts = (command.partition(SUPERVISE) for command in command_lines())
-    return {Path(directory.strip()) for _, title, directory in command_parts if title}
+    return {Path(directory.strip()) for _, prefix, directory in command_parts if prefix}
 
 
 def wait_gone(pid: int, timeout_s: float) -> bool:
     """Block until a process has exited; return False on timeout."""
     try:
-        descriptor = exit_descriptor(pid)
+        descriptor = exit_descriptor(pid)  # becomes readable when the process exits
     except ProcessLookupError:
         return True
     try:

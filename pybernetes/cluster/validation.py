@@ -1,4 +1,12 @@
-"""Validates a cluster's spec. Each error names the flag of `up` that sets the field."""
+"""Validates a cluster's spec. Each error names the flag of `pybernetes up` that sets the field.
+
+Many checks parse a value and discard the result: the parser raises ValueError, which `_checking`
+turns into the flag's error. Properties such as `spec.release` and `spec.backup_interval_s` are such
+parsers too.
+
+`spec.machine` is this machine's name in a multi-machine cluster, and is otherwise empty.
+`spec.privileged` means that root has created the cluster.
+"""
 
 import ipaddress
 from collections.abc import Iterator
@@ -13,12 +21,13 @@ from .spec import NODES_MAX, ClusterError, ClusterSpec
 
 STORES_ALLOWED = (1, 3, 5)
 SIMULATED_MAX = 8_000
-"""Each simulated node owns one /24 of a separate network."""
+"""The maximum number of simulated nodes, each of which takes one /24 of a separate network."""
 CERTIFICATE_LIFETIME_MIN_S = 10
 CERTIFICATE_LIFETIME_MAX_S = 10 * 365 * 86_400
-"""The lifetime of a CA."""
+"""Ten years, which is the lifetime of the CA itself."""
 MACHINE_NAME_MAX = 63
-"""The limit of the value of the Node's label kubernetes.io/hostname."""
+"""A machine's name becomes the label kubernetes.io/hostname, so it must fit a label value."""
+# These two messages continue the words "a multi-machine cluster".
 NOT_ROOTLESS = (
     "needs root. A rootless cluster's node and Service IPs are loopback addresses: run"
     " `pybernetes save`, start a copy as root with `pybernetes up --from`, and convert that."
@@ -60,7 +69,8 @@ def _checking(flag: str, value: str | float) -> Iterator[None]:
 
 
 def _validate_counts(spec: ClusterSpec) -> None:
-    if spec.stores not in STORES_ALLOWED and not (spec.worker or spec.etcd_servers):
+    runs_own_store = not (spec.worker or spec.etcd_servers)  # a worker has no control plane
+    if runs_own_store and spec.stores not in STORES_ALLOWED:
         raise ClusterError(f"--stores: Invalid value: {spec.stores}: must be 1, 3 or 5")
     least = 0 if spec.has_simulated else 1
     if not least <= spec.nodes <= NODES_MAX:
@@ -83,7 +93,7 @@ def _validate_counts(spec: ClusterSpec) -> None:
 def _validate_node_size(spec: ClusterSpec) -> None:
     if not (spec.node_cpu or spec.node_memory):
         return
-    from pybernetes.contracts import node_size  # imports decimal
+    from pybernetes.contracts import node_size  # imported late, to avoid loading `decimal`
 
     with _checking("--node-cpu", spec.node_cpu):
         node_size.cpu_milli(spec.node_cpu)
@@ -201,7 +211,8 @@ def machine_name_problems(name: str) -> list[str]:
 
 def _validate_tls_sans(spec: ClusterSpec) -> None:
     for name in filter(None, spec.tls_sans.split(",")):
-        if names.dns1123_subdomain(name.removeprefix("*.")) and not _is_ip(name):
+        dns_name_problems = names.dns1123_subdomain(name.removeprefix("*."))
+        if dns_name_problems and not _is_ip(name):
             raise ClusterError(f"--tls-san: Invalid value: {name!r}: must be a DNS name or an IP")
 
 

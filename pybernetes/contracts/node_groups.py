@@ -17,9 +17,12 @@ class NodeGroup:
     members: Set[int]
     """The numbers of its nodes, including those that are starting."""
     template: Callable[[int], Json]
-    """Returns the Node of a number, as it is once it has started."""
+    """Given a node's number, returns the Node object that it will have once it has started."""
     zones: int = 1
-    """The number of zones, which consecutive numbers take in turn."""
+    """The number of zones.
+
+    With 3, the nodes 1, 4, 7 share the first zone, and 2, 5, 8 the second.
+    """
     leaving: Set[int] = frozenset()
     """The numbers of removed nodes that are not cleaned up yet. They count towards `maximum`."""
 

@@ -1,8 +1,10 @@
 r"""Go-compatible regular expressions: no look-around, and linear matching time.
 
-Go's package is modelled on RE2; syntax that differs between Go, RE2 and its Python binding is
-translated. `$` matches only the end of the text, and `\d`, `\w` and `\s` are ASCII. Source:
-https://pkg.go.dev/regexp/syntax.
+Patterns are matched by the RE2 library, through its Python binding pyre2. Go's package is modelled
+on RE2, so only a few tokens must be translated or rejected first, and error messages are reworded.
+`$` matches only the end of the text, and `\d`, `\w` and `\s` are ASCII.
+
+Source: https://pkg.go.dev/regexp/syntax.
 """
 
 import re
@@ -18,7 +20,7 @@ from . import pyre2
 from .pyre2 import Re2Error
 
 _PROGRAM_BYTES: Final = (8 << 10, 64 << 10, 1 << 20, 8 << 20)
-"""Size classes of compiled patterns, up to RE2's limit."""
+"""The memory limits that `_program_bytes` tries in turn. The last one is RE2's own limit."""
 
 _ESCAPE: Final = re.compile(
     r"\\(?:"
@@ -31,8 +33,18 @@ _ESCAPE: Final = re.compile(
     r")",
     re.DOTALL,
 )
-_CLASS_MEMBER: Final = r"\[:\^?[a-z]++:\]|\\Q.*?(?:\\E|\Z)|\\.|[^\]]"
-_CLASS: Final = rf"(?P<class>\[\^?+\]?+(?:{_CLASS_MEMBER})*+)(?P<closed>\])?"
+_CLASS_MEMBER: Final = (
+    r"\[:\^?[a-z]++:\]"  # a named class, such as [:alpha:]
+    r"|\\Q.*?(?:\\E|\Z)"  # literal text, up to \E
+    r"|\\."  # any other escape
+    r"|[^\]]"  # any character but the closing bracket
+)
+_CLASS: Final = (
+    r"(?P<class>\[\^?+"  # [ or [^
+    r"\]?+"  # a bracket in first place is an ordinary member
+    rf"(?:{_CLASS_MEMBER})*+)"
+    r"(?P<closed>\])?"
+)
 """A character class, whose closing bracket may be missing."""
 _GROUP: Final = r"\(\?(?:P?<(?P<name>\w++)>|(?P<behind><[=!]))"
 """The start of a named group or of a look-behind."""
@@ -124,7 +136,8 @@ def _program_bytes(pattern: str) -> int:
     return 0  # invalid
 
 
-_compile_cached = memoized(_compile, _program_bytes)
+# The cache is limited by memory, and cannot itself measure what RE2 has allocated.
+_compile_cached = memoized(_compile, hidden_bytes=_program_bytes)
 
 
 def _translate_token(token: re.Match[str]) -> str:
@@ -143,8 +156,8 @@ def _translate_token(token: re.Match[str]) -> str:
 
 
 def _translate_escape_in_class(match: re.Match[str]) -> str:
-    if match[0] == r"\b":  # Go refuses it, but a stored CRD may have it
-        return r"\x08"
+    if match[0] == r"\b":  # Go refuses it in a class, but a stored CRD may have it
+        return r"\x08"  # backspace
     return _translate_escape(match)
 
 
@@ -181,6 +194,7 @@ def _go_message(message: str, pattern: str) -> str:
 
 def _closes_no_group(pattern: str) -> bool:
     """Return whether some ")" has no "(" before it."""
+    # Drop escapes and classes, whose parentheses are literal. A named group keeps its "(".
     structure = _TOKEN.sub(lambda token: "(" if token["name"] else "", pattern)
     steps = (1 if bracket == "(" else -1 for bracket in re.findall("[()]", structure))
     return any(depth < 0 for depth in accumulate(steps))

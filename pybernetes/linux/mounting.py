@@ -108,7 +108,8 @@ def mount_overlay(
 ) -> None:
     """Mount layers, topmost first. `directories` are `upperdir` and `workdir`.
 
-    Each directory is named by a descriptor, because all options must fit into one page.
+    The kernel limits the options to one memory page, so each directory is passed by its short
+    alias in /proc/self/fd.
     """
     with ExitStack() as stack:
         layer_paths = [stack.enter_context(opened(layer)) for layer in layers]
@@ -207,13 +208,17 @@ def _set_attributes(
 
 @contextmanager
 def pivoted(root: str) -> Iterator[str]:
-    """Make a mount the root. The old one is unmounted after the block, which gets its path."""
+    """Make the mount at `root` the root file system, and yield a path to the old root.
+
+    The old root is unmounted after the block.
+    """
     machine = os.uname().machine
     if machine not in SYS_PIVOT_ROOT:
         raise OSError(errno.ENOSYS, f"the process runtime does not support architecture {machine}")
     old_root = os.open("/", os.O_PATH | os.O_DIRECTORY)
     os.chdir(root)
-    # This stacks the old root on the new one, which then needs no directory for it.
+    # pivot_root(".", ".") stacks the old root on top of the new one, so the new root needs no
+    # directory to hold the old one.
     call("syscall", SYS_PIVOT_ROOT[machine], b".", b".")
     os.chdir("/")
     yield f"/proc/self/fd/{old_root}"
@@ -241,7 +246,8 @@ def below(directory: AnyPath) -> list[Mounted]:
     top = os.path.realpath(directory)
     encoded_top = os.fsencode(top)
     with open("/proc/self/mountinfo", "rb") as file:
-        # A node has thousands of mounts, so only the lines that may match are parsed.
+        # A node has thousands of mounts, so only the lines that may match are parsed. A line with a
+        # backslash may hold the path in escaped form.
         mounts = [_parse_mountinfo(line) for line in file if encoded_top in line or b"\\" in line]
     return [mounted for mounted in mounts if is_below(mounted.path, top)]
 
@@ -264,7 +270,10 @@ def _parse_mountinfo(line: bytes) -> Mounted:
 
 
 def mount_of(path: AnyPath) -> Mounted:
-    """Return the mount that contains a path: the innermost, and of several there the latest."""
+    """Return the innermost mount that contains a path.
+
+    If several are stacked on the same mount point, return the one that was mounted last.
+    """
     real_path = os.path.realpath(path)
     enclosing = [mounted for mounted in reversed(below("/")) if is_below(real_path, mounted.path)]
     return max(enclosing, key=lambda mounted: len(mounted.path), default=Mounted("/", ""))

@@ -18,7 +18,10 @@ from .files import DIRECTORY_FLAGS
 from .machine import is_gvisor
 
 NFS_OPEN_FILE_PREFIX = ".nfs"
-"""NFS renames a deleted file that is still open, and refuses to delete that with EBUSY too."""
+"""The prefix of the name that NFS gives to a deleted file that is still open.
+
+Deleting such a file fails with EBUSY, which must not be mistaken for a mount point.
+"""
 
 
 class ForeignMountError(OSError):
@@ -48,7 +51,9 @@ def remove_tree(path: str | os.PathLike[str]) -> None:
 
     Raises ForeignMountError at the first mount, and OSError. The removal can then be repeated.
     """
-    if is_gvisor():  # its rmdir reports ENOTEMPTY for the entries that a mount covers
+    # Under gVisor, rmdir on a mount point fails with ENOTEMPTY if the mount hides any entries. So
+    # the mount table is checked there first.
+    if is_gvisor():
         require_no_mounts(path)
     removal = _Removal()
     try:
@@ -70,8 +75,9 @@ class _Removal:
 
     def __init__(self) -> None:
         self._levels: list[_Level] = []
+        """The directories from the top of the tree down to the one that is being emptied."""
         self._current: int | None = None
-        """The descriptor of the deepest level; None above the first one."""
+        """The descriptor of the last of `_levels`; None while there is none."""
         self._name = ""
         """The entry of that level that is being removed."""
 
@@ -120,8 +126,8 @@ class _Removal:
             os.chmod(name, stat.S_IRWXU, dir_fd=self._current)
             directory = os.open(name, DIRECTORY_FLAGS, dir_fd=self._current)
         try:
-            # Ask again, in case of a mount just before the open. A later one cannot redirect
-            # the descriptor.
+            # Try rmdir again: it raises EBUSY if something was mounted here just before the open. A
+            # later mount is harmless, because the descriptor keeps referring to this directory.
             if self._remove_if_empty(name):
                 return
             info = os.fstat(directory)

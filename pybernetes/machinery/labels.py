@@ -37,7 +37,7 @@ class Requirement:
                 return label_value is not None
             case "!":
                 return label_value is None
-            case _:
+            case _:  # "gt" or "lt"
                 return label_value is not None and self._is_within_bound(label_value)
 
     def _is_within_bound(self, label_value: str) -> bool:
@@ -143,7 +143,7 @@ def _from_expression(key: str, operator: str, values: Iterable[str]) -> Requirem
 
 
 class _Parser:
-    """A recursive-descent parser of one level: requirements separated by commas."""
+    """Parses requirements that are separated by commas. The token "" marks the end of the text."""
 
     def __init__(self, text: str) -> None:
         self._tokens = _tokens(text)

@@ -236,7 +236,7 @@ class Cluster:
     async def _close(self) -> None:
         self.is_closed = True
         for started in self.operators:
-            self._exit_stack.push_async_callback(started.held.aclose)
+            self._exit_stack.push_async_callback(started.held.aclose)  # stops the operator
         await self._exit_stack.aclose()
         if self._end is not None:
             end = self._end
@@ -309,7 +309,7 @@ class _Common:
         return Requests(self._operations)
 
 
-@with_usage
+@with_usage  # a call with wrong arguments then shows the method's parameters
 class AsyncPyb(_Common):
     """The methods of `Pyb` as coroutines, which run on any asyncio loop without blocking it."""
 
@@ -493,6 +493,6 @@ class Pyb(_Common):
     ) -> None:
         try:
             if error_type is None:
-                self.faults.clear()
+                self.faults.clear()  # fails the test if an injected fault never fired
         finally:
             self.close()

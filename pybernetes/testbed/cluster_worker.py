@@ -79,13 +79,13 @@ def _run_worker(descriptor: int, directory: Path) -> int:
 
 
 def main() -> None:
-    """Fork a worker for each socket that the pool sends, and leave no files."""
+    """Fork a worker for each socket that the pool sends; at the end, remove the workers' files."""
     raise_descriptor_limit(DESCRIPTORS)
     gc.set_threshold(*GC_THRESHOLDS)
     preload.load(programs.MODULES)
     for name in IMPORTED_LATE:
         import_module(f"pybernetes.{name}")
-    gc.freeze()
+    gc.freeze()  # so that collections in the workers do not copy the shared pages
     directory = Path(mkdtemp(prefix="pybernetes-clusters-"))
     workers: list[int] = []
     try:
@@ -94,7 +94,7 @@ def main() -> None:
         with socket.socket(fileno=sys.stdin.fileno()) as pool:
             while True:
                 command, descriptors, _, _ = socket.recv_fds(pool, bufsize=1, maxfds=1)
-                if command != FORK:
+                if command != FORK:  # KILL, or the pool has closed the socket
                     break
                 (descriptor,) = descriptors
                 work = partial(_run_worker, descriptor, directory / str(len(workers)))
@@ -110,7 +110,9 @@ def main() -> None:
         for pid in workers:
             forks.wait(pid)
         remove(directory)
-        with suppress(OSError):  # then nothing could be registered either
+        # Unregister the nodes' private directories, which are gone. If the registry cannot be
+        # accessed, nothing was registered in it either.
+        with suppress(OSError):
             private_dirs.prune()
 
 

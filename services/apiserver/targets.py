@@ -12,6 +12,7 @@ class Target:
     """The resource, object and subresource that an operation acts on."""
 
     served: ResourceType
+    """The type of the resource, built in or custom, as this API server serves it."""
     namespace: str = ""
     name: str = ""
     subresource: str = ""

@@ -14,14 +14,18 @@ from pybernetes.primitives.dataclass import dataclass
 from . import addresses
 
 _SCHEME: Final = re.compile(r"(?:([A-Za-z][A-Za-z0-9+.-]*))?:")
+"""A scheme and its colon. A bare colon matches too, so that it can be reported as an error."""
 _INVALID_ESCAPE: Final = re.compile("%(?![0-9A-Fa-f]{2})")
+"""A `%` that is not followed by two hexadecimal digits."""
 _HOST_ESCAPE: Final = re.compile("%(?!25)[0-7][0-9A-Fa-f]")
 """An escaped ASCII character, which a host may not have, except for `%` itself."""
 _NOT_IN_HOST: Final = re.compile(r"""[^A-Za-z0-9\-_.~!$&'()*+,;=:\[\]<>"%\x80-\U0010ffff]""")
 _USER: Final = re.compile(r"[A-Za-z0-9\-._:~!$&'()*+,;=%@]*")
 _PORT: Final = re.compile("(?::[0-9]*)?")
 _PATH: Final = re.compile(r"[A-Za-z0-9\-_.~$&+,/:;=@!'()*\[\]%]*")
+"""A path that needs no further escaping."""
 _PATH_SAFE: Final = "$&+,/:;=@~"
+"""The punctuation that stays as it is when a path is escaped."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +59,10 @@ class Url:
         return port if colon else ""
 
     def values(self) -> dict[str, list[str]]:
-        """Return the parameters of the query, each with all its values."""
+        """Return the parameters of the query, each with all its values.
+
+        As in Go, a parameter with a semicolon or an invalid escape is skipped.
+        """
         query_values: dict[str, list[str]] = {}
         for pair in self.query.split("&"):
             key, _, value = pair.partition("=")
@@ -66,6 +73,8 @@ class Url:
 
 def parse(text: str) -> Url:
     """Parse a URL. Raises ValueError with Go's wording."""
+    # The text is read twice. As a request URI it is only validated, because that form has no
+    # fragment: `#top` would end up in the path or the query.
     check(text)
     before, _, fragment = text.partition("#")
     url = _read(before, text, may_lack_scheme=True)
@@ -134,12 +143,14 @@ def _authority(text: str, original: str) -> tuple[str, str]:
 
 
 def _host_error(host: str) -> str:
+    """Return what is wrong with a host, or "" if it is valid."""
     if problem := _escape_error(host):
         return problem
     if match := _HOST_ESCAPE.search(host):
         return f"invalid URL escape {json.dumps(match[0])}"
     if match := _NOT_IN_HOST.search(host):
         return f"invalid character {json.dumps(match[0])} in host name"
+    # Brackets must enclose an IPv6 address.
     if "[" in host:
         literal = unquote(host[host.rindex("[") + 1 : host.rindex("]")])
         try:
@@ -151,6 +162,7 @@ def _host_error(host: str) -> str:
 
 
 def _escape_error(text: str) -> str:
+    """Return an error that quotes the first invalid escape, such as `%zz`; "" if there is none."""
     match = _INVALID_ESCAPE.search(text)
     return f"invalid URL escape {json.dumps(text[match.start() :][:3])}" if match else ""
 

@@ -50,9 +50,14 @@ def add_command(commands: Commands) -> None:
 
 
 def _parse(why_parser: Parser, *args: Any) -> tuple[argparse.Namespace, list[str]]:
-    """Accept `KIND -n NAMESPACE NAME` as kubectl does; argparse alone may not."""
+    """Parse the arguments, and accept `KIND -n NAMESPACE NAME` as kubectl does.
+
+    When a flag separates the two optional positional arguments, argparse may leave NAME among the
+    unrecognized arguments. It is then taken from there.
+    """
     parsed, rest = Parser.parse_known_args(why_parser, *args)
-    if parsed.object and parsed.object_name is None and rest and not rest[0].startswith("-"):
+    lacks_name = parsed.object and parsed.object_name is None
+    if lacks_name and rest and not rest[0].startswith("-"):
         parsed.object_name = rest.pop(0)
     return parsed, rest
 

@@ -4,10 +4,17 @@
 stage that has a problem. The scheduler's message, which some rules parse, is worded as in
 Kubernetes.
 
-The `Inquiry` holds the question and a snapshot of the cluster. A `Cause` is one problem; its
-`chain` leads from the examined object to the one at fault, and until `report_after` it counts as
-normal. One with `fallback_for` is shown only if no better cause affects that object. Harmless
-states are reported only if the user asked about that object (`wants_details`).
+The `Inquiry` holds the user's question and a snapshot of the cluster. A `Ref` identifies an object.
+A `Cause` describes one problem:
+
+- `chain` lists the objects from the examined one to the one at fault. `cause.affecting(ref)` puts
+  another object in front, such as the pod that suffers from a node's problem.
+- `next_steps` is advice, often with a kubectl command. The modules `steps` and `changes` build it.
+- `report_after` is the end of a grace period, during which the state counts as normal.
+- `fallback_for` names an object. The cause is then shown only if no better one affects that object.
+
+A harmless state has the reason `WAITING`. It is reported only if the user asked about that very
+object (`inquiry.wants_details`).
 """
 
 import re
@@ -72,6 +79,7 @@ def check(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
             yield explain_failure(inquiry, pod)
     elif node_cause := nodes.check_ready(inquiry, pod.spec.node_name):
         yield node_cause.affecting(Ref.of(pod))
+    # A pod that is ready, has never restarted and has no Events needs no closer look.
     elif not is_plainly_healthy(pod) or inquiry.snapshot.events_of(Ref.of(pod)):
         blocks_rollout = _blocks_rollout(inquiry, pod)
         for cause in _check_unfinished(inquiry, pod):
@@ -111,7 +119,10 @@ def explain_failure(inquiry: Inquiry, pod: Pod) -> Cause:
 
 
 def _blocks_rollout(inquiry: Inquiry, pod: Pod) -> bool:
-    """Return whether a pod is of a bad revision of a StatefulSet that has since been corrected."""
+    """Return whether a pod has an outdated template, and its StatefulSet waits for it to be ready.
+
+    An ordered rolling update does not replace an unready pod, even after the template is corrected.
+    """
     owner = inquiry.snapshot.controller_of(pod)
     if not isinstance(owner, StatefulSet) or owner.spec.pod_management_policy == "Parallel":
         return False
@@ -224,6 +235,7 @@ def _device_taints(inquiry: Inquiry) -> Iterator[str]:
         selector = tree["spec"].get("deviceSelector")
         taint = tree["spec"]["taint"]
         if selector is not None and taint["effect"] != "None":
+            # For example, {"driver": "gpu", "pool": "a"} becomes "driver gpu, pool a".
             devices = ", ".join(map(" ".join, selector.items())) or "all drivers"
             yield (
                 f"{ref.title} withholds the devices of {devices} from claims that do not tolerate"
@@ -240,7 +252,7 @@ def _scheduling_step(inquiry: Inquiry, pod: Pod, reasons: str) -> Steps:
         if node := node_fit.node_to_label(inquiry, pod, labels):
             hint = "No node has a label that the pod needs. Label a node"
             pairs = map("=".join, labels.items())
-            field = ("metadata", "labels", min(labels))
+            field = ("metadata", "labels", min(labels))  # a field that the command changes
             label_node = steps.kubectl(hint, "label", node, *pairs, field=field)
             return label_node + changes.edit_pod_spec(inquiry, pod, advice)
         hint = "No node has a label that the pod needs; with it, no node would accept it either"
@@ -261,7 +273,7 @@ def _scheduling_step(inquiry: Inquiry, pod: Pod, reasons: str) -> Steps:
 def _absent_labels(inquiry: Inquiry, pod: Pod) -> dict[str, str]:
     """Return the labels that a pod requires and whose key no node has."""
     all_nodes = inquiry.snapshot.list(Node) if inquiry.snapshot.has_read(Node) else ()
-    keys = inquiry.cached(
+    node_label_keys = inquiry.cached(
         "node labels", lambda: {key for node in all_nodes for key in node.metadata.labels}
     )
     wanted = dict(pod.spec.node_selector)
@@ -272,7 +284,12 @@ def _absent_labels(inquiry: Inquiry, pod: Pod) -> dict[str, str]:
         for expression in required.node_selector_terms[0].match_expressions:
             if expression.operator in ("In", "Exists"):
                 wanted.setdefault(expression.key, next(iter(expression.values), ""))
-    return {key: value for key, value in sorted(wanted.items()) if keys and key not in keys}
+    # If no node's labels are known, no label can be called absent.
+    return {
+        key: value
+        for key, value in sorted(wanted.items())
+        if node_label_keys and key not in node_label_keys
+    }
 
 
 def _scheduler_reasons(message: str) -> str:

@@ -18,7 +18,7 @@ class Member(NamedTuple):
 
     header: TarInfo
     content: IO[bytes] | None = None
-    """The data of a regular file. It is open until the next member is taken."""
+    """The data of a regular file. It can be read only until the iterator yields the next member."""
 
 
 class LayerTar:
@@ -56,7 +56,7 @@ class LayerTar:
         while remaining:
             try:
                 data = content.read(min(CHUNK_BYTES, remaining))
-            except DAMAGE_ERRORS as error:  # the content is a member of an archive of ADD
+            except DAMAGE_ERRORS as error:  # from an archive that a Dockerfile's ADD unpacks
                 raise ValueError(f"the archive with {header.name} is damaged: {error}") from error
             if not data:
                 raise ValueError(f"the source of {header.name} has changed while it was read")

@@ -1,7 +1,8 @@
-"""Writes a stored image to an archive, whoever has unpacked its layers.
+"""Writes a stored image to an archive.
 
-The work is done in a child process, because only a process in a user namespace can read the files
-of subordinate IDs. It runs this module with the arguments `LAYER_STORE STORE ID ARCHIVE NAME...`.
+In a rootless store, the files of a layer may belong to the user's subordinate IDs (/etc/subuid),
+and only a process in a user namespace can read those. So `save` starts a child process, which runs
+`main` of this module with the arguments `LAYER_STORE STORE ID ARCHIVE NAME...`.
 """
 
 import asyncio

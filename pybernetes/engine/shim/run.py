@@ -2,9 +2,10 @@
 
 The shim forks the container's first process, and the two talk over a socket:
 
-1. The shim writes `state.json`, so that this client or the next can find the process, and sends GO.
-2. Meanwhile the child builds its root. It waits for GO before it takes its streams. With a TTY, it
-   then sends TERMINAL and the PTY's master.
+1. The shim writes `state.json`, and sends GO. With that file, the program that asked for the
+   container (the "client") can find the process, even after a restart.
+2. Meanwhile the child builds its root file system. It waits for GO before it sets up its stdin,
+   stdout and stderr. With a TTY, it then sends TERMINAL and the PTY's master.
 3. The child's exec closes the socket. If the set-up fails, the child sends the error first.
 
 The shim then copies the output until the first process exits. It kills the remaining processes,
@@ -40,7 +41,7 @@ TERMINAL = b"\0"
 PRIVATE_UMASK = 0o077
 """The shim's own umask, which keeps the logs from other users."""
 SHIM_OOM_SCORE = -999
-"""As in other engines, since a container dies with its shim."""
+"""Keeps the OOM killer away from the shim, since a container dies with its shim."""
 
 
 def run(directory: str, boot: str, client: socket.socket) -> None:
@@ -55,15 +56,15 @@ def run(directory: str, boot: str, client: socket.socket) -> None:
     listener = listen(directory)
     pipes = streams(spec)
     started_at = now()
-    pid, child = _fork_first_process(spec, pipes.container_ends)
-    end = _open_end_descriptor(spec, pid)
+    pid, to_child = _fork_first_process(spec, pipes.container_ends)
+    end_descriptor = _open_end_descriptor(spec, pid)
     shim = os.getpid()
     state = Started(started_at, pid=pid, shim=shim, shim_started=start_time(shim) or "", boot=boot)
     _record_start(directory, state, is_durable=spec.runs_once)
     cgroups.set_oom_score(SHIM_OOM_SCORE)
     try:
-        with child:
-            terminal = _wait_for_exec(child)
+        with to_child:
+            terminal = _wait_for_exec(to_child)
     except StartError:
         os.waitpid(pid, 0)
         os.unlink(f"{directory}/{STATE_FILE}")
@@ -81,13 +82,14 @@ def run(directory: str, boot: str, client: socket.socket) -> None:
         spec=spec,
         terminal=terminal,
     )
-    status = _watch(spec, console, pid=pid, end=end)
+    status = _watch(spec, console, pid=pid, end=end_descriptor)
     _record_exit(directory, spec, status)
 
 
 def _lock_layers(spec: Spec) -> None:
     """Keep the image store from removing the container's layers until this process exits."""
     for layer in (*spec.layers, *spec.volume_layers):
+        # The descriptor is never closed, so the lock lasts as long as this process.
         fcntl.flock(os.open(layer, os.O_RDONLY | os.O_DIRECTORY), fcntl.LOCK_SH)
 
 
@@ -136,6 +138,7 @@ def _open_end_descriptor(spec: Spec, pid: int) -> int:
     """
     if not spec.builder:
         return exit_descriptor(pid)
+    # An epoll descriptor is itself readable as soon as one of its members is.
     with select.epoll() as either:
         either.register(exit_descriptor(pid), select.EPOLLIN)
         either.register(exit_descriptor(spec.builder), select.EPOLLIN)
@@ -169,6 +172,7 @@ def _watch(spec: Spec, console: Console, *, pid: int, end: int) -> int:
 
     gc.freeze()  # or a collection would copy the pages that all shims share
     gc.enable()
+    # The container's orphaned processes become children of the shim, which must reap them.
     signal.signal(signal.SIGCHLD, lambda *_: leftovers.reap(except_pid=pid))
     leftovers.reap(except_pid=pid)
     console.run(end, kill_all)
@@ -180,8 +184,13 @@ def _watch(spec: Spec, console: Console, *, pid: int, end: int) -> int:
 
 
 def _record_start(directory: str, state: Started, *, is_durable: bool) -> None:
+    """Write `state.json`. With `is_durable`, make sure that its existence survives a power loss.
+
+    That is for a container that must run only once. The file's existence shows that it has started,
+    so only the directory is synced.
+    """
     _write_record(f"{directory}/{STATE_FILE}", state)
-    if is_durable:  # the file's existence is enough; see `Container.started`
+    if is_durable:
         descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
         os.fsync(descriptor)
         os.close(descriptor)
@@ -198,6 +207,7 @@ def _record_exit(directory: str, spec: Spec, status: int) -> None:
 
 
 def _count_oom_kills(path: str) -> int:
+    """Return the `oom_kill` counter from a cgroup's file at `path`; 0 if it cannot be read."""
     with suppress(OSError), open(path) as file:  # the cgroup may be gone
         for line in file:
             name, _, count = line.partition(" ")

@@ -22,6 +22,8 @@ def run(spec: ClusterSpec | None, outside: tuple[str, int] | None, *, as_json: b
     `outside` is the host and port of `--outside`, to which a test pod tries to connect.
     """
     checks = []
+    # The commands that a check suggests must work when pasted. So they get the flag that selects
+    # this cluster, and `with_program` adds sudo or the path of `pybernetes` where needed.
     add_cluster_flag = partial(hints.for_cluster, directory=spec.data_dir if spec else None)
     for check in _run_checks(spec, outside):
         check = check._replace(
@@ -39,21 +41,23 @@ def run(spec: ClusterSpec | None, outside: tuple[str, int] | None, *, as_json: b
 
 
 def _run_checks(spec: ClusterSpec | None, outside: tuple[str, int] | None) -> Iterator[Check]:
-    installed = packages.checks()
-    if installed[0].status == ERROR:  # the other checks import those packages
-        yield from installed
+    package_checks = packages.checks()
+    # The list holds either only errors or a single other result. After an error nothing else can
+    # be checked, because the modules that are imported below need those packages.
+    if package_checks[0].status == ERROR:
+        yield from package_checks
         return
     if sys.platform != "linux":
-        yield from (*installed, _check_runtime_without_linux())
+        yield from (*package_checks, _check_runtime_without_linux())
         return
     from .. import status
     from . import host
 
-    cluster_status = status.observe(spec) if spec else None
+    cluster_status = status.observe(spec) if spec else None  # None if the cluster is down
     if outside and not cluster_status:
         raise ClusterError("--outside needs a running cluster; start one with `pybernetes up`")
     on_host = [
-        *installed,
+        *package_checks,
         _check_runtime(spec),
         *host.checks(spec, is_up=cluster_status is not None),
     ]
@@ -66,8 +70,8 @@ def _run_checks(spec: ClusterSpec | None, outside: tuple[str, int] | None) -> It
         fixes = (check.fix for check in on_host if check.name in ("firewall", "routes"))
         host_fix = next(filter(None, fixes), "")
         yield from cluster.checks(spec, cluster_status, outside, host_fix)
-    elif others := hints.for_running_clusters("doctor"):
-        yield Check("cluster", OK, f"no pod was tested; for that, run {' or '.join(others)}")
+    elif commands := hints.for_running_clusters("doctor"):
+        yield Check("cluster", OK, f"no pod was tested; for that, run {' or '.join(commands)}")
     else:
         yield Check("cluster", OK, "none is running, so no pod was tested")
 
@@ -84,7 +88,8 @@ def _check_runtime(spec: ClusterSpec | None) -> Check:
     if recorded and recorded.runtime != "docker":
         return Check("runtime", OK, f"{recorded.runtime}: {recorded.reason}")
     detected = asyncio.run(detect_runtime())
-    if (recorded or requested_runtime == "docker") and detected.runtime != "docker":
+    needs_docker = recorded or requested_runtime == "docker"  # here, `recorded` can only be Docker
+    if needs_docker and detected.runtime != "docker":
         fix = "start or repair Docker, or run: pybernetes down && pybernetes up --runtime process"
         return Check("runtime", ERROR, f"the cluster uses Docker, but {detected.reason}", fix)
     return Check("runtime", OK, f"{detected.runtime}: {detected.reason}")

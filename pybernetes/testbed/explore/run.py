@@ -3,7 +3,8 @@
 The explorer (`pybernetes explore`) tests an operator by repeating a scenario, while a proxy
 in front of the API server injects faults. A `Run` performs the scenario's steps, restarts the
 operator as a kubelet would, and can wait until the operator and the cluster are idle. It judges
-nothing: `references` drives the runs without faults, and `attempt` those with one.
+nothing. The module `references` drives the runs without faults, and the module `attempt` drives
+those with a fault.
 
 For each step, such a driver calls `next_step`, waits (`wait_until_idle`, `wait_for_assertions`),
 inspects the result and calls `end_step`. Meanwhile `supervise` runs in the background, and the
@@ -119,7 +120,7 @@ class Run:
         target = Target(spec, connection, self._options.namespace, lambda: self.on_settle())
         self.steps = shared.scenario.steps(target)
         self.activities: list[Activity] = []
-        """One for each step that has ended."""
+        """What happened during each step that has ended: requests, changes and notes."""
         self.step = STARTUP
         self.restarts = 0
         self.is_disturbed = False
@@ -173,7 +174,7 @@ class Run:
         """Restart an operator that has ended, with a backoff, or else set `_crash`."""
         self._is_up.clear()
         try:
-            self.operator.check()
+            self.operator.check()  # raises an error that describes the exit
         except OperatorExited as error:
             first_line, _, _ = str(error).partition("\n")
             self.note(first_line)
@@ -219,7 +220,7 @@ class Run:
         return [Difference("scenario", path=ASSERTION, message=message)] if message else []
 
     async def wait_for_assertions(self) -> list[Difference]:
-        """Like `check_assertions`, but give the assertions their time."""
+        """Repeat `check_assertions` until they hold or the step's timeout has passed."""
         step = self.step
         began = time.monotonic()
         timeout_s = step.timeout_s if isinstance(step, AssertedStep) else 0
@@ -276,6 +277,7 @@ class Run:
                     if self._has_stayed_idle():
                         return self._futile_write(since)
         except TimeoutError:
+            # Explain with the second half of the wait only.
             halfway = (began + time.monotonic()) / 2
             why = self.operator.why_busy(since=halfway)
             message = f"the operator is not idle after {self._options.settle_s:g} s. {why}"
@@ -335,6 +337,7 @@ class Run:
         requests = [
             request for request in self.operator.requests_since(since) if not request.is_heartbeat
         ]
+        # Requests for Events and for non-resource URLs ("") do not count as polling.
         by_text = {
             str(request): request for request in requests if request.resource not in ("", "events")
         }

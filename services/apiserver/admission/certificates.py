@@ -47,6 +47,7 @@ class _Signer:
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden unless the user is authorized for the signer."""
         user = attributes.user
+        # A write without a user comes from the API server itself.
         if user is None or not self.needs_authorization(attributes):
             return
         signer = trees.text(attributes.old, "spec.signerName")
@@ -76,7 +77,7 @@ class CertificateSigning(_Signer):
     verb = "sign"
 
     def needs_authorization(self, attributes: Attributes) -> bool:
-        """Return whether the certificate or the conditions change."""
+        """Return whether the certificate or the conditions change. Empty counts as absent."""
         return any(
             (trees.at(attributes.new, field) or None) != (trees.at(attributes.old, field) or None)
             for field in ("status.certificate", "status.conditions")
@@ -96,6 +97,7 @@ class CertificateSubjectRestriction:
         if trees.text(attributes.new, "spec.signerName") != well_known.CLIENT_SIGNER:
             return
         pem = base64.b64decode(trees.text(attributes.new, "spec.request"))
+        # The organizations ("O") of a certificate's subject become the user's groups.
         if MASTERS in certificate_rules.subject_values(pem, "O"):
             reason = f"use of {well_known.CLIENT_SIGNER} signer with {MASTERS} group is not allowed"
             raise errors.forbidden(attributes.resource, attributes.name, reason)

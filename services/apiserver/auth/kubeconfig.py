@@ -21,6 +21,8 @@ def load_webhook(file: Path, timeout_s: float) -> tuple[Remote, str]:
     if not url:
         raise ValueError(f"{file}: clusters: server: Required value")
     headers = {}
+    # `content` returns the bytes of the file that a key names, or of its inline form `KEY-data`. It
+    # returns b"" if the entry has neither.
     if token := trees.text(user, "token") or content(file, user, "tokenFile").decode().strip():
         headers["Authorization"] = f"Bearer {token}"
     elif trees.text(user, "username"):
@@ -32,7 +34,7 @@ def load_webhook(file: Path, timeout_s: float) -> tuple[Remote, str]:
 def _tls(file: Path, cluster: Json, user: Json) -> PeerTls:
     pair = content(file, user, "client-certificate"), content(file, user, "client-key")
     return PeerTls(
-        content(file, cluster, "certificate-authority"),
-        pair if all(pair) else None,
+        ca_pem=content(file, cluster, "certificate-authority"),
+        key_pair=pair if all(pair) else None,
         is_insecure=bool(cluster.get("insecure-skip-tls-verify")),
     )

@@ -2,6 +2,9 @@
 
 An event wakes only the fan-out, which writes to a limited number of clients per event loop
 iteration, so that a widely watched change does not block other requests.
+
+Each client has a `Broadcast`, and they share one `FanOut`. A watch is "cut" when the server must
+end it, because its client fell too far behind or the cache was refilled.
 """
 
 import asyncio
@@ -76,7 +79,7 @@ class Broadcast:
         self._has_failed = False
         """An event could not be sent, so the client must restart the watch."""
         self._needs_attention = asyncio.Event()
-        """Wakes `run` when the client is slow or the watch was terminated."""
+        """Wakes `run` when the client is slow, the watch is cut, or `send` has failed."""
 
     async def run(self) -> None:
         """Stream events until the watch ends or the client disconnects."""
@@ -87,19 +90,20 @@ class Broadcast:
             reply.start(200, self._headers)
             for batch in watch.initial_batches():
                 await reply.write(b"".join([self._encode_event(item) for item in batch]))
-            watch.listen(self._enqueue)
+            watch.listen(self._enqueue)  # calls it now, and whenever events are pending
             while not watch.is_cut:
                 try:
                     async with asyncio.timeout_at(min(watch.deadline, loop.time() + BOOKMARK_S)):
                         await self._needs_attention.wait()
                 except TimeoutError:
-                    bookmarks = watch.bookmark()
-                    await reply.write(b"".join([self._encode_event(item) for item in bookmarks]))
+                    items = watch.bookmark()  # the pending events, and then a bookmark
+                    await reply.write(b"".join([self._encode_event(item) for item in items]))
                     if loop.time() >= watch.deadline:
                         break
                 else:
                     if self._has_failed:
                         raise Internal("a watch event could not be sent")
+                    # Once the slow client has caught up, the fan-out sends what has piled up.
                     await reply.until_writable()
                     self._needs_attention.clear()
                     self._enqueue()

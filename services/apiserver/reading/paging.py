@@ -1,7 +1,8 @@
 """List pagination: continue tokens, and the snapshot that all pages share.
 
 The first page takes a cheap snapshot of the cache, and later pages are read from it. If it was
-evicted, or the client switches to another server, they are read from the store at its revision.
+evicted, or the client switches to another server, they are read from the store at the revision in
+the token. A snapshot is an `Ordered`: the objects (each an `Entry`) sorted by their storage keys.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/continue.go.
 """
@@ -25,10 +26,13 @@ from ..core.watching.selection import Selection
 from ..core.watching.watch_cache import selected
 
 SNAPSHOTS_MAX = 64
-"""Concurrent paginated lists; beyond this, the oldest continues from the store."""
+"""The number of snapshots that are kept. A list whose snapshot is dropped reads the store."""
 
 TURN_OBJECTS = 500
-"""Objects examined before other requests get a turn. A selector parses each on its first use."""
+"""How many objects are examined before the event loop may serve other requests.
+
+Examining can be slow, because an object is parsed when a selector is first applied to it.
+"""
 
 NEWEST = -1
 """The revision in a token that continues after a compaction, at the latest revision."""
@@ -53,7 +57,8 @@ class Token:
     def decode(cls, text: str) -> "Token":
         """Decode a token. Raises BadRequest if it is invalid."""
         try:
-            raw = orjson.loads(base64.urlsafe_b64decode(text + "=" * (-len(text) % 4)))
+            padding = "=" * (-len(text) % 4)  # `encode` has stripped it
+            raw = orjson.loads(base64.urlsafe_b64decode(text + padding))
             revision = raw["rv"]
             start = raw["start"]
         except (ValueError, binascii.Error, KeyError, TypeError):
@@ -90,7 +95,8 @@ async def read_page(
     With a limit of 0, return all of them. `objects` must not change meanwhile.
     """
     items: list[Entry] = []
-    # Labels and fields are matched in the loop, so that skipped objects count towards a turn.
+    # `scope` selects only by namespace and name. Labels and fields are matched in the loop, so that
+    # the objects that do not match count towards `TURN_OBJECTS` too.
     scope = Selection(selection.namespace, selection.name)
     for number, entry in enumerate(selected(objects, prefix, scope, prefix + start), 1):
         if number % TURN_OBJECTS == 0:
@@ -112,8 +118,9 @@ class Snapshots:
 
     def __init__(self, budget: Budget) -> None:
         self._budget = budget
+        """Its `added_bytes` is the ever-growing total size of all watch events so far."""
         self._snapshots: OrderedDict[tuple[Resource, int], tuple[Ordered, int]] = OrderedDict()
-        """Each snapshot, with the total bytes of all watch events up to when it was taken."""
+        """By resource and revision: the snapshot, and the value of `added_bytes` when kept."""
 
     def keep(self, resource: Resource, revision: int, objects: Ordered) -> None:
         """Store a resource's snapshot at a revision."""
@@ -135,8 +142,9 @@ class Snapshots:
     def forget(self, before: int) -> None:
         """Drop snapshots older than a revision, so that lists expire with compaction.
 
-        A snapshot keeps the objects that were replaced after it, so it is also dropped once those
-        may be larger than the whole watch history.
+        A snapshot keeps old versions of objects in memory after they are replaced. The size of
+        the watch events since then estimates that memory. So a snapshot is also dropped once
+        this size exceeds the limit of the whole watch history.
         """
         for key, (_, added_bytes) in list(self._snapshots.items()):
             _, revision = key

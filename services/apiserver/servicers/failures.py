@@ -2,6 +2,9 @@
 
 gRPC clients reject trailers above 8 KiB and then report RESOURCE_EXHAUSTED instead of the real
 error, so the details are cut to fit.
+
+Two trailers describe the error: Kubernetes' meta/v1 Status as JSON (`STATUS_METADATA_KEY`), and a
+google.rpc.Status as protobuf (`DETAILS_METADATA_KEY`). The second gets the room that is left.
 """
 
 from itertools import chain
@@ -23,7 +26,7 @@ MESSAGE_BYTES_MAX: Final = 800
 """Maximum size of the error message, which is sent twice, once percent-encoded."""
 FIELD_BYTES_MAX: Final = 300
 STATUS_CUTS: Final = ((2_000, 20), (800, 10), (800, 3), (300, 3), (100, 1))
-"""Limits to try on a Status that is too large: the bytes of a string, and the items of a list."""
+"""Ever tighter limits to try on an oversized Status: (bytes per string, items per list)."""
 
 
 def failure(error: Exception, method: str) -> tuple[grpc.StatusCode, str, Metadata]:
@@ -35,13 +38,13 @@ def failure(error: Exception, method: str) -> tuple[grpc.StatusCode, str, Metada
     bytes_left = TRAILER_BYTES_MAX - _encoded_size(message)
     # The typed services (`kube.*`) send only google.rpc details. The others add a meta/v1 Status.
     is_typed_service = method.startswith("/kube.")
-    status = b"" if is_typed_service else _status(error, bytes_left)
-    details = _details(error, code, message, bytes_left - len(status))
+    status = b"" if is_typed_service else _kubernetes_status(error, bytes_left)
+    details = _google_status(error, code, message, bytes_left - len(status))
     trailers = ((STATUS_METADATA_KEY, status), (DETAILS_METADATA_KEY, details))
     return code, message, tuple((key, value) for key, value in trailers if value)
 
 
-def _status(error: ApiError, bytes_max: int) -> bytes:
+def _kubernetes_status(error: ApiError, bytes_max: int) -> bytes:
     """Return the meta/v1 Status as JSON, shortened if necessary; empty if that does not suffice."""
     status = error.to_status()
     for tree in chain([status], (_shortened(status, *cut) for cut in STATUS_CUTS)):
@@ -60,16 +63,17 @@ def _shortened(tree: Any, bytes_max: int, items_max: int) -> Any:
     return _truncate(tree, bytes_max) if isinstance(tree, str) else tree
 
 
-def _details(error: ApiError, code: grpc.StatusCode, message: str, bytes_max: int) -> bytes:
+def _google_status(error: ApiError, code: grpc.StatusCode, message: str, bytes_max: int) -> bytes:
     """Return a google.rpc.Status with as many field violations as fit.
 
-    It is empty if not even the status without any fits.
+    Return b"" if it exceeds `bytes_max` even without any violations.
     """
     from google.rpc import error_details_pb2 as pb
     from google.rpc import status_pb2
 
     error_details = error.details
-    status = status_pb2.Status(code=code.value[0], message=message)
+    code_number, _ = code.value
+    status = status_pb2.Status(code=code_number, message=message)
     causes = error_details.get("causes") or ()
     metadata = {"httpCode": str(error.http_code)}
     metadata |= {

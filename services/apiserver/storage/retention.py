@@ -7,7 +7,10 @@ from collections.abc import Callable, Collection
 from .cache import Caches, Owner
 
 HISTORY_S = 300.0
-"""How long history is kept if the store is not compacted; otherwise the compaction interval."""
+"""The period for which history is kept if the store is never compacted.
+
+With compaction, the caller passes the compaction interval as the period instead.
+"""
 
 STEPS = 5
 """History expires in this many steps per period."""

@@ -18,6 +18,7 @@ from ..core.node.settings import Settings
 HUGE_PAGES: Final = Path("/sys/kernel/mm/hugepages")
 UID_MAP: Final = "/proc/self/uid_map"
 HOST_UID_MAP: Final = ["0", "0", "4294967295"]
+"""The fields of `UID_MAP` outside any user namespace: every UID maps to itself."""
 
 
 def measure(config: Config) -> Machine:
@@ -29,6 +30,7 @@ def measure(config: Config) -> Machine:
     disk = shutil.disk_usage(config.data_dir if config.data_dir.exists() else "/")
     machine_id = read_if_present("/etc/machine-id")
     return Machine(
+        # --node-cpu and --node-memory override the host's values. They are 0 if not set.
         cpus=node_size.cpu_milli(config.node_cpu) / 1000 or os.cpu_count() or 1,
         memory_kib=node_size.memory_kib(config.node_memory) or memory.total_kib,
         swap_kib=memory.swap_kib,

@@ -15,7 +15,9 @@ class AddressPool:
         self._cidr = cidr
         self._by_pod: dict[str, str] = {}
         self._last: str | None = None
+        """The address that was assigned last. The search for a free one continues after it."""
         self._avoided: set[str] = set()
+        """Free addresses that are assigned only when no other is left; see `avoid`."""
 
     @property
     def by_pod(self) -> Mapping[str, str]:

@@ -1,4 +1,4 @@
-"""Joins the log lines that are waiting, because a message costs far more than its bytes.
+"""Joins waiting log lines into chunks, since one large message is cheaper than many small ones.
 
 A generator cannot tell whether its next line is ready. So a task reads ahead into a buffer, and the
 consumer takes the whole buffer as soon as that task has to wait, for a line or for room.

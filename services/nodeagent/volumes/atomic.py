@@ -1,8 +1,13 @@
 """The atomic writer: updates all files of a ConfigMap or Secret volume at once.
 
-A written volume is a directory of links into `..data`, itself a link to a directory that is
-replaced whole, so that a reader never sees half of an update. Source: Kubernetes, pkg/volume/util
-(atomic_writer.go).
+Each version of the files has a directory of its own. An update switches the symlink `..data` to the
+new one with a single rename, so that a reader never sees half of an update:
+
+    password -> ..data/password
+    ..data -> ..0123456789abcdef
+    ..0123456789abcdef/password
+
+Source: Kubernetes, pkg/volume/util (atomic_writer.go).
 """
 
 import hashlib
@@ -27,6 +32,7 @@ def write(directory: Path, files: Iterable[File], group: int | None, owners: Own
     """Update a directory to hold exactly these files; do nothing if it is up to date.
 
     Each version's directory is named after a hash of its files. `group` is the pod's fsGroup.
+    `owners` says how files get their owners on this host, and is only passed on.
     """
     ordered = sorted(files, key=lambda file: file.path)
     digest = hashlib.sha256(repr(group).encode())
@@ -62,6 +68,7 @@ def _write_version(target: Path, files: Iterable[File], owners: OwnerKeeping) ->
     set_mode(target, DIRECTORY_MODE, owners)
     for file in files:
         path = target / file.path
+        # Create the missing directories from the top down: "a" and "a/b" for the file "a/b/c".
         for parent in reversed(path.relative_to(target).parents[:-1]):
             if not (target / parent).exists():
                 (target / parent).mkdir()
@@ -69,6 +76,7 @@ def _write_version(target: Path, files: Iterable[File], owners: OwnerKeeping) ->
         path.write_bytes(file.content)
         set_mode(path, file.mode, owners, user=file.user or 0)
         if file.user is not None and is_root():
+            # In a user namespace with too few UIDs, the highest one stands in for all above it.
             os.chown(path, user_namespace.nearest_uid(file.user), -1)
             # Differs: a rootless container may not run as that UID, so everyone may read the file.
             if user_namespace.is_inside():
@@ -78,7 +86,8 @@ def _write_version(target: Path, files: Iterable[File], owners: OwnerKeeping) ->
 def _link_and_prune(directory: Path, target: Path, top_names: Set[str]) -> None:
     """Create the top-level symlinks, and remove old and unfinished versions."""
     for name in sorted(top_names):
-        if not os.path.lexists(directory / name):  # as in the kubelet, a mount point hides a key
+        # The name may be taken by a mount point, which then hides this file, as in the kubelet.
+        if not os.path.lexists(directory / name):
             (directory / name).symlink_to(Path(DATA) / name)
             # The link gets its file's owner, because of the sysctl fs.protected_symlinks.
             owner = (target / name).stat().st_uid if is_host_root() else 0

@@ -1,8 +1,13 @@
 """The Ingress controller: serves its Ingresses, and writes their status and Events.
 
-Objects are identified by a `Key`: kind, namespace and name. `Lookups` collects the keys that are
-stale. `sync` recompiles those Ingresses and merges all into one HTTP and one HTTPS port.
-`Publisher` opens the ports, and `Writer` sends the API writes later, one at a time.
+Objects are identified by a `Key`: kind, namespace and name. To "compile" an Ingress is to turn it
+into routing rules. `sync` recompiles the stale Ingresses, and merges the rules of all into one HTTP
+and one HTTPS port. It has three collaborators:
+
+- `Lookups` collects the stale keys: `mark` adds one, and `take` returns and clears those of a kind.
+  If an object that was looked up inside `reading(key)` changes later, `key` becomes stale too.
+- `Publisher` opens the ports, at the addresses of the Ingress controller's own Service.
+- `Writer` queues API writes, and sends them later, one at a time.
 """
 
 from functools import partial
@@ -49,7 +54,8 @@ class Ingresses:
         self._compiled: dict[Key, Compiled] = {}
         self._hosts: dict[str, Host] = {}  # the cache of `ingress.merge`
         self._conflicts: dict[tuple[str, str], list[Problem]] = {}  # by namespace and name
-        self._reported: dict[Key, tuple[str, set[Problem]]] = {}  # a UID, and its current Events
+        self._reported: dict[Key, tuple[str, set[Problem]]] = {}
+        """Each Ingress's UID and what its Events have said, so that no Event is repeated."""
         self._warned_s: dict[Key, float] = {}  # the time of the last ForbiddenAddress Event
         self._default_certificate: Certificate | None = None
         self._ports: tuple[Port, ...] = ()
@@ -61,6 +67,8 @@ class Ingresses:
         lookups.follow(self._ingresses, lookups.mark)
         lookups.follow(self._classes, self._class_changed)
         with_managers.start()
+        # `CLASS` is the name of the built-in IngressClass. This call has it created if it is
+        # missing.
         self._class_changed(("IngressClass", "", CLASS))
         lookups.mark(PORTS)
         publisher.server.on_forbidden(self._warn_forbidden)
@@ -72,6 +80,8 @@ class Ingresses:
         stale = self._lookups.take("Ingress")
         changed_keys = [key for key in stale if self._compile(key)]
         if changed_keys:
+            # A change can also start or end a conflict of another Ingress, which then needs new
+            # Events.
             before = self._conflicts
             self._merge()
             after = self._conflicts
@@ -82,7 +92,7 @@ class Ingresses:
             previously_published = self._published
             self._published = self._publish()
             if previously_published != self._published:
-                stale.update(self._compiled)
+                stale.update(self._compiled)  # every Ingress reports the published addresses
         for key in stale:
             self._record_events(key)
             self._writer.add(key, partial(self._write_status, key))
@@ -128,16 +138,18 @@ class Ingresses:
     def _publish(self) -> Published:
         """Publish the ports, or release them if no Ingress is served.
 
-        The Service keeps its address.
+        The controller's Service is not deleted with the ports, so it keeps its address.
         """
         with self._lookups.reading(PORTS):
-            metadata = addresses.ingress_metadata()
+            service_metadata = addresses.ingress_metadata()
             if not self._ports:
                 self._publisher.withdraw(ingress.OWNER)
-                self._publisher.clear_hosts(metadata)
+                self._publisher.clear_hosts(service_metadata)
                 return Published()
-            fixed = ingress_ports.parse(self._proxy.config.ingress)
-            return self._publisher.publish(ingress.OWNER, PORTS, metadata, self._ports, fixed)
+            localhost_ports = ingress_ports.parse(self._proxy.config.ingress)
+            return self._publisher.publish(
+                ingress.OWNER, PORTS, service_metadata, self._ports, localhost_ports
+            )
 
     def _record_events(self, key: Key) -> None:
         """Record an Event for each new problem or URL of an Ingress."""
@@ -154,6 +166,8 @@ class Ingresses:
             if published.error:
                 notes.append(Problem("FailedService", published.error))
             if published.urls:
+                # The URLs are no problem; the type is reused because it is only a reason and a
+                # message.
                 notes.append(Problem(SERVING, ingress.access_hint(obj, published.urls)))
         for note in notes:
             if note not in reported_notes or reported_uid != obj.metadata.uid:

@@ -48,7 +48,11 @@ class Preference:
     term: Term
     weight: int = 0
     is_required: bool = False
-    """Whether it is an existing pod's required affinity, weighted by hardPodAffinityWeight."""
+    """Whether the term is a required affinity term of a pod that already has a node.
+
+    Such a term attracts the pods that it selects. Its weight is the scheduler's
+    hardPodAffinityWeight setting instead of `weight`.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +75,7 @@ NO_TERMS = PodTerms()
 
 
 _cache: Final[BoundedCache[tuple[str, bytes], PodTerms]] = BoundedCache()
+"""Parsed terms, by the pod's namespace and its serialized affinity and anti-affinity."""
 _encode: Final = msgpack.Encoder().encode
 
 
@@ -85,11 +90,11 @@ def terms_of(pod: Pod) -> PodTerms:
     key = pod.metadata.namespace, _encode((affinity.pod_affinity, affinity.pod_anti_affinity))
     terms = _cache.get(key)
     if terms is None:
-        terms = _cache.put(key, _terms_of(pod, affinity))
+        terms = _cache.put(key, _parse_terms(pod, affinity))
     return terms
 
 
-def _terms_of(pod: Pod, affinity: Affinity) -> PodTerms:
+def _parse_terms(pod: Pod, affinity: Affinity) -> PodTerms:
     pod_affinity = affinity.pod_affinity
     pod_anti_affinity = affinity.pod_anti_affinity
     preferences = []
@@ -100,11 +105,13 @@ def _terms_of(pod: Pod, affinity: Affinity) -> PodTerms:
                 for weighted in rules.preferred_during_scheduling_ignored_during_execution
             ]
     return PodTerms(
-        _required(pod, pod_affinity), _required(pod, pod_anti_affinity), tuple(preferences)
+        _required_terms(pod, pod_affinity),
+        _required_terms(pod, pod_anti_affinity),
+        tuple(preferences),
     )
 
 
-def _required(pod: Pod, rules: PodAffinity | PodAntiAffinity | None) -> tuple[Term, ...]:
+def _required_terms(pod: Pod, rules: PodAffinity | PodAntiAffinity | None) -> tuple[Term, ...]:
     if rules is None:
         return ()
     return tuple(

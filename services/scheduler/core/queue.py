@@ -1,6 +1,7 @@
 """The scheduling queue: pods are active, in backoff, or unschedulable until something changes.
 
-- `pop` moves an active pod in flight, by priority and then by its arrival or last failure.
+- `pop` takes the next active pod, by priority and then by its arrival or last failure. The pod is
+  then "in flight": the scheduler is trying to place it.
 - From there, it is removed (bound or deleted), backs off (binding failed), or is unschedulable.
 - `wake` moves unschedulable pods to backoff, or to active if their backoff has expired. While no
   pod is active, `pop` also takes the woken pods from backoff.
@@ -57,11 +58,16 @@ NO_NODES = ""
 """A pseudo plugin name for pods that are unschedulable because there are no nodes."""
 
 FIT_PLUGIN = "NodeResourcesFit"
-"""The plugin whose result a pod's removal changes only for that pod's node."""
+"""The plugin that rejects a pod for lack of resources.
+
+The pods that it rejects are grouped by their resource requests (`Size`), so that `wake` can skip a
+whole group for which there is still no room.
+"""
 
 FAILURE = "ScheduleAttemptFailure"
+"""The `event` metric label of a pod that is requeued after a failed attempt."""
 _EVENTS = {change: "".join(word.title() for word in change.name.split("_")) for change in Change}
-"""The `event` metric label of each change; other events are named where they occur."""
+"""The `event` metric label of each change of the cluster, such as "NodeAdded" for NODE_ADDED."""
 
 
 class State(Enum):
@@ -88,7 +94,11 @@ class Queued:
     popped_s: float = 0.0
     """When the last attempt began."""
     wakes: int | None = None
-    """The queue's count of wakes when the last attempt began; None if the pod has changed since."""
+    """How often `wake` had been called when the last attempt began.
+
+    If the queue's count differs afterwards, the attempt saw outdated state. A change of the pod
+    itself sets this to None, which differs from every count.
+    """
     state: State = State.ACTIVE
     attempts: int = 0
     due_s: float = 0.0
@@ -108,7 +118,7 @@ class SchedulingQueue:
     def __init__(self, hints: Mapping[str, frozenset[Change]], backoff: Backoff = BACKOFF) -> None:
         self._backoff = backoff
         self._hints = {**hints, NO_NODES: frozenset({Change.NODE_ADDED})}
-        """By plugin name, the changes that may make a pod schedulable that it has rejected."""
+        """The queueing hints: for each plugin, the changes that may help a pod that it rejected."""
         self._pods: dict[str, Queued] = {}
         """All pending pods, by UID."""
         self._active: list[tuple[int, int, str]] = []
@@ -166,7 +176,7 @@ class SchedulingQueue:
         """
         queued = self._pods.get(pod.uid)
         if queued is None:
-            queued = self._pods[pod.uid] = Queued(pod, self._next_number(), now_s)
+            queued = self._pods[pod.uid] = Queued(pod, self._next_number(), arrived_s=now_s)
             self._activate(queued, "PodAdd")
             return
         is_unchanged = _has_same_requirements(queued.pod, pod)
@@ -258,6 +268,7 @@ class SchedulingQueue:
         Kubernetes: `MoveAllToActiveOrBackoffQueue`.
         """
         self._wakes += 1
+        # The metric takes one label, so of several changes the alphabetically first is used.
         event = min((_EVENTS[change] for change in changes), default="")
         for queued in self._affected_pods(changes, has_room):
             if claim and claim not in (*queued.pod.claims, *queued.pod.device_claims):
@@ -271,7 +282,9 @@ class SchedulingQueue:
     def next_due_s(self) -> float | None:
         """Return when `pop` may next find a pod; None if only an event can bring one."""
         due_s = self._next_timer_s()
-        return min(due_s, self._next_early_pop_s) if self._woken and due_s is not None else due_s
+        if self._woken and due_s is not None:  # a woken pod may be taken before its timer expires
+            return min(due_s, self._next_early_pop_s)
+        return due_s
 
     def _next_number(self) -> int:
         self._arrivals += 1

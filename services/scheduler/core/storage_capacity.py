@@ -12,9 +12,11 @@ from pybernetes.machinery import labels, quantity
 from .framework import NodeInfo
 
 _Key = tuple[str, tuple[str, str] | None]
-"""The name of a StorageClass, and one of the topology's matchLabels; None if it has none.
+"""The index key of a CSIStorageCapacity, such as `("fast", ("zone", "a"))`.
 
-With this index, a node is matched only against the topologies under its own labels and under None.
+It holds the name of the StorageClass and the first of the topology's matchLabels, or None if there
+are no matchLabels. So the offers for a node are found by looking up each of the node's labels, and
+None, instead of testing every offer.
 """
 
 
@@ -32,7 +34,7 @@ class StorageCapacity:
     def __init__(self) -> None:
         self.drivers: set[str] = set()
         """The CSIDrivers with `storageCapacity: true`; other provisioners are not limited."""
-        self._offers: dict[_Key, dict[str, _Offer]] = {}  # then by uid
+        self._offers: dict[_Key, dict[str, _Offer]] = {}  # the inner key is the object's UID
 
     def add(self, capacity: CSIStorageCapacity) -> None:
         """Add a CSIStorageCapacity; one without a size offers nothing."""

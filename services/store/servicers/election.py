@@ -1,6 +1,10 @@
 """etcd's Election service (v3electionpb.Election), with which clients elect one of themselves.
 
 It has nothing to do with the store's own Raft elections.
+
+Each candidate is a key under the election's name, attached to the client's lease. The "first"
+candidate, whose key was created at the lowest revision, is the leader. `Candidates` manages these
+keys. `maps_errors` turns a StoreError into a gRPC status.
 """
 
 from collections.abc import AsyncGenerator
@@ -32,8 +36,8 @@ class Election(election_pb2_grpc.ElectionServicer):
     async def Campaign(self, request: pb.CampaignRequest, context: Context) -> pb.CampaignResponse:
         """Wait until elected; a cancelled call withdraws the candidate."""
         candidate = await self._candidates.enter(request.name, request.lease, request.value)
-        revision: int | None = candidate.revision
-        if candidate.value != request.value:
+        revision: int | None = candidate.revision  # becomes None if the candidate's key is gone
+        if candidate.value != request.value:  # this lease was already a candidate
             revision = await self._candidates.change(
                 candidate.key, candidate.created, request.value, candidate.lease
             )
@@ -83,7 +87,11 @@ class Election(election_pb2_grpc.ElectionServicer):
             await abort(context, error)
 
     async def _observe_one(self, name: bytes) -> AsyncGenerator[pb.LeaderResponse, None]:
-        """Wait for a leader, or stream the current one's values until its key is deleted."""
+        """Stream the current leader's values until its key is deleted.
+
+        If there is no leader, yield nothing, and return once a candidate appears. `Observe` then
+        calls this again.
+        """
         record, revision = await self._candidates.first(name)
         if record is None:
             key, end = prefix(name)

@@ -45,7 +45,10 @@ def failure(error_number: int) -> OSError:
 def encode_arguments(
     arguments: Mapping[int, Argument], address: int
 ) -> tuple[dict[int, int], bytes]:
-    """Return the arguments as numbers, and the memory at `address` to which they point."""
+    """Return the register value of each argument, and the bytes that the pointers refer to.
+
+    The caller must write those bytes at `address` in the traced process.
+    """
     memory = bytearray()
 
     def place(value: Argument) -> int:
@@ -55,7 +58,8 @@ def encode_arguments(
             words = [*map(place, value), 0]
             value = struct.pack(f"{len(words)}q", *words)
         pointer = address + len(memory)
-        padding = bytes(WORD_BYTES - len(value) % WORD_BYTES)  # never empty, so it ends a string
+        # At least one zero byte is added, which also terminates a C string.
+        padding = bytes(WORD_BYTES - len(value) % WORD_BYTES)
         memory.extend(value + padding)
         return pointer
 

@@ -12,7 +12,7 @@ from pybernetes.primitives.dataclass import dataclass
 from .matching import Matcher, RequestTarget
 
 STATIC: Final = "static"
-"""The key that marks an object from a manifest file. No stored object can have it."""
+"""An extra top-level key in the JSON of a static object. No stored object can have it."""
 
 
 class HasMatcher(Protocol):
@@ -45,6 +45,7 @@ class HookIndex(Generic[H]):
     """Webhooks or policies in the order in which they run."""
 
     def __init__(self, hooks: Sequence[H], is_exempt: Callable[[Resource], bool]) -> None:
+        """`is_exempt` tells whether a resource bypasses all hooks except the static ones."""
         self._hooks = hooks
         self._is_exempt = is_exempt
         self._invocations: dict[RequestTarget, Sequence[Invocation[H]]] = {}

@@ -1,11 +1,12 @@
 """The controllers' ClusterRoles and the namespaced Roles. `default_roles.py` parses them.
 
 A role's name is followed by its rules: `VERBS GROUPS RESOURCES [NAMES]`. `read` stands for get,
-list and watch, and `core` for the empty API group.
+list and watch, and `core` for the empty API group. A line that ends in a comma continues on the
+next. A Role is named `NAMESPACE/NAME`.
 
-Differs: the vertical autoscaler and the local snapshot controller are among them, and the node
-controller may read Leases. The certificate controller may approve kubelet-serving renewals, and
-approve and sign for proxies.
+Differs: Kubernetes has no roles for the vertical autoscaler and the local snapshot controller.
+Also, the node controller here may read Leases, and the certificate controller may approve
+kubelet-serving renewals, and approve and sign the certificates of proxies.
 
 Source: Kubernetes plugin/pkg/auth/authorizer/rbac/bootstrappolicy/{controller,namespace}_policy.go.
 """

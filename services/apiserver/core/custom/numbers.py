@@ -39,6 +39,7 @@ def faults(schema: Json, value: Any, path: str) -> list[NumberError]:
 
 
 def _limit_errors(schema: Json, value: Any, path: str, key: str) -> list[NumberError]:
+    """Check a value against one limit of the schema; `key` is "minimum" or "maximum"."""
     limit = schema.get(key)
     if limit is None:
         return []
@@ -71,6 +72,7 @@ def _multiple_of_errors(schema: Json, value: Any, path: str) -> list[NumberError
     if factor.__class__ is int and value.__class__ is int:
         is_multiple = value % factor == 0
     else:
+        # Inverting a small factor first avoids some rounding errors: 0.3 / 0.1 is not exactly 3.
         quotient = 1 / factor * value if factor < 1 else value / factor
         is_multiple = is_integral(quotient)
     if not is_multiple:
@@ -80,7 +82,10 @@ def _multiple_of_errors(schema: Json, value: Any, path: str) -> list[NumberError
 
 
 def _type_error(schema: Json, value: Any, label: str, path: str) -> str:
-    """Return the error for a number that does not fit the type and format, or ""."""
+    """Return the error for a number that does not fit the schema's type and format, or "".
+
+    `label` is the start of the message, as in "Checked value must be of type integer".
+    """
     types = types_of(schema)
     format_ = formats.of(schema)
     if len(types) != 1 or types[0] not in ("integer", "number"):
@@ -105,7 +110,7 @@ def _fits_float32(value: Any) -> bool:
 
 
 def format_number(value: Any) -> str:
-    """Format a number as Go prints it."""
+    """Format a number as Go prints it: 5.0 as "5", and 5000000.0 as "5e+06"."""
     if value.__class__ is float and value.is_integer() and abs(value) < 1e21:
         return str(int(value)) if abs(value) < 1e6 else f"{value:g}"
     return str(value)

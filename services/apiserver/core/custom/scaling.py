@@ -23,7 +23,7 @@ class WrongTypeError(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Paths:
-    """The scale subresource's JSON paths, with the leading dot."""
+    """The JSON paths of the scale subresource, such as `.spec.replicas`."""
 
     replicas: str
     status_replicas: str
@@ -73,7 +73,10 @@ class Paths:
         return BadRequest(f'the spec replicas field "{self.replicas}" cannot be empty')
 
     def faults(self, obj: Json, *, is_status: bool = False) -> Causes:
-        """Validate the values at the scale paths."""
+        """Yield an error for each invalid value at the scale paths.
+
+        A write to the status (`is_status`) skips the desired replicas.
+        """
         if not is_status:
             yield from _validate_replicas(self.replicas, obj)
         yield from _validate_replicas(self.status_replicas, obj)
@@ -112,12 +115,13 @@ def _value_at(obj: Json, path: str, expected: type) -> Any:
         if name not in value:
             return None
         value = value[name]
-    if value.__class__ is not expected:
+    if value.__class__ is not expected:  # `isinstance` would accept a bool as an int
         raise _wrong_type(steps, value, "int64" if expected is int else "string")
     return value
 
 
 def _wrong_type(steps: list[str], value: Any, expected: str) -> WrongTypeError:
+    """Return an error in Kubernetes' wording, which names and prints values as Go does."""
     path = ".".join(["", *steps])
     actual = "<nil>" if value is None else golang.type_of(value)
     return WrongTypeError(

@@ -13,7 +13,10 @@ from .. import trees
 
 AUTO_UPDATE: Final = "apf.kubernetes.io/autoupdate-spec"
 MANDATORY: Final = frozenset({"exempt", "catch-all"})
-"""The mandatory objects, whose spec is always reset to the default."""
+"""The names of the mandatory objects, whose spec is always reset to the default.
+
+All other default objects are "suggested": users may change them.
+"""
 
 _ALL_USER_GROUPS = ("system:unauthenticated", "system:authenticated")
 _CONTROLLER = "system:kube-controller-manager"
@@ -218,6 +221,8 @@ def max_in_flight_objects(read_only: int, mutating: int) -> tuple[Sequence[Json]
         _schema("catch-all", level="catch-all", precedence=3, subjects=all_users),
     )
     levels = [_EXEMPT_LEVEL]
+    # The two limits serve as the shares, and neither level lends or borrows. The mutating requests
+    # are those that fall through to "catch-all".
     for name, shares in (("read-only", read_only), ("catch-all", mutating)):
         level = _limited_level(name, shares=shares, lendable=0)
         level["spec"]["limited"]["borrowingLimitPercent"] = 0
@@ -238,14 +243,15 @@ def reconciled(current: Json, default: Json) -> Json | None:
     elif annotation in ("true", "false"):
         auto_updates = annotation == "true"
     else:
-        auto_updates = trees.count(metadata, "generation") <= 1
+        auto_updates = trees.count(metadata, "generation") <= 1  # the spec was never edited
     new_annotation = "true" if auto_updates else "false"
-    required_spec = trees.without(default["spec"], "exempt")  # users may set these shares
-    is_changed = auto_updates and not _contains(current.get("spec"), required_spec)
-    if annotation == new_annotation and not is_changed:
+    # Users may change `spec.exempt` of the exempt priority level, so it is not compared.
+    required_spec = trees.without(default["spec"], "exempt")
+    needs_reset = auto_updates and not _contains(current.get("spec"), required_spec)
+    if annotation == new_annotation and not needs_reset:
         return None
     annotations = {**trees.annotations_of(current), AUTO_UPDATE: new_annotation}
-    spec = default["spec"] if is_changed else current.get("spec")
+    spec = default["spec"] if needs_reset else current.get("spec")
     return {**current, "metadata": {**metadata, "annotations": annotations}, "spec": spec}
 
 
@@ -261,4 +267,5 @@ def _contains(actual: Any, desired: Any) -> bool:
             and len(actual) == len(desired)
             and all(map(_contains, actual, desired))
         )
+    # A zero or empty value may be absent from the stored object.
     return bool(actual == desired) or (not desired and actual is None)

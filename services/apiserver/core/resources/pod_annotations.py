@@ -1,5 +1,8 @@
 """The well-known annotations of pods and pod templates.
 
+The validators yield `Causes`: one field error for each problem. A `field` parameter is the path
+that those errors name, such as `metadata.annotations`.
+
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidatePodSpecificAnnotations,
 ValidatePodSpecificAnnotationUpdates, validateSeccompAnnotationsAndFields) and
 pkg/registry/core/pod/strategy.go (applyAppArmorVersionSkew).
@@ -25,6 +28,8 @@ APP_ARMOR = "container.apparmor.security.beta.kubernetes.io/"
 
 _TOLERATIONS = "scheduler.alpha.kubernetes.io/tolerations"
 _COST_FORM = re.compile(r"0|-\d+|[1-9]\d*")
+"""A pod deletion cost: an integer that starts with neither a plus sign nor a padding zero."""
+_COST_MIN = -(2**31)
 _COST_MAX = 2**31 - 1
 _LOCALHOST = "localhost/"
 _RUNTIME_DEFAULTS = ("runtime/default", "docker/default")
@@ -43,13 +48,14 @@ def validate_annotations(annotations: Mapping[str, str], spec: Json, field: str)
         )
     if text := annotations.get(_TOLERATIONS, ""):
         try:
+            # This obsolete annotation holds JSON in the form of a PodSpec's `tolerations`.
             tolerations = annotated_list(text, "core.v1.PodSpec", "tolerations")
             for index, toleration in enumerate(tolerations):
                 yield from validate_toleration(toleration, f"{field}.{_TOLERATIONS}[{index}]")
         except ValueError as error:
             yield checks.invalid(field, _TOLERATIONS, str(error))
     cost = annotations.get(well_known.DELETION_COST, "0")
-    if not _COST_FORM.fullmatch(cost) or not -_COST_MAX - 1 <= int(cost) <= _COST_MAX:
+    if not _COST_FORM.fullmatch(cost) or not _COST_MIN <= int(cost) <= _COST_MAX:
         yield checks.invalid(
             f"{field}[{well_known.DELETION_COST}]", cost, "must be a 32bit integer"
         )
@@ -112,10 +118,10 @@ def validate_annotations_match_fields(
     """Check that seccomp and AppArmor annotations match the fields of the pod spec at `field`."""
     if not has_profiles(annotations):
         return
-    context = trees.members(spec, "securityContext")
+    pod_context = trees.members(spec, "securityContext")
     if well_known.POD_SECCOMP in annotations:
         path = f"{field}.securityContext.seccompProfile"
-        profile = trees.members(context, "seccompProfile")
+        profile = trees.members(pod_context, "seccompProfile")
         yield from _check_match(annotations[well_known.POD_SECCOMP], profile, path, "seccomp")
     for path, container in containers_with_paths(spec, field):
         container_context = trees.members(container, "securityContext")
@@ -127,7 +133,7 @@ def validate_annotations_match_fields(
                 profile_annotation, profile, f"{path}.seccompProfile", "seccomp"
             )
         if (profile_annotation := annotations.get(APP_ARMOR + name)) is not None:
-            pod_profile = trees.members(context, "appArmorProfile")
+            pod_profile = trees.members(pod_context, "appArmorProfile")
             profile = container_context.get("appArmorProfile") or pod_profile
             yield from _check_match(
                 profile_annotation, profile, f"{path}.appArmorProfile", "apparmor"
@@ -156,12 +162,12 @@ def _check_match(annotation: str, profile: Json, field: str, label: str) -> Caus
     """Require an annotation to agree with a profile, unless the profile's type is unknown."""
     kind = profile.get("type")
     name = profile.get("localhostProfile")
-    is_same = {
+    has_same_type = {
         "Unconfined": annotation == _UNCONFINED,
         "RuntimeDefault": annotation in _RUNTIME_DEFAULTS,
         "Localhost": annotation.startswith(_LOCALHOST),
     }.get(kind or "", True)
-    if not is_same:
+    if not has_same_type:
         text = f"{label} type in annotation and field must match"
         yield checks.forbidden(f"{field}.type", text)
     elif kind == "Localhost" and annotation.removeprefix(_LOCALHOST) != name:

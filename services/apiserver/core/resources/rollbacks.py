@@ -1,8 +1,13 @@
 """The API server's part in automatic rollback, a feature that Kubernetes does not have.
 
 When a rollout fails, the controller rejects its pod template and restores the last good one. It
-keeps its record, "the state", in an annotation of the workload;
-`pybernetes.contracts.auto_rollback` defines it.
+keeps its record, "the state", in the workload's annotation `STATE`. These fields matter here:
+
+- `rejected`: the fingerprint of the failed template, once for each time that it has failed.
+- `backoff`: how long after the rollback that template may be tried again.
+- `candidate`: the revision that is being tried; empty if there is none.
+- `last`: the latest rollback, with its time `at`. The controller may restore the spec only while
+  the workload's generation equals `last.generation`, so a value of 0 forbids it.
 
 The API server validates the annotations that configure the feature, and keeps clients from
 overwriting the state. It also records clients' writes in the state, because the controller could
@@ -53,8 +58,8 @@ class Workloads(Strategy):
     ) -> Any:
         """After a rollback, drop the restored list items that a client's patch does not name.
 
-        Helm 3 deletes only the items of its last release, so it would leave the restored ones
-        behind.
+        Helm 3 computes its patch from its last release, the failed one. It does not know of the
+        items that the rollback has restored, and so would never delete them.
         """
         annotations = trees.annotations_of(old)
         if STATE not in annotations or not auto_rollback.state_of(annotations).rejected:
@@ -121,13 +126,15 @@ def _after_client_write(state: State, new: Json, old: Json, writer: Manager) -> 
     old_spec = trees.members(old, "spec")
     new_spec = trees.members(new, "spec")
     changes_template = old_spec.get("template") != new_spec.get("template")
+    # A write by the field manager that defines the containers counts even if it changes nothing.
     writes_template = changes_template or rollback_ownership.names_containers(new, writer)
     if writes_template and not _is_rejected(state, new):
         # Asking for another template ends the rejection, even if it is the one that is already
         # restored: `helm rollback` and a reverted commit must not be told that they have failed.
         return replace(state, rejected=(), last=replace(last, acknowledged=True, generation=0))
     if last.generation == trees.count(old, "metadata.generation") and not changes_template:
-        # The controller has yet to rewrite the spec, which it may only do in `last.generation`.
+        # The controller has yet to restore the spec. Carry its permission over to the new
+        # generation, so that this unrelated write does not cancel the rollback.
         generation = trees.count(new, "metadata.generation")
         return replace(state, last=replace(last, generation=generation))
     if not changes_template and old_spec.get("replicas") != new_spec.get("replicas"):

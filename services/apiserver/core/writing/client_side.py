@@ -31,17 +31,22 @@ def remaining_conflicts(type_: Type, live: Json, conflicts: list[Conflict]) -> l
         last_applied = json.loads(trees.annotations_of(live).get(well_known.LAST_APPLIED) or "")
         if last_applied.get("apiVersion") != live.get("apiVersion"):
             return conflicts
-        shape = of_type(type_)
+        shape = of_type(type_)  # the schema, in the form that server-side apply works with
         comparison = apply.compare(shape, last_applied, live)
         unchanged = fieldsets.difference(apply.fields_of(shape, last_applied), comparison.changed)
     except (ValueError, AttributeError, TypeError):  # invalid JSON, or not an object of this kind
         return conflicts
+    # kubectl may take over the last-applied fields that were neither changed nor removed since.
     allowed = set(fieldsets.paths(fieldsets.difference(unchanged, comparison.removed)))
     return [conflict for conflict in conflicts if conflict.path not in allowed]
 
 
 def with_last_applied(tree: Json, config: Json) -> Json:
-    """Update the last-applied annotation to `config`, if the object has one."""
+    """Return the object with `config`, the applied manifest, as its last-applied annotation.
+
+    An object without that annotation does not get one. The annotation is dropped if it would make
+    the annotations too large.
+    """
     annotations = trees.annotations_of(tree)
     if not annotations.get(well_known.LAST_APPLIED):
         return tree

@@ -4,6 +4,10 @@
 other methods add to it as the request proceeds, and do nothing if there is none. The event is
 written to the backends at each stage: RequestReceived, ResponseStarted and ResponseComplete.
 
+The policy gives each event a level, and the levels are ordered: from `REQUEST` on, the request body
+is logged, and at `RESPONSE` the response body too. In the parameters, `access` holds the request's
+authorization attributes (verb, resource, name), and `version` is the resource's API version.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/filters/{audit,authn_audit}.go.
 """
 
@@ -80,19 +84,22 @@ class Auditor:
             raise denial_error(user, access, verdict.reason)
 
     def record_rpc_body(self, body: bytes, *, is_patch: bool) -> None:
-        """Record the body of an authorized gRPC call."""
+        """Record the body of an authorized gRPC call.
+
+        Even a body that is not logged is decoded, because its metadata completes the event's
+        objectRef. A patch is the exception: it is decoded only if it is logged.
+        """
         event = CURRENT.get()
         if event is not None and body and (not is_patch or event.level >= REQUEST):
-            event.record_request(decode_body(body, ""))
+            event.record_request(decode_body(body, media_type=""))
 
     def record_rpc_response(self, code: int, body: bytes) -> None:
         """Record the response to a gRPC call."""
         event = CURRENT.get()
         if event is not None:
             records_body = body and event.level >= RESPONSE
-            event.record_response(
-                code, decode_body(body, "", is_response=True) if records_body else None
-            )
+            decoded = decode_body(body, media_type="", is_response=True) if records_body else None
+            event.record_response(code, decoded)
 
     def _record_authorization(self, reason: str, *, is_allowed: bool) -> None:
         """Record the authorization decision and its reason."""
@@ -125,9 +132,13 @@ class Auditor:
         if notes is not None:
             event.annotations.update(notes.annotations)
         if isinstance(response, Response):
+            # The body of an error is a Status, which is recorded at every level.
             records_body = event.level >= RESPONSE or response.status >= 400
-            event.record_response(response.status, _tree(response) if records_body else None)
+            event.record_response(
+                response.status, _decode_response(response) if records_body else None
+            )
             return
+        # Any other answer is long-running: a stream such as a watch, or an upgraded connection.
         event.record_response(101 if isinstance(response, Upgrade) else 200)
         self.record_response_started()
 
@@ -150,15 +161,15 @@ class Auditor:
         self, info: RequestInfo, user: User | None, access: Access, version: str
     ) -> Event | None:
         detail = self._policy.detail(user or _EMPTY_USER, access)
-        if not detail.level:
+        if not detail.level:  # the audit level "None"
             return None
         return Event(detail, info, user, access, version, self._clock.now())
 
     def _write(self, event: Event, stage: str) -> None:
-        written = event.at(stage, self._clock.now())
-        if written is not None:
+        entry = event.at(stage, self._clock.now())
+        if entry is not None:  # otherwise the policy omits this stage
             for backend in self._backends:
-                backend.write([written])
+                backend.write([entry])
 
 
 def _request_info(request: Request) -> RequestInfo:
@@ -172,6 +183,7 @@ def _recording_reader(request: Request, event: Event) -> Callable[[], Awaitable[
 
     async def read_and_record() -> bytes:
         body = await read()
+        # `Auditor.record_rpc_body` explains why patches differ.
         if body and (request.method != "PATCH" or event.level >= REQUEST):
             event.record_request(decode_body(body, body_type(request.header("content-type"))))
         return body
@@ -179,7 +191,7 @@ def _recording_reader(request: Request, event: Event) -> Callable[[], Awaitable[
     return read_and_record
 
 
-def _tree(response: Response) -> Any:
+def _decode_response(response: Response) -> Any:
     body = response.body
     raw = body if isinstance(body, bytes) else body.whole()
     return decode_body(raw, response.content_type.partition(";")[0], is_response=True)

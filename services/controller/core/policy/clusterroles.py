@@ -18,7 +18,7 @@ class Observed:
 
     role: ClusterRole
     others: tuple[ClusterRole, ...]
-    """All ClusterRoles."""
+    """All ClusterRoles, including `role` itself."""
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:

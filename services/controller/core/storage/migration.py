@@ -1,8 +1,8 @@
-"""StorageVersionMigrations: runs those of one resource in turn, and reports on them and on its CRD.
+"""Runs the StorageVersionMigrations of a resource one at a time, and updates their status.
 
 A migration rewrites all stored objects of a resource. It gets the Running condition, then a
 resourceVersion. `loops/storage/rewriting.py` rewrites the objects up to that version, and the
-migration ends as Succeeded or Failed.
+migration ends as Succeeded or Failed. For a custom resource, the CRD's status is updated too.
 
 Source: Kubernetes pkg/controller/storageversionmigrator. Differs: a failed migration never changes
 the CRD's status.storedVersions.
@@ -23,8 +23,8 @@ VERBS = ("update", "patch", "list")
 """The verbs that a resource must support."""
 DISCOVERY_GRACE = timedelta(minutes=1)
 """How long a new migration waits for its resource to appear."""
-_RUNNING = "The migration is running"
-_COMPLETED = "Migration completed"
+_RUNNING_MESSAGE = "The migration is running"
+_COMPLETED_MESSAGE = "Migration completed"
 _MIGRATING = "StorageMigrating"
 
 
@@ -47,7 +47,7 @@ class Observed:
     migration: StorageVersionMigration
     crd: CustomResourceDefinition | None
     resource: Resource | None
-    """The resource in discovery."""
+    """The resource to migrate, as discovery lists it; None if it is not listed."""
     version: str
     """The resource's latest resourceVersion, fetched only if the migration has none yet.
 
@@ -62,19 +62,19 @@ def pick(migrations: Sequence[StorageVersionMigration]) -> StorageVersionMigrati
     unfinished = (
         migration
         for migration in migrations
-        if _has_condition(migration, "Running") or not _has_ended(migration)
+        if _is_condition_true(migration, "Running") or not _has_ended(migration)
     )
     return min(unfinished, key=_running_then_oldest, default=None)
 
 
 def _running_then_oldest(migration: StorageVersionMigration) -> tuple[bool, str, str]:
     meta = migration.metadata
-    return not _has_condition(migration, "Running"), str(meta.creation_timestamp), meta.name
+    return not _is_condition_true(migration, "Running"), str(meta.creation_timestamp), meta.name
 
 
 def is_rewriting(migration: StorageVersionMigration) -> bool:
     """Whether the migration's objects are to be rewritten now."""
-    is_running = _has_condition(migration, "Running") and not _has_ended(migration)
+    is_running = _is_condition_true(migration, "Running") and not _has_ended(migration)
     return is_running and bool(migration.status.resource_version)
 
 
@@ -82,10 +82,10 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     """Take the migration's next step. Kubernetes: `SVMController.sync`."""
     migration = observed.migration
     rewritten = observed.rewritten
-    if _has_ended(migration):  # by another writer of the status
-        yield from _finish(observed, None)
-    elif not _has_condition(migration, "Running"):
-        yield from _report(observed, _RUNNING)
+    if _has_ended(migration):  # another client has set Succeeded or Failed, but it is still Running
+        yield from _finish(observed, error=None)
+    elif not _is_condition_true(migration, "Running"):
+        yield from _report(observed, _RUNNING_MESSAGE)
     elif not migration.status.resource_version:
         yield from _begin(observed)
     elif rewritten.is_over:
@@ -93,7 +93,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         if rewritten.error:
             error = f"migration encountered unhandled error: {rewritten.error}"
         yield from _finish(observed, error)
-    elif rewritten != RewriteProgress():
+    elif rewritten != RewriteProgress():  # there is some progress to report
         yield from _report(observed, _progress_message(rewritten))
 
 
@@ -110,19 +110,19 @@ def _begin(observed: Observed) -> Iterator[Action]:
             yield RecheckAt(deadline)
         else:
             yield from _finish(observed, "resource does not exist in discovery")
-    elif not observed.version:
+    elif not observed.version:  # the resource lacks one of VERBS
         name = f"{resource.group}/{resource.version}, Resource={resource.plural}"
         text = f'resource "{name}" does not support discovery operations: [{" ".join(VERBS)}]'
         yield from _finish(observed, text)
     else:
         if observed.crd is not None:
             text = f"Migration {migration.metadata.name} is running"
-            yield _patch_crd(observed.crd, "MigrationRunning", text, observed.now, {})
+            yield _patch_crd(observed.crd, "MigrationRunning", text, observed.now, status={})
         yield _patch(migration, {"resourceVersion": observed.version})
 
 
 def _progress_message(rewritten: RewriteProgress) -> str:
-    text = _RUNNING
+    text = _RUNNING_MESSAGE
     total = rewritten.total
     if total is not None and total > rewritten.done:
         text += f", {total - rewritten.done}/{total} objects not yet migrated"
@@ -152,7 +152,7 @@ def _finish(observed: Observed, error: str | None) -> Iterator[Action]:
     migration = observed.migration
     now = observed.now
     if observed.crd is not None:
-        has_succeeded = _has_condition(migration, "Succeeded") if error is None else not error
+        has_succeeded = _is_condition_true(migration, "Succeeded") if error is None else not error
         yield from _finish_crd(observed.crd, has_succeeded, now)
     new = conditions.put(
         map(tree_of, migration.status.conditions),
@@ -160,13 +160,13 @@ def _finish(observed: Observed, error: str | None) -> Iterator[Action]:
         "False",
         now=now,
         reason="MigrationCompleted",
-        message=_COMPLETED,
+        message=_COMPLETED_MESSAGE,
         extra={"observedGeneration": migration.metadata.generation or ""},
     )
     if error is not None:
         result = "Failed" if error else "Succeeded"
         reason = f"StorageVersionMigration{result}"
-        message = error or _COMPLETED
+        message = error or _COMPLETED_MESSAGE
         new = conditions.put(new, result, "True", now=now, reason=reason, message=message)
     yield _patch(migration, {"conditions": new})
 
@@ -184,7 +184,7 @@ def _finish_crd(
     if migrating is None or migrating.status != "True":
         return
     if not has_succeeded:
-        yield _patch_crd(crd, "MigrationFailed", "The migration has failed", now, {})
+        yield _patch_crd(crd, "MigrationFailed", "The migration has failed", now, status={})
     elif migrating.observed_generation == crd.metadata.generation:
         stored = {
             "storedVersions": [version.name for version in crd.spec.versions if version.storage]
@@ -196,7 +196,7 @@ def _finish_crd(
             "The migration has succeeded but the stored versions have not been updated "
             "due to a generation mismatch"
         )
-        yield _patch_crd(crd, "MigrationSucceeded", text, now, {})
+        yield _patch_crd(crd, "MigrationSucceeded", text, now, status={})
 
 
 def _patch_crd(
@@ -219,7 +219,7 @@ def _patch(obj: StorageVersionMigration | CustomResourceDefinition, status: Json
     return Patch(obj, {"status": status}, subresource="status")
 
 
-def _has_condition(migration: StorageVersionMigration, type_: str) -> bool:
+def _is_condition_true(migration: StorageVersionMigration, type_: str) -> bool:
     return any(
         (condition.type, condition.status) == (type_, "True")
         for condition in migration.status.conditions
@@ -227,4 +227,4 @@ def _has_condition(migration: StorageVersionMigration, type_: str) -> bool:
 
 
 def _has_ended(migration: StorageVersionMigration) -> bool:
-    return _has_condition(migration, "Succeeded") or _has_condition(migration, "Failed")
+    return _is_condition_true(migration, "Succeeded") or _is_condition_true(migration, "Failed")

@@ -1,7 +1,11 @@
 """Gives automatic rollback (`rollback.py`) one view of Deployments, StatefulSets and DaemonSets.
 
 A Deployment keeps its revisions in ReplicaSets, and the other two in ControllerRevisions. Both
-become a `Revision` here.
+become a `Revision` here, which holds a pod template, its active pods, its change cause, and a
+function that describes the creation of one such pod for a dry run.
+
+Each controller's `Observed` holds the inputs of one reconcile. Its `owner` is the workload, and a
+Deployment's `sets` are ReplicaSets.
 """
 
 from collections.abc import Iterable, Mapping
@@ -42,7 +46,7 @@ def translate(
     *,
     is_refused: bool,
 ) -> rollback.Observed:
-    """Return the inputs of the state machine.
+    """Convert the inputs of a workload's controller to those of the rollback state machine.
 
     `settings` are the annotations that configure rollback. `is_refused` says whether the API server
     rejected a write of the workload's last reconcile.
@@ -54,7 +58,8 @@ def translate(
         revisions = _replica_sets(observed, active)
         owned = [rs for rs in observed.sets if rs.metadata.name in revisions]
         if new := deployment.split_sets(observed.owner, owned).new:
-            # The ReplicaSet's copy may spell quantities differently, as in "1" and "1000m".
+            # `new` is the ReplicaSet of the current template. Its copy of the template is the one
+            # to compare below, because it may spell quantities differently, as in "1" and "1000m".
             template = revisions[new.metadata.name].template
         condition_types = {
             condition.type for rs in observed.sets for condition in rs.status.conditions
@@ -67,6 +72,7 @@ def translate(
         desired = sum(requirements.of(node) is Fit.ELIGIBLE for node in observed.nodes)
     else:
         desired = 1 if observed.owner.spec.replicas is None else observed.owner.spec.replicas
+    # The name of the revision that has the workload's template; "" if there is none yet.
     current = next(
         (name for name, revision in revisions.items() if revision.template == template), ""
     )

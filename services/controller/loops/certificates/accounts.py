@@ -32,6 +32,7 @@ def token_secrets(context: ControllerContext, config: Config) -> Loop:
         namespace, name = key
         secret = secrets.get(namespace, name)
         if secret is None:
+            # The Secret was deleted, but a ServiceAccount may still list it in `secrets`.
             referencing = accounts.by_index("secret", f"{namespace}/{name}")
             return account_tokens.DeletedSecret(name, referencing[0]) if referencing else None
         account = await _find_account(context, secret)
@@ -76,6 +77,8 @@ def token_secrets(context: ControllerContext, config: Config) -> Loop:
 
 async def _find_account(context: ControllerContext, secret: Secret) -> ServiceAccount | None:
     """Return a Secret's ServiceAccount; on a cache miss, get it from the API server.
+
+    Return None if it does not exist, or if the Secret names a UID and the account has another.
 
     Kubernetes: `getServiceAccount`.
     """

@@ -1,7 +1,9 @@
 """The part of the device taint eviction controller that follows DeviceTaintRules.
 
-A rule selects DRA devices by driver, pool and device name, each of which is optional. So only eight
-selectors can match a given device, and indexes by selector connect rules and ResourceClaims.
+A rule selects DRA devices by driver, pool and device name, each of which is optional. So exactly
+2 * 2 * 2 = 8 selectors match a given device. A selector's index key is a string such as
+"('gpu.example.com', None, None)". A rule is indexed under its own key, and a ResourceClaim under
+all eight keys of each of its devices, so that either can be looked up from the other.
 """
 
 from collections import Counter
@@ -23,6 +25,7 @@ class TaintRules:
     """Finds the rules of a device, and maintains the rules' status."""
 
     def __init__(self, context: ControllerContext, enqueue_pod: Callable[[Key], None]) -> None:
+        """`enqueue_pod` makes the eviction controller examine a pod again."""
         caches = context.caches
         self.rules = caches.of(DeviceTaintRule)
         self._pods = caches.pods
@@ -92,6 +95,7 @@ class TaintRules:
         """
         specs = [resource_slice.spec for resource_slice in self._slices.list()]
         specs.sort(key=lambda spec: spec.pool.generation)
+        # The specs are sorted, so each pool's highest generation overwrites the others.
         newest = {(spec.driver, spec.pool.name): spec.pool.generation for spec in specs}
         return sum(
             device_taints.selects(rule, (spec.driver, spec.pool.name, device.name))
@@ -108,7 +112,8 @@ class TaintRules:
     def _pod_changed(self, old: Pod | None, new: Pod | None) -> None:
         """Enqueue the rules that affect a pod, and count its eviction.
 
-        An eviction counts only once the cache shows it, so that no pod is also counted as pending.
+        An eviction is counted only once the pod cache shows the deletion. Otherwise the rule's
+        status could count one pod both as evicted and as still to be evicted.
         """
         pod = old or new
         assert pod is not None

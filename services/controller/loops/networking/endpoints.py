@@ -1,7 +1,10 @@
 """The EndpointSlice and Endpoints controllers.
 
 Each function here connects informers to a work queue, and gathers (`observe`) what the pure
-`reconcile` in `core.networking` needs for one Service.
+`reconcile` in `core.networking` needs for one Service. A `Key` is a namespace and a name.
+
+`context.controller` builds the loop. Its `keys` are enqueued at the start, `needs` are the caches
+that it waits for, and the pause between two reconciles of one Service is proportional to `size`.
 """
 
 from collections.abc import Iterator
@@ -46,6 +49,7 @@ def endpoint_slices(context: ControllerContext, _: Config) -> Loop:
     caches.services.add_index(
         AUTOMATIC, lambda service: ("",) if hints.is_automatic(service) else ()
     )
+    # Each zone's share of the CPUs is cached until `node_changed` clears it.
     zone_shares = cache(lambda: hints.zone_shares(caches.nodes.list()))
     automatic: set[Key] = set()  # the Services that had the annotation at their last reconcile
 
@@ -96,6 +100,7 @@ def endpoint_slices(context: ControllerContext, _: Config) -> Loop:
             zone_shares.cache_clear()
             for service in caches.services.by_index(AUTOMATIC, ""):
                 controller.queue.add(key_of(service))
+        # None (no node) differs from "" (no zone), so adding or deleting a node counts as a change.
         old_zone = old.metadata.labels.get(well_known.ZONE, "") if old else None
         new_zone = new.metadata.labels.get(well_known.ZONE, "") if new else None
         if old_zone != new_zone and (node := new or old):
@@ -127,7 +132,9 @@ def endpoint_objects(context: ControllerContext, _: Config) -> Loop:
             return endpoints.Observed(service, existing, _candidates(caches, service))
         if existing is None:
             return None
-        return _without_service(existing, was_service_deleted=key in deleted_services)
+        return endpoints.Observed(
+            service=None, endpoints=existing, pods=(), was_service_deleted=key in deleted_services
+        )
 
     def initial_keys() -> Iterator[Key]:
         """Yield the keys for a new leader, including Services that were deleted before.
@@ -163,10 +170,6 @@ def endpoint_objects(context: ControllerContext, _: Config) -> Loop:
     return controller
 
 
-def _without_service(existing: Endpoints, was_service_deleted: bool) -> endpoints.Observed:
-    return endpoints.Observed(None, existing, (), was_service_deleted)
-
-
 def _add_handlers(caches: Caches, queue: WorkQueue[Key]) -> None:
     """Enqueue a Service when it or one of its pods changes."""
 
@@ -190,6 +193,8 @@ def _add_handlers(caches: Caches, queue: WorkQueue[Key]) -> None:
 def _services_of(caches: Caches, pod: Pod) -> Iterator[Service]:
     """Yield the Services that select a pod. Kubernetes: `GetServicesToUpdate`."""
     labels = pod.metadata.labels.items()
+    # A Service is indexed under only one label of its selector, such as "default/app=web". So look
+    # up each of the pod's labels, and then test the whole selector.
     for key in label_keys(pod):
         for service in caches.services.by_index("selector", key):
             if service.spec.selector.items() <= labels:

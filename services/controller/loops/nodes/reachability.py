@@ -17,15 +17,17 @@ LATE_S = 1.0
 """The probe delay that indicates a stall of the API server, the store or this process."""
 
 RENEWAL_WAIT_S = 0.1
-"""How long a probe waits for a Lease renewal that is due at the same time, and would replace it."""
+"""Extra delay of a probe, so that a Lease renewal that is due then can make it unnecessary."""
 
 log = get_logger("node-lifecycle")
 
 
 class Reachability:
-    """Learns since when the API server has been responding without a gap.
+    """Tracks since when the API server has been responding without a gap.
 
-    Each renewal of a node's Lease shows that it responds, so it is probed only between them.
+    A gap is a failed probe, or a silence longer than the probe period plus `LATE_S`. Each renewal
+    of a node's Lease counts as a response, so a probe is sent only if a period passes without a
+    renewal.
     """
 
     def __init__(self, context: ControllerContext, config: Config) -> None:
@@ -34,8 +36,11 @@ class Reachability:
         self._period_s = min(config.node_monitor_period_s, config.node_monitor_grace_s / 4)
         self._since = context.clock.now()
         self._responded_s = float("-inf")
+        """The monotonic time of the last response. Minus infinity forces a gap."""
         self._responded_at = self._since
+        """The wall-clock time of the last response."""
         self._probe_due_s = 0.0
+        """The event loop's time at which the next probe is due."""
         context.caches.leases.add_handler(self._lease_changed)
 
     def since(self) -> datetime:
@@ -84,7 +89,7 @@ class Reachability:
     async def _probe(self) -> bool:
         """Make a cheap request; return whether the API server handled it."""
         try:
-            await self._client.get(Node, "any")
+            await self._client.get(Node, "any")  # an arbitrary name: NotFound is a response too
         except errors.NotFound:
             return True
         except errors.ApiError as error:

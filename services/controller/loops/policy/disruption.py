@@ -1,4 +1,9 @@
-"""The disruption controller: PDBs, and stale DisruptionTarget conditions of pods."""
+"""The disruption controller: PDBs, and stale DisruptionTarget conditions of pods.
+
+One work queue holds both PodDisruptionBudgets (PDBs) and pods. `observe` gathers the inputs for
+either, and the pure `disruption.reconcile` decides. A pod is enqueued if its DisruptionTarget
+condition can become stale, which is when `disruption.stale_at` returns a time.
+"""
 
 from collections.abc import Iterator
 from typing import TypeAlias
@@ -41,8 +46,11 @@ def disruption_budgets(context: ControllerContext, _: Config) -> Loop:
         if pdb is None:
             return None
         selected = _selected_pods(caches.pods, pdb)
+        # By workload UID: the desired replicas, or an error message if they cannot be read. Only a
+        # PDB with maxUnavailable or a percentage needs them.
         replicas: dict[str, int | str] = {}
         if disruption.needs_scales(pdb):
+            # Keep one pod for each controller, so that each is looked up only once.
             refs = {ref.uid: (ref, pod) for pod in selected if (ref := controller_of(pod.metadata))}
             for ref, owned_pod in refs.values():
                 workload_uid, scale = await scales.of(ref, owned_pod)
@@ -58,7 +66,7 @@ def disruption_budgets(context: ControllerContext, _: Config) -> Loop:
             *(_object_key(pod) for pod in caches.pods.list() if disruption.stale_at(pod)),
         ),
         needs=(pdbs, caches.pods, caches.replicasets, caches.deployments),
-        size=lambda observed: (
+        size=lambda observed: (  # the pause before the key's next reconcile grows with it
             len(observed.pods) if isinstance(observed, disruption.Observed) else 0
         ),
     )

@@ -45,7 +45,7 @@ class Change:
     name: str
     limits: Limits
     restarts: bool
-    """The resizePolicy requires a restart instead."""
+    """Whether the resizePolicy demands a restart of the container instead of a change in place."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +92,7 @@ def with_allocated_resources(pod: Pod) -> Pod:
         resources = msgspec.structs.replace(status.resources, requests=status.allocated_resources)
         return msgspec.structs.replace(container, resources=resources)
 
+    # Do the same for the pod-level resources, if the pod has requests and its status reports them.
     pod_level = pod.spec.resources
     status = pod.status
     if (
@@ -181,6 +182,7 @@ def resize(
         name = container.name
         desired = limits_of(pod, container)
         needs_restart = _needs_restart(pod, container, run, actual[name])
+        # `container_values` converts limits to the values that are written to the cgroup.
         cgroup_differs = run.limits and container_values(run.limits) != container_values(desired)
         enforces_limits = run.limits is not None
         if not enforces_limits and actual[name].limits != container.resources.limits:
@@ -225,7 +227,7 @@ def condition_deletions(
 
 
 def resize_events(pod: Pod, desired: PodStatus) -> Iterator[tuple[str, str, str]]:
-    """Yield (type, reason, message) of the resize events for a status change."""
+    """Yield (type, reason, message) of the resize Events for the new status `desired`."""
     before = {condition.type: condition for condition in pod.status.conditions}
     current = {condition.type: condition for condition in desired.conditions}
     pending = current.get(PENDING)
@@ -300,24 +302,25 @@ def _needs_restart(
 ) -> bool:
     """Return whether a resource changes whose resizePolicy is RestartContainer.
 
-    Two comparisons are needed. `before` reveals changes that affect no cgroup, such as that of a
-    memory request. The run's limits reveal changes that come from the pod-level resources.
+    Two comparisons are needed. Comparing the spec with `before`, the container's actual resources,
+    reveals changes that affect no cgroup, such as that of a memory request. Comparing the cgroup
+    values reveals changes that come from the pod-level resources.
     """
     desired = container_values(limits_of(pod, container))
     actual = container_values(run.limits) if run.limits else desired
-    differs = {
+    cgroup_differs = {
         CPU: (actual.shares, actual.quota_us) != (desired.shares, desired.quota_us),
         MEMORY: actual.memory_bytes != desired.memory_bytes,
     }
-    names = (
+    restarting_resources = (
         policy.resource_name
         for policy in container.resize_policy
         if policy.restart_policy == "RestartContainer"
     )
     return any(
-        differs.get(name)
+        cgroup_differs.get(name)
         or _request_and_limit(before, name) != _request_and_limit(container.resources, name)
-        for name in names
+        for name in restarting_resources
     )
 
 

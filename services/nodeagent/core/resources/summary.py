@@ -1,6 +1,8 @@
 """Builds the response of the kubelet's Summary API from what `node/statistics.py` measures.
 
-Pure.
+This module does no I/O. The dataclasses here are its inputs; the `...Stats` types are the API's.
+`Usage` holds CPU, memory and process counters. `Stalls` holds the kernel's pressure stall
+information (PSI) under the keys "cpu", "memory" and "io".
 
 Source: Kubernetes, pkg/kubelet/stats (cri_stats_provider.go, helper.go).
 """
@@ -105,7 +107,7 @@ def node_stats(
     psi = stalls or {}
     swap_free_bytes = kib.get("SwapFree", 0) * KIB
     swap_used_bytes = kib.get("SwapTotal", 0) * KIB - swap_free_bytes
-    images = _fs(node.image_disk or node.disk, now, image_bytes)
+    images = _fs_stats(node.image_disk or node.disk, now, image_bytes)
     return NodeStats(
         node_name=node.name,
         start_time=node.booted_at,
@@ -116,10 +118,10 @@ def node_stats(
             usage_core_nano_seconds=cpu_ns,
             psi=psi.get("cpu"),
         ),
-        io=_io(psi, now),
+        io=_io_stats(psi, now),
         memory=msgspec.structs.replace(_node_memory(node, now), psi=psi.get("memory")),
         network=network,
-        fs=_fs(node.disk, now, node.disk.size_bytes - node.disk.free_bytes),
+        fs=_fs_stats(node.disk, now, node.disk.size_bytes - node.disk.free_bytes),
         runtime=RuntimeStats(image_fs=images, container_fs=images),
         rlimit=RlimitStats(time=now, maxpid=node.pids_max, curproc=node.pids),
         swap=SwapStats(
@@ -135,9 +137,10 @@ def _node_memory(node: Node, now: datetime) -> MemoryStats:
     free = kib.get("MemFree", 0)
     available = kib.get("MemAvailable", free)
     if node.size_bytes and node.pods is not None:
-        # The sizes of a machine's nodes may add up to more than it has.
+        # Several nodes can share a machine, and their sizes may add up to more than its memory. So
+        # the limit is at most what the pods use already plus what the machine has left.
         limit_bytes = min(node.size_bytes, node.pods.working_set_bytes + available * KIB)
-        return _memory(node.pods, now, limit_bytes)
+        return _memory_stats(node.pods, now, limit_bytes)
     return MemoryStats(
         time=now,
         available_bytes=available * KIB,
@@ -155,19 +158,25 @@ def pod_stats(pod: Pod, measurements: PodMeasurements, disk: Disk, now: datetime
     return PodStats(
         pod_ref=PodReference(name=meta.name, namespace=meta.namespace, uid=meta.uid),
         start_time=pod.status.start_time or now,
-        containers=tuple(_container(container, disk, now) for container in measurements.containers),
+        containers=tuple(
+            _container_stats(container, disk, now) for container in measurements.containers
+        ),
         cpu=msgspec.structs.replace(
-            _cpu(usage, sum(container.nanocores for container in measurements.containers), now),
+            _cpu_stats(
+                usage, sum(container.nanocores for container in measurements.containers), now
+            ),
             psi=measurements.stalls.get("cpu"),
         ),
-        memory=msgspec.structs.replace(_memory(usage, now), psi=measurements.stalls.get("memory")),
-        io=_io(measurements.stalls, now),
+        memory=msgspec.structs.replace(
+            _memory_stats(usage, now), psi=measurements.stalls.get("memory")
+        ),
+        io=_io_stats(measurements.stalls, now),
         network=measurements.network,
         volumes=tuple(
-            _volume(pod, name, disk_usage, disk, now)
+            _volume_stats(pod, name, disk_usage, disk, now)
             for name, disk_usage in measurements.volumes.items()
         ),
-        ephemeral_storage=_fs(disk, now, ephemeral.bytes, ephemeral.inodes),
+        ephemeral_storage=_fs_stats(disk, now, ephemeral.bytes, ephemeral.inodes),
         process_stats=ProcessStats(process_count=usage.pids),
         swap=SwapStats(time=now, swap_usage_bytes=usage.swap_bytes),
     )
@@ -184,35 +193,38 @@ def _ephemeral_usage(measurements: PodMeasurements) -> DiskUsage:
     return usage
 
 
-def _io(stalls: Stalls, now: datetime) -> IoStats | None:
+def _io_stats(stalls: Stalls, now: datetime) -> IoStats | None:
     return IoStats(time=now, psi=stalls["io"]) if "io" in stalls else None
 
 
-def _container(measurements: Container, disk: Disk, now: datetime) -> ContainerStats:
+def _container_stats(measurements: Container, disk: Disk, now: datetime) -> ContainerStats:
     return ContainerStats(
         name=measurements.name,
         start_time=measurements.started_at,
-        cpu=_cpu(measurements.usage, measurements.nanocores, now),
-        memory=_memory(measurements.usage, now),
-        rootfs=_fs(disk, now, *measurements.storage.layer),
-        logs=_fs(disk, now, *measurements.storage.logs),
+        cpu=_cpu_stats(measurements.usage, measurements.nanocores, now),
+        memory=_memory_stats(measurements.usage, now),
+        rootfs=_fs_stats(disk, now, *measurements.storage.layer),
+        logs=_fs_stats(disk, now, *measurements.storage.logs),
         swap=SwapStats(time=now, swap_usage_bytes=measurements.usage.swap_bytes),
     )
 
 
 def _all_pods(node: Node, now: datetime) -> tuple[ContainerStats, ...]:
+    """Return the system container that stands for all pods together; () if they are not
+    measured.
+    """
     if node.pods is None:
         return ()
-    memory = _memory(node.pods, now, node.pods_memory_bytes)
+    memory = _memory_stats(node.pods, now, node.pods_memory_bytes)
     cpu = CpuStats(time=now, usage_core_nano_seconds=node.pods.cpu_ns)
     return (ContainerStats(name=ALL_PODS, start_time=node.booted_at, cpu=cpu, memory=memory),)
 
 
-def _cpu(usage: Usage, nanocores: int, now: datetime) -> CpuStats:
+def _cpu_stats(usage: Usage, nanocores: int, now: datetime) -> CpuStats:
     return CpuStats(time=now, usage_nano_cores=nanocores, usage_core_nano_seconds=usage.cpu_ns)
 
 
-def _memory(usage: Usage, now: datetime, limit_bytes: int = 0) -> MemoryStats:
+def _memory_stats(usage: Usage, now: datetime, limit_bytes: int = 0) -> MemoryStats:
     limit_bytes = limit_bytes or usage.memory_limit_bytes
     return MemoryStats(
         time=now,
@@ -225,7 +237,9 @@ def _memory(usage: Usage, now: datetime, limit_bytes: int = 0) -> MemoryStats:
     )
 
 
-def _volume(pod: Pod, name: str, disk_usage: DiskUsage, disk: Disk, now: datetime) -> VolumeStats:
+def _volume_stats(
+    pod: Pod, name: str, disk_usage: DiskUsage, disk: Disk, now: datetime
+) -> VolumeStats:
     pvc_names = {
         volume.name: volume.persistent_volume_claim.claim_name
         for volume in pod.spec.volumes
@@ -246,12 +260,18 @@ def _volume(pod: Pod, name: str, disk_usage: DiskUsage, disk: Disk, now: datetim
     )
 
 
-def _fs(disk: Disk, now: datetime, used: int | None, inodes: int | None = None) -> FsStats:
+def _fs_stats(
+    disk: Disk, now: datetime, used_bytes: int | None, inodes: int | None = None
+) -> FsStats:
+    """Return a disk's statistics with the bytes and inodes that one consumer uses.
+
+    Without `inodes`, the used inodes of the whole disk are reported.
+    """
     return FsStats(
         time=now,
         available_bytes=disk.free_bytes,
         capacity_bytes=disk.size_bytes,
-        used_bytes=used,
+        used_bytes=used_bytes,
         inodes_free=disk.inodes_free,
         inodes=disk.inodes,
         inodes_used=disk.inodes - disk.inodes_free if inodes is None else inodes,

@@ -20,9 +20,13 @@ class Usage:
 
     def __init__(self) -> None:
         self._exclusive: Counter[DeviceId] = Counter()
+        """The number of exclusive allocations of each device."""
         self._shares: Counter[DeviceId] = Counter()
+        """The number of allocations of each shared device."""
         self._consumed: dict[DeviceId, dict[str, Decimal]] = {}
+        """What those allocations consume in total, by device and capacity name."""
         self._by_pool: dict[PoolId, Counter[str]] = {}
+        """The number of allocations of either kind, by pool and device name."""
 
     def is_exclusive(self, device: DeviceId) -> bool:
         """Whether the device is allocated exclusively."""
@@ -65,6 +69,7 @@ class Usage:
 
 
 def _change(counts: Counter[Any], key: Any, delta: int) -> None:
+    """Add `delta` to a count. A count of zero is deleted, so that `in` means "is allocated"."""
     counts[key] += delta
     if not counts[key]:
         del counts[key]

@@ -1,5 +1,8 @@
 """Parsed admission policies and their bindings, indexed by the requests that they match.
 
+A `tree` is an object as decoded JSON. A "static" policy or binding comes from a manifest file
+instead of the API, and its tree is marked with the extra key `STATIC`.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/generic.
 """
 
@@ -17,7 +20,7 @@ E = TypeVar("E")
 """The type of a compiled policy, which is either validating or mutating."""
 
 _EXEMPT: Final = ("mutatingadmissionpolic", "validatingadmissionpolic")
-"""The prefixes of the plurals of both the policies and their bindings."""
+"""Prefixes of resource names. They end at "polic" to match "policies" and "policybindings"."""
 
 
 class Binding:
@@ -51,7 +54,7 @@ class Hook(Generic[E]):
 
 
 class Hooks(HookIndex[Hook[E]]):
-    """All bound policies, by name."""
+    """The policies that have a binding. The base class finds those that match a request."""
 
     def __init__(
         self, policies: Iterable[Json], bindings: Iterable[Json], make: Callable[[Json], E]
@@ -60,7 +63,7 @@ class Hooks(HookIndex[Hook[E]]):
 
         A static policy, one from a manifest file, can only be bound by a static binding.
         """
-        bound: dict[tuple[str, bool], list[Binding]] = {}
+        bound: dict[tuple[str, bool], list[Binding]] = {}  # by (policy name, is static)
         for tree in bindings:
             key = trees.text(tree, "spec.policyName"), STATIC in tree
             bound.setdefault(key, []).append(Binding(tree))
