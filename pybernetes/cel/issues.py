@@ -24,22 +24,25 @@ class Issues:
 
     def __str__(self) -> str:
         """Return the errors in source order, each with its source line and a caret."""
-        first = sorted(self.found, key=lambda issue: issue[0])[:_REPORTED_MAX]
-        lines = [self._format(*issue) for issue in first]
-        if more := len(self.found) - len(first):
+        reported = sorted(self.found, key=lambda issue: issue[0])[:_REPORTED_MAX]
+        lines = [self._format(*issue) for issue in reported]
+        if more := len(self.found) - len(reported):
             lines.append(f"{more} more errors were truncated")
         return "\n".join(lines)
 
     def _format(self, offset: int, message: str) -> str:
+        """Return an error's message, its source line, and a pointer to the column, as in
+        `....^`.
+        """
         if offset < 0:
             return f"ERROR: <input>:-1:0: {message}"
-        start = self.text.rfind("\n", 0, offset) + 1
-        number = self.text.count("\n", 0, offset) + 1
-        line = self.text[start:].split("\n", 1)[0].replace("\t", " ")
-        column = offset - start
-        header = f"ERROR: <input>:{number}:{column + 1}: {message}"
+        line_start = self.text.rfind("\n", 0, offset) + 1
+        line_number = self.text.count("\n", 0, offset) + 1
+        line = self.text[line_start:].split("\n", 1)[0].replace("\t", " ")
+        column = offset - line_start
+        header = f"ERROR: <input>:{line_number}:{column + 1}: {message}"
         if len(line) > _LINE_LENGTH_MAX:
             return header
-        before = "".join("." if char.isascii() else _WIDE_DOT for char in line[:column])
-        mark = "^" if line[column : column + 1].isascii() else _WIDE_CARET
-        return f"{header}\n | {line}\n | {before}{mark}"
+        dots = "".join("." if char.isascii() else _WIDE_DOT for char in line[:column])
+        caret = "^" if line[column : column + 1].isascii() else _WIDE_CARET
+        return f"{header}\n | {line}\n | {dots}{caret}"

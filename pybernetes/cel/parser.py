@@ -73,7 +73,7 @@ _AFTER_BRACKET: Final = {
     "]": "{'[', ']', '{', '(', '.', ',', '-', '!', '?', 'true', 'false', 'null'" + _NAMED_TOKENS,
     "}": "{'[', '{', '}', '(', '.', ',', '-', '!', '?', 'true', 'false', 'null'" + _NAMED_TOKENS,
 }
-"""The tokens that may follow an opening bracket, as listed in error messages."""
+"""The tokens that may follow an opening bracket, keyed by the matching closing bracket."""
 
 _KEYWORD_LITERALS: Final[dict[str, tuple[CelType, Any]]] = {
     "true": (BOOL, True),
@@ -128,6 +128,7 @@ class _Parser:
         )
 
     def take(self) -> Token:
+        """Return the next token and advance. At the end, `next` stays at <EOF>."""
         token = self.next
         if self.tokens:
             self.next = self.tokens.pop()
@@ -182,6 +183,7 @@ class _Parser:
         )
 
     def binary(self, level: int, expecting: str = _EXPECT_EXPRESSION) -> Node:
+        """Parse an operand, and the operators after it whose precedence is at least `level`."""
         left = self.unary(expecting)
         return self.operators(left, level) if self.next.kind in _OPERATORS else left
 
@@ -193,12 +195,14 @@ class _Parser:
                 return left
             offset = self.take().at
             right = self.unary()
+            # Operators that bind more tightly belong to the right operand, as in `a + b * c`.
             while _OPERATORS.get(self.next.kind, _NO_OPERATOR)[0] > operator_precedence:
                 right = self.operators(right, operator_precedence + 1)
             left = Call(at=offset, function=function, arguments=[left, right])
         raise self.report_too_deep()
 
     def report_too_deep(self) -> _Aborted:
+        """Report that the expression is nested too deeply, and return the exception to raise."""
         self.issues.report(-1, f"expression recursion limit exceeded: {DEPTH_MAX}")
         return _Aborted()
 
@@ -207,6 +211,7 @@ class _Parser:
         if sign.kind not in ("!", "-"):
             return self.member(self.primary(expecting))
         if sign.kind == "-" and self.tokens[-1].kind in ("NUM_INT", "NUM_FLOAT"):
+            # The sign is part of the literal: the smallest int64 has no positive counterpart.
             self.take()
             return self.member(self.number(self.take(), sign))
         count = 0
@@ -242,6 +247,7 @@ class _Parser:
                 node = Call(at=token.at, function=function, arguments=[node, self.expression()])
                 self.expect("]")
             elif token.kind == "{" and (type_name := _qualified_name(node)):
+                # `TypeName{field: value}` constructs an object.
                 self.take()
                 node = Make(at=token.at, name=type_name, fields=self.fields())
             else:
@@ -290,6 +296,7 @@ class _Parser:
             self.take()
             return
         self.syntax_error(expecting)
+        # If the stray token is the last one, the end of the input is reported as a second error.
         if self.next.kind != "<EOF>" and self.tokens[-1].kind == "<EOF>":
             self.take()
             self.syntax_error(expecting)
@@ -304,7 +311,7 @@ class _Parser:
         is_call = self.next.kind == "("
         if token.text in RESERVED:
             self.issues.report(token.at, f"reserved identifier: {token.text}")
-            token = token._replace(text="")
+            token = token._replace(text="")  # go on parsing, with an empty name as a placeholder
         if not is_call:
             return Name(at=token.at, name=dot + token.text if token.text else "")
         offset = self.take().at
@@ -318,6 +325,7 @@ class _Parser:
         return expanded or Call(at=offset, function=function, arguments=arguments, member=member)
 
     def text(self, token: Token) -> Node:
+        """Return the literal for a string or bytes token, with its escape sequences decoded."""
         try:
             if token.kind == "STRING":
                 return Literal(at=token.at, type=STRING, value=string(token.text))
@@ -327,6 +335,7 @@ class _Parser:
             return Literal(at=token.at, type=STRING, value="")
 
     def number(self, token: Token, sign: Token | None = None) -> Node:
+        """Return the literal for a number token. `sign` is the minus before it, if any."""
         text = token.text.rstrip("uU") if token.kind == "NUM_UINT" else token.text
         offset = (sign or token).at
         factor = -1 if sign else 1
@@ -359,7 +368,10 @@ class _Parser:
         return nodes
 
     def comma_separated(self, close: str, parse_entry: Callable[[bool, str], Entry]) -> list[Entry]:
-        """Parse comma-separated, possibly optional items; a trailing or lone comma is allowed."""
+        """Parse comma-separated entries up to `close`; a trailing or lone comma is allowed.
+
+        `parse_entry(optional, expecting)` parses one entry. `optional` says that a `?` preceded it.
+        """
         entries: list[Entry] = []
         while self.next.kind != close:
             if not entries and self.accept(","):
@@ -374,12 +386,16 @@ class _Parser:
         return entries
 
     def items(self) -> list[Entry]:
+        """Parse the rest of a list, `a, b]`. Its entries have None as their key."""
+
         def parse_item(optional: bool, expecting: str) -> Entry:
             return Entry(self.next.at, None, self.expression(expecting), optional=optional)
 
         return self.comma_separated("]", parse_item)
 
     def entries(self) -> list[Entry]:
+        """Parse the rest of a map, `key: value}`."""
+
         def parse_entry(optional: bool, expecting: str) -> Entry:
             key = self.expression(expecting)
             offset = self.expect(":").at
@@ -388,6 +404,8 @@ class _Parser:
         return self.comma_separated("}", parse_entry)
 
     def fields(self) -> list[Entry]:
+        """Parse the rest of an object, `field: value}`."""
+
         def parse_field(optional: bool, _: str) -> Entry:
             if self.next.kind not in ("IDENTIFIER", "ESC_IDENTIFIER"):
                 self.syntax_error(
@@ -404,6 +422,7 @@ class _Parser:
 def _qualified_name(node: Node) -> str:
     """Return the qualified name `a.b.c` if the node is a plain select chain, else ""."""
     names: list[str] = []
+    # `optional` marks `a.?b`, and `test` marks `has(a.b)`.
     while isinstance(node, Select) and not node.optional and not node.test:
         names.append(node.field)
         node = node.operand

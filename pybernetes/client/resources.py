@@ -33,7 +33,7 @@ class Resources:
         return self._entries[key]
 
     def forget(self) -> None:
-        """Discover resources again: a CRD may have changed the scope or names of a kind."""
+        """Make the next lookup ask the server again, since a CRD may have changed a kind."""
         self._entries.clear()
 
     async def _discover(self) -> None:

@@ -70,13 +70,14 @@ class Mirror(Generic[S]):
         self.is_complete = False
         """Whether the first list has been read to its end."""
         self.changes = Changes()
+        """Wakes the readers at each `notify`. Its `version` counts those calls, from 0."""
         self.error: ApiError | None = None
         self._rest = rest
         self._connection = connection
         self._selection = selection
         self._path = path_of(selection.kind.resource, selection.namespace)
         self._columns: tuple[tables.Column, ...] | None = None
-        self._version = ""
+        self._resource_version = ""
 
     async def updates(self, *, partial: bool = False) -> AsyncIterator[S]:
         """Yield the store once it is complete, and after changes. Raises the mirror's error.
@@ -110,10 +111,10 @@ class Mirror(Generic[S]):
 
     async def _follow(self) -> None:
         """List and watch for as long as that is allowed, and poll from then on."""
-        retrying = self._connection.retrying
+        retrying = self._connection.retrying  # repeats a call after outages and transient errors
         with suppress(Forbidden, MethodNotAllowed):
             while "watch" in self._selection.kind.verbs:
-                with suppress(Gone):
+                with suppress(Gone):  # the list's continue token has expired, so list again
                     await retrying(self._list)
                     await self._watch_until_stale()
                 await asyncio.sleep(REWATCH_PAUSE_S)
@@ -133,27 +134,31 @@ class Mirror(Generic[S]):
         return table
 
     async def _list(self) -> None:
+        """List the selection into the store, and remove the rows that no longer exist."""
         stale = self.store.keys()
         chunk = {"limit": str(FIRST_CHUNK_ROWS)}
         while True:
             table = await self._read(self._path, {**self._selection.query(), **chunk}, is_list=True)
             for row in table.rows or ():
-                stale.discard(self.store.put(row))
-            if not table.metadata.next:
+                key = self.store.put(row)
+                stale.discard(key)
+            if not table.metadata.next:  # the continue token
                 break
             self.changes.notify()
             chunk = {"limit": str(CHUNK_ROWS), "continue": table.metadata.next}
-        self._version = table.metadata.resource_version
+        self._resource_version = table.metadata.resource_version
         self._finish_read(stale)
 
     async def _get(self) -> None:
+        """Read the one named object into the store, or remove it if it no longer exists."""
         stale = self.store.keys()
         selection = self._selection
         with suppress(NotFound):
             path = path_of(selection.kind.resource, selection.namespace, selection.name)
             table = await self._read(path, {}, is_list=False)
             for row in table.rows or ():
-                stale.discard(self.store.put(row))
+                key = self.store.put(row)
+                stale.discard(key)
         self._finish_read(stale)
 
     def _finish_read(self, stale: set[tables.Key]) -> None:
@@ -180,7 +185,7 @@ class Mirror(Generic[S]):
             "watch": "true",
             "allowWatchBookmarks": "true",
             "timeoutSeconds": str(WATCH_S),
-            "resourceVersion": self._version,
+            "resourceVersion": self._resource_version,
             "includeObject": self.store.include,
         }
         partial_line = b""
@@ -199,7 +204,7 @@ class Mirror(Generic[S]):
                 if type == "DELETED":
                     self.store.remove(key)
             self.changes.notify()
-        self._version = table.metadata.resource_version
+        self._resource_version = table.metadata.resource_version
 
 
 @dataclass(slots=True)
@@ -240,8 +245,9 @@ class Mirrors:
     ) -> Iterator[Mirror[S]]:
         """Use the mirror of a selection. All its users must want the same type of store.
 
-        `enrich` runs as long as the mirror does.
+        If this call starts a new mirror, `enrich(mirror)` runs in a task until that mirror stops.
         """
+        # Removing the entry and adding it again keeps `_shared` ordered by the last opening.
         entry = self._shared.pop(selection, None)
         if entry and entry.expiry:
             entry.expiry.cancel()
@@ -257,6 +263,7 @@ class Mirrors:
             yield entry.mirror
         finally:
             entry.users -= 1
+            # If the mirror failed, a later user may have replaced this entry.
             if not entry.users and self._shared.get(selection) is entry:
                 self._linger(selection)
 

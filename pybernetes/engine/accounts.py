@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 FILE_BYTES_MAX = 10 << 20
-"""The node agent reads these files, so an image must not decide how much memory that takes."""
+"""The largest file that is read, so that an image cannot exhaust the node agent's memory."""
 
 
 class PasswdEntry(NamedTuple):

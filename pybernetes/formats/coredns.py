@@ -1,12 +1,16 @@
 """The part of CoreDNS' configuration that cluster DNS supports: `rewrite name`, `hosts`, `forward`.
 
 The configuration is a ConfigMap. Its keys `Corefile` and `*.server` hold server blocks, such as
-`example.org { forward . 10.0.0.1 }`, and `*.override` holds bare plugins. The proxy, which serves
-cluster DNS, applies it, and the API server warns of what is unsupported. Names are in lower case
-and end in a dot. Source: coredns.io/plugins.
+`example.org { forward . 10.0.0.1 }`, and `*.override` holds plugins without a block around them.
+Our kube-proxy, which also serves cluster DNS, applies the configuration, and the API server warns
+of what is unsupported. Parsed domain names are in lower case and end in a dot.
 
-Differs: a faulty directive is skipped, where CoreDNS refuses the whole Corefile. Every server block
-also resolves the cluster's names and forwards others, and `hosts` always falls through.
+A `Directive` is one line, split into `words`. Its `block` holds the lines between its braces.
+Server blocks, plugins and the options of plugins are all directives.
+
+Source: coredns.io/plugins. Differs: a faulty directive is skipped, where CoreDNS refuses the whole
+Corefile. Every server block also resolves the cluster's names and forwards others, and `hosts`
+always falls through.
 """
 
 import ipaddress
@@ -44,6 +48,7 @@ _ITSELF: Final = ("127.0.0.1", DNS_PORT)
 _NAME: Final = re.compile(r"\.|(?=.{,254}$)(?:[a-z0-9_-]{1,63}\.)+")
 """A domain name: the root, or labels that each end in a dot, with 254 characters at most."""
 _WITH_PORT: Final = re.compile(r"(?:\[(?P<ipv6>.+)\]|(?P<ipv4>[^:]+)):(?P<port>[0-9]{1,5})")
+"""An address with a port, such as `10.0.0.1:53` or `[fd00::1]:53`."""
 _GROUP: Final = re.compile(r"\{([0-9]{1,3})\}")
 """A reference to a regular expression's group, such as `{1}`."""
 
@@ -63,6 +68,7 @@ class Block:
 
     rewrites: list[Rewrite] = field(default_factory=list)
     hosts: dict[str, list[str]] = field(default_factory=dict)
+    """The IP addresses by host name."""
     forwards: dict[str, tuple[Server, ...]] = field(default_factory=dict)
     """The upstream servers by domain. An empty tuple stands for the host's resolvers."""
 
@@ -71,7 +77,7 @@ class Settings(NamedTuple):
     """The content of a ConfigMap."""
 
     blocks: list[tuple[str, Block]]
-    """Each zone with its settings; it can occur more than once."""
+    """Pairs of a zone and its settings. A zone occurs once for each server block that names it."""
     warnings: list[str]
     """What is ignored, and why."""
 
@@ -124,28 +130,28 @@ class _Reader:
             if key.endswith(".override") and directives:
                 # Such a key has bare plugins, which apply to all names.
                 directives = [Directive(line=1, words=[ROOT], block=directives)]
-            for server in directives:
-                self._read_server(server)
+            for server_block in directives:
+                self._read_server_block(server_block)
         except ValueError as error:
             raise ValueError(f"data[{key}]: {error}") from error
 
-    def _read_server(self, server: Directive) -> None:
-        if _is_custom_import(server):
+    def _read_server_block(self, server_block: Directive) -> None:
+        if _is_custom_import(server_block):
             return
         try:
-            if not server.block:
+            if not server_block.block:
                 raise ValueError("expected `ZONE {` and plugins; a plugin alone goes in *.override")
-            zone_texts = " ".join(server.words).replace(",", " ").split()
+            zone_texts = " ".join(server_block.words).replace(",", " ").split()
             zones = [_parse_zone(text) for text in zone_texts]
         except ValueError as error:
-            self._warn(server, str(error))
+            self._warn(server_block, str(error))
             return
         block = Block()
         self.blocks += ((zone, block) for zone in dict.fromkeys(zones))
-        self._plugin_count += max(1, len(zones)) * len(server.block)
+        self._plugin_count += max(1, len(zones)) * len(server_block.block)
         if self._plugin_count > PLUGINS_MAX:
             raise ValueError(f"the ConfigMap must have at most {PLUGINS_MAX} plugins")
-        for plugin in server.block:
+        for plugin in server_block.block:
             try:
                 self._read_plugin(plugin, block)
             except regexps.RegexpError as error:
@@ -157,8 +163,11 @@ class _Reader:
     def _read_plugin(self, plugin: Directive, block: Block) -> None:
         match plugin.words:
             case ["rewrite", *words]:
+                # The arguments may continue between braces, on further lines.
                 words += (word for option in plugin.block for word in option.words)
                 block.rewrites.append(_parse_rewrite(words))
+                # `answer value` would rewrite the records of a response. The rest of the rule still
+                # applies.
                 if "answer" in words and "value" in words[words.index("answer") :]:
                     self._warn(plugin._replace(words=["answer value"]), "it is not supported")
             case ["hosts", *words]:
@@ -167,6 +176,8 @@ class _Reader:
                 self._warn_of_options(plugin)
                 block.forwards |= _parse_forward(words)
             case ["kubernetes", *zones]:
+                # The cluster's names are always served, so this plugin is only checked. The .arpa
+                # zones are for reverse lookups.
                 domains = [zone for zone in zones if not zone.rstrip(".").endswith(".arpa")]
                 if len(domains) > 1:
                     raise ValueError("the cluster has one domain; use `rewrite name suffix`")
@@ -174,22 +185,27 @@ class _Reader:
             case [name, *_] if name not in _BUILT_IN and not _is_custom_import(plugin):
                 raise ValueError("cluster DNS supports only rewrite, hosts and forward")
 
-    def _warn_of_options(self, plugin: Directive, *built_in: str) -> None:
-        """Warn of a plugin's options, except those in `built_in`, which always apply."""
+    def _warn_of_options(self, plugin: Directive, *always_on: str) -> None:
+        """Warn of a plugin's options, except those in `always_on`, which we apply anyway."""
         for option in plugin.block:
-            if " ".join(option.words) not in built_in:
+            if " ".join(option.words) not in always_on:
                 self._warn(option, f"this option of {plugin.words[0]} is not supported")
 
     def _read_hosts(self, plugin: Directive, words: list[str], block: Block) -> None:
+        """Add the entries of a `hosts` plugin to `block`.
+
+        Each line is `ADDRESS NAME...` or an option.
+        """
         if words:
             self._warn(plugin._replace(words=[" ".join(words)]), "hosts takes no file or zones")
         for entry in plugin.block:
-            address, *hosts = entry.words
+            first_word, *hosts = entry.words
             try:
-                if address in ("ttl", "fallthrough_unsupported"):
+                if first_word in ("ttl", "fallthrough_unsupported"):
                     raise ValueError("this option of hosts is not supported")
-                if address not in ("fallthrough", "no_reverse", "reload"):
-                    address = str(ipaddress.ip_address(address))
+                is_ignored_option = first_word in ("fallthrough", "no_reverse", "reload")
+                if not is_ignored_option:
+                    address = str(ipaddress.ip_address(first_word))
                     if not hosts:
                         raise ValueError("expected `ADDRESS NAME...`")
                     # Parse all names first, so that a bad one rejects the whole line.
@@ -200,6 +216,10 @@ class _Reader:
                 self._warn(entry, str(error))
 
     def _warn(self, directive: Directive, reason: str) -> None:
+        """Record that a directive is ignored, and quote its first word.
+
+        To quote another part of the line, callers pass a copy with other `words`.
+        """
         text = f"line {directive.line}: {directive.words[0]!r} is ignored: {reason}"
         self.warnings.append(f"data[{self._key}]: {text[:WARNING_CHARACTERS_MAX]}")
 

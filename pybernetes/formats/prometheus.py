@@ -21,6 +21,7 @@ def with_worker_label(text: bytes, number: int) -> bytes:
     label = b'{worker="%d"' % number
 
     def add_label(sample: re.Match[bytes]) -> bytes:
+        # `up{job="a"} 1` becomes `up{worker="0",job="a"} 1`, and `up 1` becomes `up{worker="0"} 1`.
         return sample["metric"] + label + (b"," if sample["labels"] else b"} ")
 
     return _SAMPLE.sub(add_label, text)
@@ -29,6 +30,7 @@ def with_worker_label(text: bytes, number: int) -> bytes:
 def merged(text: bytes) -> bytes:
     """Group the samples of concatenated documents by metric family, as the format requires."""
     families: dict[bytes, list[bytes]] = {}
+    # Each family is a `# HELP` line, a `# TYPE` line that names it, and then its samples.
     for family in (b"\n" + text.rstrip()).split(b"\n# HELP ")[1:]:
         help_line, type_line, *samples = family.split(b"\n")
         families.setdefault(type_line, [b"# HELP " + help_line, type_line]).extend(samples)

@@ -67,7 +67,7 @@ def load_image(
         raise ClusterError(f"{source}: {error}") from error
     if runtime == "docker":
         docker_images = [EngineImage("docker", loaded_name) for loaded_name in names]
-        record_loaded(spec, docker_images)
+        record_loaded(spec, docker_images)  # so that the nodes do not try to pull them
         for docker_image in docker_images:
             if docker_image.exists():
                 _warn_of_architecture(docker_image.name, docker_image.architecture(), report)
@@ -88,8 +88,9 @@ def _means_archive(source: str, runtime: str) -> bool:
 def _choose_local_image(
     spec: ClusterSpec, runtime: str, name: str, report: Callable[[str], None]
 ) -> BuiltImage | EngineImage | None:
+    """Return the image of this name that should be loaded; None if this machine has none."""
     if runtime == "docker":
-        # Ask every engine, since Docker's image may be only an earlier load of Podman's.
+        # Compare Docker and Podman: Docker's image may be a stale copy loaded from Podman.
         return local_images.choose_newest(name, local_images.find_in_engines(name), spec, report)
     return local_images.choose(name, spec, report)
 
@@ -101,7 +102,7 @@ def _load_local_image(
 
     Returns its names in the cluster.
     """
-    if isinstance(image, EngineImage) and image.engine == runtime:
+    if isinstance(image, EngineImage) and image.engine == runtime:  # it is in Docker already
         return _tag_in_docker([image.name], name)
     if isinstance(image, BuiltImage) and runtime == "process":
         new_name = local_images.qualified_name(name) if name else image.name
@@ -135,13 +136,18 @@ def _share_layers(spec: ClusterSpec, built: BuiltImage, name: str) -> bool:
             raise ImageError(DAMAGED) from error
         store.add(image)
         store.tag(image, [name])
-    store.flush()
-    store.tidy()
+    store.flush()  # syncs the new image to disk
+    store.tidy()  # removes the images and layers that are no longer used
     return True
 
 
 def _can_use_layers(spec: ClusterSpec, layers: tuple[str, ...]) -> bool:
-    """Return whether these layers record owners in the same way as a cluster's own layers."""
+    """Return whether these layers store their files' owners as the cluster's own layers do.
+
+    A layer's name shows that. Its first letter, the `kind`, says how it was unpacked: by root, by a
+    plain user, or with the owners *recorded* in extended attributes. `has_owners` tests for a
+    suffix that marks files with real owners from the user's subordinate IDs (/etc/subuid).
+    """
     owners = detect_owner_keeping()
     needs_owners = host_isolation.has_real_ids(spec) and not owners.are_recorded
     return all(
@@ -185,7 +191,7 @@ def _warn_of_architecture(name: str, architecture: str, report: Callable[[str], 
 
 
 def require_images(spec: ClusterSpec) -> str:
-    """Return the nodes' runtime. Raises ClusterError if this shell cannot give it images."""
+    """Return the nodes' runtime. Raises ClusterError if images cannot be loaded into it."""
     runtime = runtime_of(spec)
     if runtime not in ("docker", "cri", "process"):
         raise ClusterError(f"nodes of runtime {runtime} have no images")
@@ -221,7 +227,11 @@ def find_in_runtime(
 
 
 def runtime_of(spec: ClusterSpec) -> str:
-    """Return the nodes' runtime. If `auto` has not chosen yet, this call chooses for the nodes."""
+    """Return the nodes' runtime.
+
+    If it is `auto` and no node has chosen yet, choose as the first node would, and record the
+    choice for all nodes.
+    """
     if spec.runtime != "auto":
         return spec.runtime
     return asyncio.run(auto_choice(spec.data_dir / "nodes" / "node-1", spec.image_store)).runtime
@@ -259,6 +269,6 @@ def _tag_in_docker(images: list[str], name: str) -> list[str]:
 
 def _unpack(spec: ClusterSpec, archive: Path, name: str) -> list[str]:
     """Load an archive into the process runtime's store. Raises ImageError."""
-    if host_isolation.has_real_ids(spec):
+    if host_isolation.has_real_ids(spec):  # pods run as subordinate IDs, which must own the files
         return load.load_in_user_namespace(spec.image_store, archive, name)
     return load.load(spec.image_store, archive, name)

@@ -14,8 +14,14 @@ from .quota import BY_DEVICE_CLASS, IMPLICIT, Amounts
 def with_extended(claim: Amounts, resource_names: Mapping[str, str], pod: Amounts) -> Amounts:
     """Return a claim's usage, with its devices also counted as extended resources.
 
-    `resource_names` has the `extendedResourceName` by DeviceClass. `pod` is the usage of the pod
-    that the scheduler created the claim for, which is not counted a second time.
+    For a DeviceClass `gpu`, `claim` has a count under `gpu.deviceclass.resource.k8s.io/devices`.
+    That count is added under two more names: the class's `extendedResourceName`, as in
+    `requests.example.com/gpu`, and the implicit name that every class has,
+    `requests.deviceclass.resource.kubernetes.io/gpu`.
+
+    `resource_names` has the `extendedResourceName` by DeviceClass. If the scheduler created the
+    claim for a pod's extended resource requests, `pod` is that pod's usage. It is subtracted,
+    because the quota already counts it.
     """
     usage = dict(claim)
     for name, count in claim.items():

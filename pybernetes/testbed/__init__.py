@@ -6,8 +6,8 @@ It runs a user's operator against a test cluster, behind a proxy that can inject
 - `explore/` repeats a scenario with one fault in each run. Runs without faults define the right
   result.
 - `directory` and `kuttl/` read scenarios from files, and `deploy` reads the operator's manifests.
-- `host` and `clusters` provide the clusters. A copy starts from a `snapshot` of the store, with its
-  addresses moved to the copy's networks. If its changes allow that, a used cluster is reused after
-  `rewinding` it through its store.
+- `host` and `clusters` provide the test clusters.
+- `snapshot` saves a cluster's store, from which copies of the cluster start on their own networks.
+- `rewinding` undoes a test's changes where it can, so that the cluster can be used again.
 - `core/` has the pure logic: fault plans, the comparison of runs, and findings.
 """

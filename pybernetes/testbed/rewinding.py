@@ -1,11 +1,13 @@
 """Returns a running cluster to an earlier state, which is much cheaper than starting another.
 
-Components keep some state in memory, by UID. So only what they must handle anyway is undone: new
-objects are deleted, as by force, and objects that no component reconciles get their old content.
-After any other change, such as a deleted object or a scaled Deployment, a rewind fails.
+A rewind writes directly to the store while the components keep running. They hold state in memory,
+by UID, so a rewind makes only two kinds of write, which they must cope with anyway. It deletes new
+objects, as a forced deletion would. And it restores the old content of *plain data*: objects that
+no component reconciles. If anything else has changed, for example if an object was deleted or a
+Deployment was scaled, the rewind fails.
 
 A cluster has *settled* when its components have no work left. A rewind alternates between undoing
-changes and waiting for that, until a settled cluster has nothing to undo.
+changes and waiting for the cluster to settle, until a settled cluster has nothing to undo.
 """
 
 import re
@@ -42,8 +44,9 @@ HOUSEKEEPING_PREFIXES = (
 )
 """The prefixes of the keys that our own services write even after the cluster has settled."""
 HOUSEKEEPING_MANAGERS = frozenset({"nodeagent", "simulated-nodes", MANAGER, STATUS_MANAGER})
-"""The field managers of those writes."""
+"""The field managers of those writes. The imported two are the API server's, for flow control."""
 _TIMES = re.compile(rb'"(lastHeartbeatTime|time)":"[^"]*"')
+"""Matches the timestamps in a Node's JSON that a heartbeat changes."""
 DELETED_LAST = (b"/registry/namespaces/", b"/registry/apiextensions.k8s.io/")
 """The prefixes of Namespaces and CRDs, which are deleted after their contents."""
 
@@ -103,7 +106,7 @@ class Rewinder:
                 )
                 if current.more:
                     return False
-                writes = await self._undo_writes(current.kvs, current.count)
+                writes = await self._plan_undo(current.kvs, current.count)
                 if writes is None:
                     return False
                 has_settled = round_number > 0  # each round ends by waiting for that
@@ -115,17 +118,19 @@ class Rewinder:
                 for start in range(0, len(writes), etcd.TXN_KEYS):
                     batch = pb.TxnRequest(success=writes[start : start + etcd.TXN_KEYS])
                     await self._kv.Txn(batch, timeout=etcd.CALL_S)
+                # `ignore_blocked` does not wait for pods that cannot start, or for failing writes.
                 await self._components.settle(SETTLE_S, ignore_blocked=True)
         except (grpc.RpcError, ApiError, NotSettledError):  # too large, compacted, busy or crashed
             return False
         return False
 
-    async def _undo_writes(
+    async def _plan_undo(
         self, changed: Sequence[KeyValue], count: int
     ) -> list[pb.RequestOp] | None:
         """Return the writes that undo some changes; None if they cannot be undone.
 
-        `count` is the current number of keys.
+        `count` is the number of all keys in the registry. etcd counts them regardless of the
+        revision filter that selected `changed`.
         """
         added = sum(record.create_revision > self._revision for record in changed)
         if count - added != self._count:  # something was deleted
@@ -153,6 +158,7 @@ class Rewinder:
         return writes
 
     async def _read_registry(self, **options: Any) -> Any:
+        """Read the keys under /registry/. `options` are fields of etcd's RangeRequest."""
         start, end = etcd.REGISTRY
         request = pb.RangeRequest(key=start, range_end=end, **options)
         return await self._kv.Range(request, timeout=etcd.CALL_S)

@@ -1,9 +1,11 @@
 """Listening sockets for our HTTP and gRPC servers, with or without TLS.
 
-An unfinished TLS handshake must count towards the limit on unauthenticated connections. The event
-loop's own server hides a connection until its handshake is done, so with TLS this module accepts
-connections itself. It also closes a connection when the CA of its client's certificate is removed
-from the bundle.
+`AnonymousConnections` limits the number of unauthenticated connections by closing the oldest. An
+unfinished TLS handshake must count towards that limit. The event loop's own server hides a
+connection until its handshake is done, so with TLS this module accepts connections itself.
+
+This module also closes a connection when the CA of the client's certificate is removed from the
+bundle of trusted CAs.
 """
 
 import asyncio
@@ -28,7 +30,10 @@ from .revocations import Revocations
 BACKLOG: Final = 1_024
 HANDSHAKE_TIMEOUT_S: Final = 10.0
 ACCEPTS_MAX: Final = 16
-"""Accepts per loop iteration: handshakes must finish before new connections displace them."""
+"""The most connections to accept in one iteration of the event loop.
+
+Without a limit, a flood of new connections would displace handshakes before they can finish.
+"""
 ACCEPT_PAUSE_S: Final = 0.5
 """How long a listener pauses when out of descriptors or memory; clients wait in the backlog."""
 
@@ -40,7 +45,8 @@ distributor: Final[ContextVar[Distributor]] = ContextVar(
 )
 """The hook with which a service that has several worker processes spreads its connections.
 
-It gets each new connection of a TLS listener, and returns None if another process will serve it.
+It is called with a TLS listener's address and each new connection. It returns the socket to serve
+in this process, or None if another process will serve the connection.
 """
 
 log = get_logger("connections")
@@ -71,7 +77,10 @@ async def listen(
     anonymous: AnonymousConnections,
     handshake_s: float = HANDSHAKE_TIMEOUT_S,
 ) -> Listener:
-    """Bind `host:port` or `unix:path`; it accepts after `start_serving`. Raises OSError."""
+    """Bind `host:port` or `unix:path`. Raises OSError.
+
+    The listener accepts connections only after its `start_serving` is called.
+    """
     loop = asyncio.get_running_loop()
     if address.startswith("unix:"):
         return await loop.create_unix_server(
@@ -82,6 +91,7 @@ async def listen(
             ssl_handshake_timeout=None if tls is None else handshake_s,
             start_serving=False,
         )
+    # These hold "sock" if this process inherited a socket for the address, else "host" and "port".
     arguments = activation.server_arguments(address)
     if tls is None:
         return await loop.create_server(protocol, **arguments, backlog=BACKLOG, start_serving=False)
@@ -99,6 +109,7 @@ def port_of(listener: Listener) -> int:
 
 
 def _bind(host: str | None, port: int) -> list[socket.socket]:
+    """Listen on each address of a host. Skip IPv6 if the machine lacks it and IPv4 remains."""
     address_infos = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     addresses = dict.fromkeys((family, address) for family, *_, address in address_infos)
     sockets = []
@@ -118,6 +129,8 @@ def _bind(host: str | None, port: int) -> list[socket.socket]:
 
 
 class _TlsListener:
+    """A Listener that accepts TCP connections itself, and then starts their TLS handshakes."""
+
     def __init__(
         self,
         sockets: list[socket.socket],
@@ -136,8 +149,10 @@ class _TlsListener:
         self._anonymous = anonymous
         self._handshakes: dict[asyncio.Task[Any], socket.socket] = {}
         self._open: WeakKeyDictionary[ssl.SSLObject, socket.socket] = WeakKeyDictionary()
+        """The established connections, which must be checked again if a CA is removed."""
         self._revocations: Revocations | None = None
         if isinstance(tls, ReloadingContext) and tls.bundle is not None:
+            # This watches the CA bundle, and calls `_close_revoked` whenever a CA is removed.
             self._revocations = Revocations(tls.bundle, tls.pair, self._close_revoked)
 
     async def start_serving(self) -> None:
@@ -171,6 +186,7 @@ class _TlsListener:
             except OSError as error:
                 if error.errno not in _EXHAUSTED:
                     continue  # the client has already disconnected
+                # Free a descriptor for the next attempt. If no connection can be closed, pause.
                 if not self._anonymous.close_oldest():
                     log.error("cannot accept connections", error=str(error))
                     self._loop.remove_reader(listening.fileno())
@@ -208,8 +224,8 @@ class _TlsListener:
 
     def _close_if_revoked(self, tls: ssl.SSLObject, connection: socket.socket) -> None:
         assert self._revocations is not None
-        verified, _, _ = client_certificate_of(tls)
-        if verified is not None and self._revocations.refuses(chain_of(tls)):
+        valid_certificate, _rejected_certificate, _error = client_certificate_of(tls)
+        if valid_certificate is not None and self._revocations.refuses(chain_of(tls)):
             log.info("closing a connection: the CA of its client certificate was removed")
             _shut_down(connection)
 

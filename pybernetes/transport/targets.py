@@ -1,4 +1,4 @@
-"""The servers that a channel may connect to, and the order in which it tries them."""
+"""The servers that a gRPC channel may connect to, and the order in which it tries them."""
 
 import time
 from contextlib import suppress
@@ -16,10 +16,13 @@ STAGGER_S: Final = 0.25
 """How long a server may take to respond before the next one is tried too (RFC 8305)."""
 
 AVOIDED_S: Final = 30.0
-"""How long a server that failed is tried after the others."""
+"""For this long after a server has failed, it goes to the end of the order."""
 
 MIN_CONNECTION_AGE_S: Final = 0.5
-"""How long a new connection is kept: errors that arrive sooner may be from the previous server."""
+"""The minimum age of a connection before an error makes the channel switch servers.
+
+An error that arrives sooner may still be from the previous server.
+"""
 
 
 def is_list(target: str) -> bool:
@@ -76,11 +79,14 @@ class Targets:
             if problem != self.problem:
                 log.warning("cannot read the list of servers", error=problem)
             self.problem = problem
-        since = time.monotonic() - AVOIDED_S
+        cutoff_s = time.monotonic() - AVOIDED_S
         self._failed_at = {
-            address: failed_s for address, failed_s in self._failed_at.items() if failed_s > since
+            address: failed_s
+            for address, failed_s in self._failed_at.items()
+            if failed_s > cutoff_s
         }
-        return sorted(self._addresses, key=lambda address: self._failed_at.get(address, since))
+        # Addresses without a recent failure tie at the cutoff, so they come first, as listed.
+        return sorted(self._addresses, key=lambda address: self._failed_at.get(address, cutoff_s))
 
     def failed(self, address: str) -> None:
         """Try this address last for a while."""

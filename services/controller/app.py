@@ -36,6 +36,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     """Serve health checks, and run the informers and controllers while this is the leader."""
     tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
     rpc = RpcServer(config.listen, tls)
+    # Reports pending work over gRPC, so that clients can wait until the cluster is idle.
     progress = Progress()
     serve_progress(progress, rpc)
     channel = await resources.enter_async_context(dial(config.apiserver, tls))
@@ -44,23 +45,26 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     clock = SystemClock()
     caches = Caches(informers)
     identity = config.identity or f"{socket.gethostname()}_{config.listen}"
-    elected = Elected(client, lease=LEASE, identity=identity, clock=clock)
-    election = elected if config.leader_elect else None
+    elector = Elected(client, lease=LEASE, identity=identity, clock=clock)
+    election = elector if config.leader_elect else None
     metrics = ControllerMetrics(client, config.apiserver, caches.nodes, election)
-    serve_controllers(client, election, rpc)
-    admit = Callers(client, clock).admit
-    status = StatusServer(rpc, tls, admit, metrics.collect, tasks, clock)
+    serve_controllers(client, election, rpc)  # reports each controller's queue and last error
+    authorize_request = Callers(client, clock).admit
+    status = StatusServer(rpc, tls, authorize_request, metrics.collect, tasks, clock)
     status.add_path("/metrics/state", StateMetrics(caches, election, progress).serve)
     await status.start()
     context = ControllerContext(
         client=client,
         own_client=client,
         caches=caches,
-        clock=cluster_clock(),
+        clock=cluster_clock(),  # the system clock, unless a test has set another
         ids=SystemIds(),
         tasks=tasks,
         discovery=DiscoveredResources(client, caches.of_resource),
     )
+    # `LOOPS` maps each controller's name to the function that builds it. `acting_as` makes
+    # `context.client` impersonate that controller's ServiceAccount, if it has one. `own_client`
+    # keeps the controller manager's identity.
     controllers = [
         build(context.acting_as(user_of(name)), config)
         for name, build in LOOPS.items()
@@ -68,13 +72,13 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     ]
 
     async def lead(leader_tasks: asyncio.TaskGroup) -> None:
-        # start only as leader: a standby caches no objects, and a new leader relists
+        # Only the leader starts informers, so a standby caches no objects.
         informers.start()
         for controller in controllers:
             leader_tasks.create_task(controller.run(config.concurrent_syncs))
 
     if config.leader_elect:
-        tasks.create_task(elected.run(lead), name="elected")
+        tasks.create_task(elector.run(lead), name="elected")
     else:
         await lead(tasks)
 

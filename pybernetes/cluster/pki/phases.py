@@ -37,7 +37,10 @@ FILES: Final = {
     },
     TOKEN_KEY: (SIGNING_KEY,),
 }
-"""The rotatable keys, with their files in pki/. Written in this order, a CA never lacks its key."""
+"""Maps each key that can be rotated to its files in pki/.
+
+The files are written in this order, so that a CA's certificate never exists without its key.
+"""
 
 _BLOCK: Final = re.compile(r"-----BEGIN ([A-Z ]+)-----.+?-----END \1-----", re.DOTALL)
 
@@ -68,7 +71,10 @@ def blocks(pem: str) -> list[str]:
 
 
 def begin(state: State, keys: tuple[str, ...], new: Mapping[str, str], now: str) -> State:
-    """Return the first phase, in which the `new` keys and certificates are trusted too."""
+    """Return the first phase, in which the new keys and certificates are trusted too.
+
+    `new` maps file names to the PEM to append. A cross-signed certificate is replaced instead.
+    """
     files = dict(state.files)
     for name, pem in new.items():
         old_blocks = [] if name.endswith(CROSS_SIGNED) else blocks(state.files[name])
@@ -84,9 +90,9 @@ def advance(state: State, now: str) -> State:
         pem_blocks = blocks(files[name])
         if phase == SIGN:  # the new block moves to the front
             files[name] = "".join([*pem_blocks[-1:], *pem_blocks[:-1]])
-        elif name.endswith(CROSS_SIGNED):
+        elif name.endswith(CROSS_SIGNED):  # from DROP on, this file is removed
             files[name] = ""
-        else:
+        else:  # from DROP on, only the new block stays
             files[name] = "".join(pem_blocks[:1])
     remaining = blocks(files["ca.crt"])
     dropped = "".join(ca for ca in blocks(state.files["ca.crt"]) if ca not in remaining)

@@ -78,5 +78,7 @@ def limits(kind: Kind, obj: Json, pods: int) -> tuple[float, int]:
         pods = 1
     else:
         pod = obj if kind.name == "pods" else obj["spec"]["template"]
+        # This omits a resource for which any container has no limit, so its result is 0.
         amounts = pod_resources.limited(msgspec.convert(pod["spec"], PodSpec))
-    return amounts.get("cpu", 0) * pods / 1000, amounts.get("memory", 0) * pods
+    millicores = amounts.get("cpu", 0) * pods
+    return millicores / 1000, amounts.get("memory", 0) * pods

@@ -1,8 +1,8 @@
-"""What all rules of `pybernetes why` share.
+"""What the rules of `pybernetes why`, which explains why objects are unhealthy, have in common.
 
 A rule is a function that takes the `Inquiry`, which is the state of one diagnosis, and one object.
-It yields a `Cause` for each problem of that object. Many problems are normal for a moment, so a
-cause can have a grace period.
+It yields a `Cause` for each problem of that object. Equal causes are merged into a *finding*, which
+the user sees. Many problems are normal for a moment, so a cause can have a grace period.
 """
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
@@ -59,7 +59,9 @@ class Cause(NamedTuple):
     fallback_for: Ref | None = None
     """If set, this cause is vague, and is dropped when a better cause affects that object."""
     merges_by_summary: bool = False
-    """Whether the summary alone identifies the root, so that causes with any chains merge."""
+    """Whether causes with the same reason and summary form one finding even if their roots
+    differ.
+    """
     spares_dependents: bool = False
     """Whether the Services and Ingresses in front of the object are unaffected."""
 
@@ -153,7 +155,7 @@ class Inquiry:
 
 
 def clamp_time(time: datetime | None) -> datetime:
-    """Clamp an object's timestamp so that adding `seconds` cannot overflow."""
+    """Limit a timestamp to a range in which adding a duration cannot overflow. None is EPOCH."""
     return EPOCH if time is None else min(max(time, EPOCH), _TIME_MAX)
 
 

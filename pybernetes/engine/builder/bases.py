@@ -6,9 +6,12 @@
 4. An image that a node has pulled. It comes later, because it may be older than a `build --pull`.
 5. The registry's image.
 
-The image's layers are locked until the build ends, so that no prune removes them. Layers keep their
-files' owners in different ways, such as for real or *recorded* in xattrs. An image whose layers are
-*outdated*, that is, not of the kind that this build unpacks, is copied or pulled again if possible.
+The image's layers are locked until the build ends, so that no prune removes them.
+
+A file's user and group are either *real*, as set by chown, or *recorded* in an extended attribute.
+That depends on the privileges of the process that unpacked the layer. A layer is *outdated* if it
+was unpacked differently than this build would do it. Its image is then copied or pulled again, if
+that is possible.
 """
 
 import platform
@@ -44,7 +47,11 @@ class ImageSources:
     cluster: Store | None = None
     """The images of a cluster on the process runtime."""
     find_in_runtime: Callable[[str], tuple[str, SaveArchive] | None] | None = None
-    """Looks up a name in the cluster's Docker or containerd; the result starts with the ID."""
+    """Looks up an image name in the cluster's Docker or containerd.
+
+    It returns the image's ID and a function that saves the image, or None if there is no such
+    image.
+    """
     user: Store | None = None
     """The images that the user has built without a cluster."""
     always_pull: bool = False
@@ -76,6 +83,7 @@ class BaseImages:
             raise ImageError(f"{name} {mismatch}")
         has_records = is_recorded(self._store.layer(image.layers[0]))
         if has_records and not self._store.owners.are_recorded:
+            # This build needs real owners, so use layers in which the recorded owners are applied.
             return replace(image, layers=await ensure_real(self._store, image.layers, self._locks))
         if any(self._store.is_outdated(layer) for layer in image.layers):
             self._progress.show(
@@ -86,7 +94,7 @@ class BaseImages:
     async def _lock_or_pull(self, reference: Reference) -> StoredImage:
         if not self._sources.always_pull and (image := await self._lock_local(str(reference))):
             return image
-        while True:  # a prune may remove the layers before they are locked again
+        while True:  # pull again if a prune removes the layers before they are locked
             image = await self._pull(reference)
             if await self._lock_layers(image):
                 return image
@@ -94,7 +102,7 @@ class BaseImages:
     async def _lock_local(self, name: str) -> StoredImage | None:
         """Return a locked image that this machine has already."""
         cluster_image = self._sources.cluster.find(name) if self._sources.cluster else None
-        if cluster_image and not cluster_image.digest:  # loaded or built
+        if cluster_image and not cluster_image.digest:  # only pulled images have a digest
             return await self._lock_irreplaceable(cluster_image)
         find_in_runtime = self._sources.find_in_runtime
         if find_in_runtime and (runtime_image := await in_thread(find_in_runtime, name)):
@@ -105,6 +113,7 @@ class BaseImages:
             return await self._lock_user_image(user_store, user_image)
         if user_store and user_store.has_name(name):  # the name is known, but a layer is gone
             raise ImageError(DAMAGED)
+        # Places 3 and 4 of the list above.
         for pulled in (self._store.find(name), cluster_image):
             if pulled and await self._lock_unless_outdated(pulled):
                 return pulled
@@ -121,7 +130,7 @@ class BaseImages:
         has_same_layer_store = user_store.layers.path == self._store.layers.path
         if has_same_layer_store and not self._store.is_outdated(image.layers[0]):
             return await self._lock_irreplaceable(image)
-        save_archive = partial(save.save, user_store, image.id, ())
+        save_archive = partial(save.save, user_store, image.id, ())  # the archive needs no names
         return await self._import(image.id, save_archive, "your images")
 
     async def _lock_unless_outdated(self, image: StoredImage) -> bool:
@@ -134,7 +143,7 @@ class BaseImages:
         except DamagedImage:
             return False
         if is_complete:
-            self._store.use(image)
+            self._store.use(image)  # updates the time of last use
         return is_complete
 
     async def _import(

@@ -1,4 +1,4 @@
-"""Downloads the URL of an ADD instruction."""
+"""Downloads the URL of a Dockerfile's ADD instruction."""
 
 import hashlib
 import shutil
@@ -14,7 +14,10 @@ from ..images.unpack_client import FREE_BYTES_MIN
 
 
 async def download(url: str, path: Path, checksum: str) -> None:
-    """Write the content of a URL to a file. Raises ValueError and OSError."""
+    """Write the content of a URL to a file. Raises ValueError and OSError.
+
+    `checksum` is the expected `sha256:HEX`, or "" to accept any content.
+    """
     session = aiohttp.ClientSession(
         timeout=aiohttp.ClientTimeout(sock_connect=CONNECT_TIMEOUT_S, sock_read=READ_TIMEOUT_S),
         connector=aiohttp.TCPConnector(ssl=client_context()),

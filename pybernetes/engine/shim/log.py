@@ -66,8 +66,10 @@ class Log:
         Readers such as Dagster Pipes join or drop lines that have the same timestamp.
         """
         first_ns = time.time_ns()
-        # A coarse clock may not have ticked yet. A larger gap means that the clock was set back.
-        if 0 < self._next_timestamp_ns - first_ns < CLOCK_TICK_NS_MAX:
+        # A coarse clock may still be behind the timestamps already used; then continue after them.
+        # If it is behind by a tick or more, it was set back, and its new time is used.
+        behind_ns = self._next_timestamp_ns - first_ns
+        if 0 < behind_ns < CLOCK_TICK_NS_MAX:
             first_ns = self._next_timestamp_ns
         self._next_timestamp_ns = first_ns + count
         return range(first_ns, self._next_timestamp_ns)

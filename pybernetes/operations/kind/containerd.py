@@ -57,21 +57,22 @@ def parse(patches: Sequence[str]) -> Registries:
 def _add_mirror(registries: Registries, registry: str, endpoint: str) -> None:
     """Add a mirror's endpoint. Raises ValueError.
 
-    containerd uses an endpoint's path unchanged as the root of the registry API. If our own parser
-    would read the path differently, the address gets the option OVERRIDE_PATH.
+    containerd uses an endpoint's path unchanged as the root of the registry API. Our parser appends
+    `/v2` to a path that lacks it, unless the address ends in `?override_path`. So the endpoint is
+    parsed in both ways, and gets that suffix if the results differ.
     """
     try:
         mirror = mirrors.parse(endpoint)
         suffix = f"?{mirrors.OVERRIDE_PATH}"
-        literal = mirrors.parse(endpoint.removesuffix(suffix) + suffix)
+        containerd_view = mirrors.parse(endpoint.removesuffix(suffix) + suffix)
     except ValueError as error:
         raise ValueError(f"the mirror {mirrors.without_login(endpoint)}: {error}") from None
-    if literal.api_root in ("", f"/{mirrors.API_VERSION}"):
-        address = mirror.host
-    elif literal.api_root == mirror.api_root:
-        address = mirror.host + mirror.api_root
+    if containerd_view.api_root in ("", f"/{mirrors.API_VERSION}"):
+        address = mirror.host  # from `host` or `host/v2`
+    elif containerd_view.api_root == mirror.api_root:
+        address = mirror.host + mirror.api_root  # such as `host/v2/cache`
     else:
-        address = f"{mirror.host}{literal.api_root}{suffix}"
+        address = f"{mirror.host}{containerd_view.api_root}{suffix}"  # `host/cache?override_path`
     registries.mirrors.append(f"{registry}={address}")
     if mirror.user:  # the address is stored in cluster.json, which must have no password
         registries.auths[mirror.host] = {"username": mirror.user, "password": mirror.password}
@@ -105,6 +106,7 @@ def save_logins(patches: Sequence[str], data_dir: Path) -> dict[str, str]:
 
 def runtime_warnings(spec: ClusterSpec) -> list[str]:
     """Return a warning if the runtime of a started cluster does not use its registry settings."""
+    # "registries" is a pair of lists: the mirrors and the insecure registries.
     if not any(spec.kind_nodes[0]["registries"]):
         return []
     choice = recorded_runtime(spec.image_store) if spec.runtime == "auto" else None

@@ -31,6 +31,7 @@ from .client_configs import (
 
 INSTALLED_FIRST = ("Namespace", CRD, "PriorityClass", "ServiceAccount", "Secret", "ConfigMap")
 ADD_ONS = re.compile(r"(cert-manager\.io|certmanager\.k8s\.io|monitoring\.coreos\.com)/.*")
+"""Matches the apiVersions of cert-manager and prometheus-operator."""
 SAME_AS_V1 = ("rbac.authorization.k8s.io/v1beta1", "policy/v1beta1", "scheduling.k8s.io/v1beta1")
 """Removed API versions whose objects are installed as v1."""
 COPY_SUFFIX = "-pybernetes"
@@ -50,7 +51,7 @@ class Deploy:
     webhooks: tuple[Json, ...]
     """The webhook configurations and CRDs that call the operator."""
     ports: Mapping[ServicePort, int]
-    """The operator's port behind each Service port that they call."""
+    """The container port for each (namespace, Service name, port) that the webhooks call."""
     notes: tuple[str, ...]
     """Sentences for the user about what was left out, or has no effect."""
 
@@ -63,8 +64,8 @@ class Deploy:
 def deploy_of(manifests: Sequence[Json], choice: str, namespace: str) -> Deploy:
     """Divide a project's manifests. Raises ValueError.
 
-    `choice` selects the operator as DEPLOYMENT[/CONTAINER]; "" guesses it. `namespace` is that of
-    the objects that have none.
+    `choice` selects the operator as DEPLOYMENT[/CONTAINER]; with "", it is guessed. `namespace` is
+    the default for objects that name no namespace.
     """
     trees, notes = _filter_installable(copy.deepcopy(manifests))
     name, _, container_name = choice.partition("/")
@@ -112,7 +113,7 @@ def _set_webhooks_aside(
     objects = []
     webhooks = []
     for tree in trees:
-        if not any(client_configs(tree)):
+        if not any(client_configs(tree)):  # no webhook in this object calls a Service
             objects.append(tree)
             continue
         foreign = [
@@ -126,7 +127,7 @@ def _set_webhooks_aside(
         if tree["kind"] == CRD:
             spec = {key: value for key, value in tree["spec"].items() if key != "conversion"}
             objects.append(tree | {"spec": spec})
-            has_one_version = len(spec.get("versions") or ()) == 1
+            has_one_version = len(spec.get("versions") or ()) == 1  # then nothing is converted
             if not foreign and not has_one_version:
                 webhooks.append(tree)
         elif kept := [hook for hook in tree["webhooks"] if hook.get("clientConfig") not in foreign]:
@@ -148,7 +149,11 @@ def _may_inject_a_ca(trees: Sequence[Json]) -> bool:
 
 
 def _with_a_copy(tree: Json) -> list[Json]:
-    """Return a webhook configuration that matches nothing, and a copy under another name."""
+    """Return a webhook configuration without its rules, and a full copy under another name.
+
+    The operator may overwrite the original's caBundle. It does not know the copy, which therefore
+    keeps working. A CRD is returned unchanged.
+    """
     if tree["kind"] == CRD:
         return [tree]
     inert = tree | {"webhooks": [webhook | {"rules": []} for webhook in tree["webhooks"]]}
@@ -190,6 +195,7 @@ def _reason_to_leave_out(tree: Json, own_groups: Sequence[str]) -> str:
     kind = tree["kind"]
     group, _, _ = tree["apiVersion"].partition("/")
     hooks = str(field_at(tree, "metadata", "annotations", "helm.sh/hook") or "")
+    # Of Helm's hooks, keep only the install hooks that run nothing, such as a Secret.
     if hooks and ("install" not in hooks or kind in ("Job", "Pod")):
         return "Helm hooks do not run"
     if ADD_ONS.fullmatch(tree["apiVersion"]) and group not in own_groups:
@@ -257,10 +263,13 @@ def _pod_of(tree: Json, namespace: str) -> Pod:
 def _choose_container(pod: Pod, deployment: str, name: str) -> Container:
     """Return the named container or, if `name` is empty, the likely one. Raises ValueError."""
     by_name = {container.name: container for container in pod.spec.containers}
+    # A name such as kube-rbac-proxy marks a sidecar.
     not_proxies = [key for key in by_name if not key.endswith("-proxy")] or list(by_name)
-    only = not_proxies[0] if len(not_proxies) == 1 else ""
+    sole_non_proxy = not_proxies[0] if len(not_proxies) == 1 else ""
     default = pod.metadata.annotations.get(well_known.DEFAULT_CONTAINER, "")
-    candidates = [name] if name else [default, "manager", only]  # kubebuilder's is "manager"
+    candidates = (
+        [name] if name else [default, "manager", sole_non_proxy]
+    )  # kubebuilder's is "manager"
     for candidate in candidates:
         if candidate in by_name:
             return by_name[candidate]
@@ -272,7 +281,7 @@ def _choose_container(pod: Pod, deployment: str, name: str) -> Container:
 def _ports_of_operator(
     trees: Sequence[Json], pod: Pod, container: Container, namespace: str
 ) -> Iterator[tuple[ServicePort, int]]:
-    """Yield the Service ports that lead to a container, each with its port there."""
+    """Yield each Service port that leads to the container, with the container port behind it."""
     port_by_name = {port.name: port.container_port for port in container.ports}
     sidecar_ports = {
         port.container_port
@@ -299,7 +308,8 @@ def _implied_objects(trees: Sequence[Json], pod: Pod, namespace: str) -> list[Js
     """Return the Namespaces, and the default ServiceAccount, that the objects take for granted."""
     used = {tree["metadata"].get("namespace") or namespace for tree in trees} - {namespace}
     implied = [("Namespace", {"name": name}) for name in sorted(used)]
-    if pod.spec.service_account_name == "default":  # its controller may be slower than we are
+    if pod.spec.service_account_name == "default":
+        # The ServiceAccount controller creates it too, but perhaps not before it is needed.
         implied.append(("ServiceAccount", {"name": "default", "namespace": pod.metadata.namespace}))
     defined = {(tree["kind"], tree["metadata"].get("name")) for tree in trees}
     return [

@@ -38,6 +38,7 @@ async def prepare(
 ) -> SharedSetup:
     """Check the input, do the setup, and return what all runs share.
 
+    `origin` is what the setup starts from: the spec of a new cluster, or an earlier snapshot.
     Raises ValueError and ExploreError.
     """
     ignores = Ignores(options.ignore)
@@ -48,8 +49,9 @@ async def prepare(
             raise ValueError("jobs: must be 1, because the operator has fixed ports on the host")
         options = replace(options, jobs=1)
     snapshot = await _set_up(pool, origin, scenario, options, launch)
+    # `decode` returns (key, object), or None for a record that runs are not compared by.
     objects = (decode(record.key, record.value, snapshot.spec) for record in snapshot.records)
-    start = dict(filter(None, objects))
+    initial_objects = dict(filter(None, objects))
     return SharedSetup(
         scenario=scenario,
         command=command,
@@ -57,7 +59,7 @@ async def prepare(
         launch=launch,
         pool=pool,
         snapshot=snapshot,
-        start=start,
+        start=initial_objects,
         ignores=ignores,
     )
 
@@ -69,7 +71,7 @@ def _check_program(command: Command, options: Options) -> None:
     cwd = Path(options.cwd or "").absolute()
     directories = os.get_exec_path({**os.environ, **(options.env or {})})
     path = os.pathsep.join(str(cwd / directory) for directory in directories)
-    if "$(" in program + path:  # a variable gets its value only in each run
+    if "$(" in program + path:  # `$(VAR)` is expanded only when a run starts, so skip the check
         return
     location = str(cwd / program) if "/" in program else program
     if not shutil.which(location, path=path):
@@ -115,6 +117,8 @@ async def _set_up(
         except (BadRequest, Invalid) as error:
             raise ValueError(f"namespace: {error.message}") from None
         components = await pool.components(spec)
+        # `settle` waits until the components have no work left, apart from pods that cannot start
+        # and writes that keep failing. `slowdown` stretches the timeout on a busy machine.
         settle = partial(components.settle, options.settle_s * slowdown(), ignore_blocked=True)
         if launch.deploy:
             from ..deploy import install

@@ -1,4 +1,7 @@
-"""What the robustness test's clients have sent and received. It is the checks' only input.
+"""What the clients of the store's robustness test have sent and received.
+
+The test calls the etcd API of the store's members while it injects faults. Afterwards its
+consistency checks read this history, and nothing else.
 
 Times are seconds on the clients' monotonic clock. A history is saved as JSON lines, one for each
 call, watch and note, and can be loaded again.
@@ -41,6 +44,7 @@ class Call:
     returned_s: float = inf
     outcome: Outcome = Outcome.UNKNOWN
     answer: Any = None
+    """The protobuf response; None if none arrived."""
     error: str = ""
 
     def __str__(self) -> str:

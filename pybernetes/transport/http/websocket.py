@@ -1,7 +1,7 @@
 """Websockets (RFC 6455) over an upgraded connection; wsproto handles the framing.
 
-As in Kubernetes, the server sends no pings: a blocking client responds to them only while it reads.
-The connection's TCP keepalive detects a dead peer.
+As in Kubernetes, the server sends no pings, because a synchronous client answers them only while it
+is reading. The connection's TCP keepalive detects a dead peer.
 """
 
 import asyncio
@@ -84,24 +84,24 @@ class WebSocket:
         """The code in the peer's close frame."""
         self._duplex = duplex
         self._message_bytes_max = message_bytes_max
-        self._engine = Connection(ConnectionType.SERVER)
+        self._framer = Connection(ConnectionType.SERVER)
         self._events: deque[Event] = deque()
         self._fragments = BytesIO()
         self._message_bytes = 0
         """The size of the current message so far, including discarded fragments."""
         self._refusal = ""
-        """Why a message was refused, if one was."""
-        self._is_closed = False
+        """The error text for an oversized message, if one came. `close` sends it to the peer."""
+        self._is_done_receiving = False
 
     async def receive(self) -> bytes | None:
         """Return the next message, text as UTF-8; None once either side has closed.
 
         Raises MessageTooBig.
         """
-        while not self._is_closed:
+        while not self._is_done_receiving:
             if not self._events:
                 await self._read()
-            while self._events and not self._is_closed:
+            while self._events and not self._is_done_receiving:
                 message = await self._handle_event(self._events.popleft())
                 if message is not None:
                     return message
@@ -109,24 +109,24 @@ class WebSocket:
 
     async def send(self, message: bytes | str) -> None:
         """Send a message, waiting while the write buffer is full. Raises Disconnected."""
-        if self._engine.state is not ConnectionState.OPEN:
+        if self._framer.state is not ConnectionState.OPEN:
             raise Disconnected("the websocket is closed")
         event = (
             TextMessage(data=message) if isinstance(message, str) else BytesMessage(data=message)
         )
-        await self._duplex.write(self._engine.send(event))
+        await self._duplex.write(self._framer.send(event))
 
     async def close(self, code: int = NORMAL, reason: str = "") -> None:
         """Send a close frame, and wait briefly for the peer's."""
         if self._refusal:
             code = TOO_BIG
             reason = self._refusal
-        if self._engine.state is ConnectionState.OPEN:
-            self._is_closed = True
+        if self._framer.state is ConnectionState.OPEN:
+            self._is_done_receiving = True
             try:
                 async with asyncio.timeout(CLOSE_S):
                     await self._duplex.write(
-                        self._engine.send(CloseConnection(code=code, reason=reason))
+                        self._framer.send(CloseConnection(code=code, reason=reason))
                     )
                     await self._wait_for_close()
             except (TimeoutError, Disconnected):
@@ -146,15 +146,15 @@ class WebSocket:
             self._feed(data)
 
     def _feed(self, data: bytes) -> None:
-        self._engine.receive_data(data)
-        self._events.extend(self._engine.events())
+        self._framer.receive_data(data)
+        self._events.extend(self._framer.events())
 
     async def _read(self) -> None:
         data = await self._duplex.read()
         if data:
             self._feed(data)
         else:
-            self._is_closed = True
+            self._is_done_receiving = True
 
     async def _handle_event(self, event: Event) -> bytes | None:
         """Handle an event; return the message that it completes, if any."""
@@ -164,7 +164,7 @@ class WebSocket:
         if isinstance(event, Ping):
             await self._send_control(event.response())
         elif isinstance(event, CloseConnection):
-            self._is_closed = True
+            self._is_done_receiving = True
             self.close_code = int(event.code)
             await self._send_control(event.response())
         return None
@@ -172,7 +172,8 @@ class WebSocket:
     def _add_fragment(self, event: TextMessage | BytesMessage) -> None:
         fragment = event.data.encode() if isinstance(event, TextMessage) else event.data
         self._message_bytes += len(fragment)
-        # An oversized message is still read to its end: only then does a blocking client read.
+        # An oversized message is discarded, but still read to its end. A synchronous client must
+        # finish sending before it can read our close frame.
         if self._message_bytes <= self._message_bytes_max:
             self._fragments.write(fragment)
 
@@ -180,7 +181,7 @@ class WebSocket:
         """Return the complete message, and start the next one. Raises MessageTooBig."""
         if self._message_bytes > self._message_bytes_max:
             self._fragments.close()
-            self._is_closed = True
+            self._is_done_receiving = True
             self._refusal = (
                 f"a WebSocket message of {self._message_bytes} bytes "
                 f"exceeds the limit of {self._message_bytes_max} bytes"
@@ -194,7 +195,7 @@ class WebSocket:
     async def _send_control(self, event: Pong | CloseConnection) -> None:
         """Send a control frame, ignoring a closed connection."""
         with suppress(LocalProtocolError, Disconnected):  # received messages can still be read
-            await self._duplex.write(self._engine.send(event))
+            await self._duplex.write(self._framer.send(event))
 
 
 def _is_key(key: bytes) -> bool:

@@ -1,6 +1,8 @@
-"""Authorizer checks made by CEL expressions, which may have to wait for a response.
+"""Answers the `authorizer` checks in the CEL expressions of admission policies.
 
-An expression aborts at an uncached check and is evaluated again once the decision is known.
+CEL is evaluated synchronously, but authorization may have to wait, as for a webhook. So a check
+without a cached decision raises `_PendingCheck`. The caller that evaluates the expression,
+`run_decision`, catches it, awaits its `fetch`, and evaluates the expression again.
 """
 
 from pybernetes.cel.libraries.authorizers import AccessCheck, Authorizer, Decision, ResourceCheck
@@ -16,7 +18,7 @@ from ..writing.admission_chain import Attributes
 
 
 class _PendingCheck(MissingInput):
-    """Aborts an expression. `run_decision` awaits `fetch`, and then evaluates it again."""
+    """Aborts an expression that needs a decision which is not cached yet."""
 
     def __init__(self, checks: "AuthorizerChecks", check: AccessCheck) -> None:
         super().__init__(check)
@@ -56,6 +58,7 @@ class AuthorizerChecks:
     async def resolve(self, check: AccessCheck) -> None:
         """Run an authorization check and cache the decision."""
         user = self._user
+        # `authorizer.serviceAccount(...)` asks about that account instead of the requester.
         if check.service_account is not None:
             namespace, name = check.service_account
             username = service_accounts.user_of(namespace, name)

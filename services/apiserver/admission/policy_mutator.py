@@ -29,14 +29,26 @@ from .policy_matching import Case, Cases, misconfiguration_message, refusal
 
 
 class PolicyMutator(Cases[MutatingPolicy]):
-    """Applies mutating policies to objects."""
+    """Applies mutating policies to objects.
+
+    The base class finds the `matching_cases` and builds their CEL `variables`. Its `views` convert
+    objects between the request's API version and the version that a policy matches.
+
+    `run_decision(function)` calls a synchronous function. If the function lacks an input, such as
+    an authorizer's answer, that input is fetched and the function is called again.
+    """
 
     _compile_policy = MutatingPolicy
 
     async def mutate(self, attributes: Attributes) -> None:
-        """Apply every matching policy. Raises ApiError if any of them fails."""
+        """Apply every matching policy to `attributes.new`, the request's object, in place.
+
+        Raises ApiError if any of them fails.
+        """
         rounds = attributes.rounds
         checks = AuthorizerChecks(self.settings.authorizers(), attributes)
+        # This record lasts across both rounds. It remembers which cases have run, and marks them as
+        # due again when a later case or another plugin changes the object.
         invocations = rounds.of("MutatingAdmissionPolicy")
         invocations.begin(attributes.new, is_second=rounds.is_second)
         shared_variables: Json | None = None
@@ -51,7 +63,8 @@ class PolicyMutator(Cases[MutatingPolicy]):
                 continue
             if shared_variables is None:
                 shared_variables = await self.shared_variables(attributes, checks)
-            key = f"{prefix}{_param_key(case.param)}"  # identifies the case in the second round
+            # The prefix names the policy and the binding, so with the param it identifies the case.
+            key = f"{prefix}{_param_key(case.param)}"
             if attributes.new is None or (rounds.is_second and not invocations.is_due(key)):
                 continue
             before = orjson.dumps(attributes.new)
@@ -93,22 +106,24 @@ class PolicyMutator(Cases[MutatingPolicy]):
             return [str(error)]
         type_ = self.views.type_of(case.resource, attributes.subresource)
         for mutation in policy.mutations:
+            # Build the variables again, so that this mutation sees the result of the last one.
             variables = await self.variables(case, attributes, shared_variables)
             try:
-                change = partial(policy.changed, mutation, variables, type_)
-                changed = await run_decision(change)
-                if changed is not variables["object"]:
-                    await self._replace_object(changed, type_, case.resource, attributes)
+                apply_mutation = partial(policy.changed, mutation, variables, type_)
+                mutated = await run_decision(apply_mutation)
+                if mutated is not variables["object"]:
+                    await self._replace_object(mutated, type_, case.resource, attributes)
             except Fault as error:
                 faults.append(str(error))
         return faults
 
     async def _replace_object(
-        self, changed: Json, type_: Type, resource: Resource, attributes: Attributes
+        self, mutated: Json, type_: Type, resource: Resource, attributes: Attributes
     ) -> None:
         """Replace the request's object with the mutated one, and apply defaults."""
-        tree: Json = orjson.loads(orjson.dumps(changed))  # a deep copy
+        tree: Json = orjson.loads(orjson.dumps(mutated))  # a deep copy
         try:
+            # Check the object against the schema `type_`, as if a client had sent it.
             tree = normalised(tree, type_, FieldValidation.IGNORE).tree
         except ApiError as error:
             raise Fault(error.message) from None
@@ -122,8 +137,9 @@ class PolicyMutator(Cases[MutatingPolicy]):
         converted = await run_decision(convert)
         assert converted is not None
         assert attributes.new is not None
-        if attributes.subresource != "scale":
-            strategies.of(self.views.served(attributes.resource)).default(converted)
+        if attributes.subresource != "scale":  # the resource's defaults do not fit a Scale
+            strategy = strategies.of(self.views.served(attributes.resource))
+            strategy.default(converted)
         attributes.new.clear()
         attributes.new.update(converted)
 

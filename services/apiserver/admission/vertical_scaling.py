@@ -1,7 +1,7 @@
 """VerticalPodAutoscaler (VPA) admission: sets a new pod's requests from the recommendation.
 
-Upstream this is a separate webhook. A pod is left unchanged if the recommendation is unusable; the
-pod strategy validates the result.
+Upstream this is a separate webhook. A pod is left unchanged if the recommendation is unusable. The
+changed pod is validated afterwards, like any other.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Sequence
@@ -58,21 +58,23 @@ class VerticalScaling:
                 return
 
     def cache_key(self, attributes: Attributes) -> Hashable:
-        """Return a constant key if the namespace has no VPAs, so that nothing is mutated; else
-        None.
+        """Return the key under which the result of admission may be cached; None forbids caching.
 
-        None means that the result of admission must not be cached.
+        In a namespace without VPAs, this plugin changes nothing, so any constant will do.
         """
         return None if self._entries_in(AUTOSCALERS, attributes.namespace) else True
 
     def _entries_in(self, resource: Resource, namespace: str) -> list[Entry]:
+        """Return a namespace's objects from the watch cache. `Entry.tree()` decodes one."""
         cache = self._cache_of(resource)
         if not len(cache):
             return []
         return [*cache.select(paths.collection(resource, namespace), Selection(namespace))]
 
     def _owners(self, pod: Json, namespace: str) -> Iterator[tuple[str, str, str]]:
-        """Yield the pod's chain of controller owners."""
+        """Yield the group, kind and name of the pod's controller, then of its controller, and so
+        on.
+        """
         obj: Json | None = pod
         while obj is not None:
             refs = trees.items(obj, "metadata.ownerReferences")

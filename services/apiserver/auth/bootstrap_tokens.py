@@ -23,16 +23,18 @@ class BootstrapTokens:
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
         """Return the token's user; None unless it is a valid bootstrap token."""
-        name = bootstrap_tokens.secret_of(token)
-        matching = tuple(audience for audience in audiences if audience in self._audiences)
-        if not name or not matching:
+        secret_name = bootstrap_tokens.secret_of(token)
+        shared_audiences = tuple(audience for audience in audiences if audience in self._audiences)
+        if not secret_name or not shared_audiences:
             return None
         try:
-            secret_entry = await self._objects.find("secrets", bootstrap_tokens.NAMESPACE, name)
+            secret_entry = await self._objects.find(
+                "secrets", bootstrap_tokens.NAMESPACE, secret_name
+            )
         except NotFound:
             return None
         result = bootstrap_tokens.verify(token, secret_entry.tree(), self._clock.now())
         if isinstance(result, str):  # why the token is refused
-            log.info("bootstrap token refused", secret=name, why=result)
+            log.info("bootstrap token refused", secret=secret_name, why=result)
             return None
-        return Identified(User(result.name, (*result.groups, AUTHENTICATED)), matching)
+        return Identified(User(result.name, (*result.groups, AUTHENTICATED)), shared_audiences)

@@ -56,8 +56,12 @@ class TokenWebhook:
         self._locks: WeakValueDictionary[bytes, asyncio.Lock] = WeakValueDictionary()
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
-        """Authenticate a token. Raises Unauthorized if the webhook reports an error."""
+        """Return a token's user; None if the token is not valid for any of `audiences`.
+
+        Raises Unauthorized if the webhook fails or reports an error.
+        """
         status = await self._status(token, audiences)
+        # If the webhook names no audiences, the token is valid for the API server's own.
         token_audiences = trees.items(status, "audiences") or self._audiences
         matching = tuple(audience for audience in audiences if audience in token_audiences)
         if not matching:

@@ -1,5 +1,7 @@
 """Maintains the extension-apiserver-authentication ConfigMap for extension API servers.
 
+The ConfigMap tells them which CAs and request headers to trust when they authenticate a request.
+
 Source: Kubernetes pkg/controlplane/controller/clusterauthenticationtrust.
 """
 
@@ -50,18 +52,18 @@ class ClusterTrust:
         tls: TlsFiles,
         options: AuthenticationOptions,
     ) -> None:
-        self._served = resources.find("", "v1", "configmaps")
+        self._config_map_type = resources.find("", "v1", "configmaps")
         self._registry = registry
         self._reader = reader
         self._watches = watches
         self._clock = clock
-        self._bundle = ca_bundle(tls.ca)
-        self._own_data = published_data(tls, options)
+        self._client_cas = ca_bundle(tls.ca)
+        self._own_data_for = published_data(tls, options)
 
     async def run(self) -> None:
         """Reconcile until cancelled."""
         changed = asyncio.Event()
-        unfollow = self._bundle.follow(changed.set)
+        unfollow = self._client_cas.follow(changed.set)
         try:
             async with TaskGroup() as tasks:
                 tasks.create_task(self._follow_config_map(changed), name="cluster-trust")
@@ -73,7 +75,7 @@ class ClusterTrust:
         selection = Selection(NAMESPACE, NAME)
         while True:
             try:
-                watch = await self._watches.open(self._served, selection, WatchOptions())
+                watch = await self._watches.open(self._config_map_type, selection, WatchOptions())
                 async with aclosing(watch.batches()) as batches:
                     async for _ in batches:
                         changed.set()
@@ -84,20 +86,21 @@ class ClusterTrust:
     async def reconcile(self) -> None:
         """Create or update the ConfigMap. Raises ApiError, e.g. Conflict on a concurrent write."""
         try:
-            existing = (await self._reader.entry(self._served, NAMESPACE, NAME)).tree()
+            existing = (await self._reader.entry(self._config_map_type, NAMESPACE, NAME)).tree()
         except NotFound:
             existing = {}
         current = trees.members(existing, "data")
-        own_data = self._own_data(self._bundle.newest().decode(errors="replace"))
+        own_data = self._own_data_for(self._client_cas.newest().decode(errors="replace"))
+        # Other API servers may have other CAs, so keep their entries, except expired ones.
         desired = trust.combined(current, own_data, self._is_unexpired)
         if existing and current == desired:
             return
         metadata: Json = {**existing.get("metadata", {}), "name": NAME, "namespace": NAMESPACE}
-        tree = complete_object(self._served, {"metadata": metadata, "data": desired})
+        tree = complete_object(self._config_map_type, {"metadata": metadata, "data": desired})
         if existing:
-            await self._registry.update(self._served, NAMESPACE, NAME, tree, Options())
+            await self._registry.update(self._config_map_type, NAMESPACE, NAME, tree, Options())
         else:
-            await self._registry.create(self._served, NAMESPACE, tree, Options())
+            await self._registry.create(self._config_map_type, NAMESPACE, tree, Options())
         log.info("written", name=NAME)
 
     def _is_unexpired(self, certificate: str) -> bool:
@@ -111,15 +114,18 @@ def published_data(
     tls: TlsFiles, options: AuthenticationOptions
 ) -> Callable[[str], dict[str, str]]:
     """Return a function from the client CAs to the ConfigMap data that this server publishes."""
+    # Extension API servers must accept proxied requests under this certificate's name.
     serving_cert = trust.certificates(tls.cert.read_text(errors="replace"))[0]
-    name = names_of(ssl.PEM_cert_to_DER_cert(serving_cert)).common_name
+    server_name = names_of(ssl.PEM_cert_to_DER_cert(serving_cert)).common_name
     if options.requestheader_client_ca_file is None:
-        return lambda ca: trust.of_server(ca, name)
-    lists = {
+        return lambda ca: trust.of_server(ca, server_name)
+    header_settings = {
         "requestheader-allowed-names": options.requestheader_allowed_names,
         "requestheader-extra-headers-prefix": options.requestheader_extra_headers_prefix,
         "requestheader-group-headers": options.requestheader_group_headers,
         "requestheader-username-headers": options.requestheader_username_headers,
     }
-    proxies = options.requestheader_client_ca_file.read_text(errors="replace")
-    return lambda ca: trust.with_proxies(trust.of_server(ca, name), proxies, lists)
+    front_proxy_ca = options.requestheader_client_ca_file.read_text(errors="replace")
+    return lambda ca: trust.with_proxies(
+        trust.of_server(ca, server_name), front_proxy_ca, header_settings
+    )

@@ -12,6 +12,7 @@ RETRY_S: Final = 1.0
 """Retry delay after a conflict or while the store is unavailable."""
 
 RESTART_S: Final = 10.0
+"""The delay before a task that raised an exception is started again."""
 
 
 @contextmanager

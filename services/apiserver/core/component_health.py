@@ -40,7 +40,10 @@ def of_lease(name: str, lease: Json | None, now: datetime) -> Json:
 
 
 def of_member(number: int, problem: str) -> Json:
-    """Return the status of a store member; an empty `problem` means healthy."""
+    """Return the status of a member of the store, our replacement for etcd.
+
+    An empty `problem` means that the member is healthy.
+    """
     return _component_status(f"etcd-{number}", "False" if problem else "True", problem or "ok")
 
 

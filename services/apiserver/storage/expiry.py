@@ -14,7 +14,7 @@ EVENT_TTL_S = 3600
 """An Event's TTL after its last write, as in Kubernetes."""
 
 LEASE_REUSE_S = 300
-"""Events written within this window share a lease, which extends their TTL by up to this."""
+"""Events written within this window share a lease, so they may outlive their TTL by as much."""
 
 
 class Leases:

@@ -1,7 +1,10 @@
-"""Records the runtime that `--runtime auto` selected. Fast to import, for `pybernetes up`.
+"""Records the container runtime that `--runtime auto` selected.
 
-The record is in the image store, which the nodes of a cluster share, so they agree with each other
-and with `pybernetes load`. Like the loaded images, it survives `down` and reboots.
+The record is a file in the image store, a directory that the nodes of a cluster share. So all nodes
+and `pybernetes load` use the same runtime. Like the loaded images, the record survives `pybernetes
+down` and reboots.
+
+This module must stay fast to import, because `pybernetes up` uses it.
 """
 
 import fcntl
@@ -15,10 +18,12 @@ from pybernetes.machinery.host_restrictions import Restriction
 
 RECORD: Final = "auto-runtime.json"
 OR_PROCESS: Final = "or use `pybernetes up --runtime process`"
+"""The end of a hint that tells the user how to get Docker working."""
 NO_ENGINE: Final = Restriction(
     "no Docker engine: DOCKER_HOST is not set and /run/docker.sock does not exist",
     f"start Docker, {OR_PROCESS}",
 )
+"""The cause and the fix that the user is shown if the host has no Docker engine."""
 
 
 class RuntimeChoice(NamedTuple):
@@ -29,6 +34,7 @@ class RuntimeChoice(NamedTuple):
     reason: str
     """The reason for the choice, as a clause without a final period."""
     engine_answered: bool = False
+    """Whether a Docker engine responded when the choice was made."""
     fix: str = ""
     """How a user who wants Docker can fix `reason`; empty if Docker is used."""
 

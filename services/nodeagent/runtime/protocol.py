@@ -138,7 +138,10 @@ class ContainerConfig:
     strict_groups: bool = False
     """Ignore the group memberships in the image."""
     runs_once: bool = False
-    """The container must not run again, so the record of its start has to outlast a power loss."""
+    """Whether the container must never run twice, even after a power loss.
+
+    The runtime must then record its start durably.
+    """
     tty: bool = False
     stdin: bool = False
     """Keep stdin open for attached clients."""
@@ -161,7 +164,7 @@ class ContainerConfig:
     annotations: Mapping[str, str] = field(default_factory=dict)
     """Annotations from device plugins, passed to a CRI runtime."""
     log_link: Path | None = None
-    """Where the runtime links the log for log collectors; see `log_links`."""
+    """The path at which the runtime links the container's log, for log collectors to find it."""
 
 
 class ExecSession(Protocol):
@@ -209,7 +212,7 @@ class ContainerRuntime(Protocol):
     uses_pod_cgroups: bool = True
     """Whether containers run in the agent's pod cgroups; False with the systemd cgroup driver."""
     owners: OwnerKeeping = REAL_OWNERS
-    """How the files of volumes must get their owners, for containers to see them."""
+    """How to set a volume file's user and group: with chown, or in an extended attribute."""
     folder: Path | None = None
     """The directory of images and writable layers; None if they are in the data directory."""
     image_folder: Path | None = None
@@ -274,8 +277,8 @@ class ContainerRuntime(Protocol):
     async def storage(self, uid: str) -> Mapping[str, Storage]:
         """Return the disk usage of a pod by container name. This walks all their files.
 
-        The logs of all runs count, but only the newest writable layer. The key `SHARED` has the
-        files in /etc that the containers share.
+        A container's usage includes the logs of all its runs, but only its newest writable layer.
+        The key "" (`SHARED`) has the files in /etc that the containers share.
         """
         ...
 
@@ -288,7 +291,7 @@ class ContainerRuntime(Protocol):
         ...
 
     def remove_nameless_images(self) -> None:
-        """Start to remove the images that have neither a name nor a container, if it can."""
+        """Start to remove images with neither a name nor a container. By default, do nothing."""
         return
 
     async def remove_cached_layers(self) -> None:
@@ -362,7 +365,7 @@ def exit_reason(exit_code: int, *, is_oom_killed: bool = False) -> str:
 
 
 EndPods = Callable[[ContainerRuntime], Awaitable[None]]
-"""Stops or removes all pods of a runtime that has not been started."""
+"""Stops or removes all pods, as `remove_pods` does, without a call of the runtime's `start`."""
 
 
 async def remove_pods(runtime: ContainerRuntime) -> None:

@@ -1,7 +1,11 @@
 """The cluster DNS server, on UDP and TCP.
 
-Responses from the zone are sent from within the callback that received the query. The server
-responds from the address it is bound to, so replies come from where the query went.
+The `Zone` holds the names of the cluster. A query for one of them is answered at once, in the
+callback that received it. The `Forwarder` passes other queries to upstream resolvers. The server
+binds one specific address, so each response comes from the address that the client asked.
+
+The server is part of the proxy process. It is *replaced* when a new proxy process takes over its
+sockets.
 """
 
 import asyncio
@@ -64,13 +68,14 @@ def configure_dns(
     )
 
     async def configure() -> None:
+        # Without saved settings, there is nothing to apply until one of the ConfigMaps exists.
         if not any(path.exists() for path in saved_files.values()):
             await first_object(*config_maps.values())
         from .config_maps import DnsConfig
 
         await DnsConfig(config, saved_files, config_maps, zone, forwarder, events).run()
 
-    # start first, so that saved settings apply to all queries
+    # This task starts before the server, so that saved settings apply to the first queries too.
     tasks.create_task(configure(), name="dns-config")
     return DnsServer(config.dns_address, config.dns_port, zone, forwarder, network)
 
@@ -125,14 +130,14 @@ class DnsServer:
 
     def _read_datagrams(self, sock: socket.socket, batch: DatagramBatch) -> None:
         """Handle the waiting UDP queries. Cached responses are sent together, others one by one."""
-        cached = self._zone.responses.get
+        cached = self._zone.responses.get  # `decide`, called by `receive`, fills this cache
         responses: list[bytes | None] = []
         for number, message in enumerate(batch.receive()):
             response = cached(message[2:])  # the cache ignores the first two bytes, the ID
             if response is None:
                 send = partial(_send_datagram, sock, batch.sender(number))
                 self.receive(message, send, by_tcp=False)
-                responses.append(None)
+                responses.append(None)  # `batch.reply` skips this query
             else:
                 responses.append(message[:2] + response)
         batch.reply(responses)
@@ -141,6 +146,8 @@ class DnsServer:
         """Return a UDP and a TCP socket on the same port, retrying until both can be bound."""
         last_error = ""
         network = self._network
+        # A Place is an address, a port, and a function that creates a socket in the right network
+        # namespace.
         place = Place(self.address, self.port, partial(network.socket_for, self.address))
         while True:
             try:
@@ -169,6 +176,7 @@ class DnsServer:
     def receive(self, message: bytes, send: Send, *, by_tcp: bool) -> None:
         """Handle a query and respond through `send`, possibly asynchronously."""
         self._rotation += 1
+        # The verdict is a finished response, a parsed query to forward, or None to drop it.
         verdict = decide(self._zone, message, by_tcp=by_tcp, rotation=self._rotation)
         if isinstance(verdict, bytes):
             send(verdict)

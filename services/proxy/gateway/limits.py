@@ -8,8 +8,9 @@ class GatewayLimits:
     """Limits that apply to every route."""
 
     connections_max: int = 20_000
-    """The connection limit, for clients and backends separately; each is capped at a quarter of the
-    file descriptors.
+    """The most connections from clients, and separately the most connections to backends.
+
+    Each of the two limits is also capped at a quarter of the process's file descriptors.
     """
     handshake_s: float = 10.0
     head_s: float = 10.0

@@ -18,7 +18,7 @@ TTL_MAX_S = 9_000_000_000
 """Maximum lease TTL, as in etcd."""
 
 SLACK = 1_000
-"""Number of stale heap entries tolerated before the heap is rebuilt."""
+"""The heap is rebuilt when it has more than two entries for each lease, plus this many."""
 
 
 @dataclass(slots=True)
@@ -97,13 +97,13 @@ class Leases:
                 break
             heappop(self._deadlines)
             lease = self._leases.get(id)
-            if lease is None or id in expired:
+            if lease is None or id in expired:  # a removed lease, or a duplicate entry
                 continue
-            if lease.deadline_ms > now_ms:
+            if lease.deadline_ms > now_ms:  # renewed since this entry was pushed
                 heappush(self._deadlines, (lease.deadline_ms, id))
             else:
                 expired[id] = lease.deadline_ms
-        # expired leases stay in the heap until they are removed
+        # Put the expired leases back, so that they are reported again until `remove` is called.
         for id, deadline_ms in expired.items():
             heappush(self._deadlines, (deadline_ms, id))
         return tuple(expired)

@@ -24,7 +24,7 @@ from pybernetes.tasks import TaskGroup, until_tick_s
 from pybernetes.transport.anonymous import AnonymousConnections
 from pybernetes.transport.ca_bundles import CHECK_S
 from pybernetes.transport.key_pairs import ReloadingContext
-from pybernetes.transport.listener import Listener as Socket
+from pybernetes.transport.listener import Listener as SocketServer
 from pybernetes.transport.listener import listen as listen_on
 from pybernetes.transport.tcp import end_when_unacknowledged
 
@@ -93,9 +93,9 @@ class Peers:
 
     def __init__(self, id: str, name: str, cluster: int, tls: TlsFiles | None) -> None:
         self.accepts: Callable[[Message], bool] = lambda message: True
-        """A filter for incoming messages; rejected ones are dropped."""
+        """A filter that the replica sets; incoming messages that it rejects are dropped."""
         self.configured: Mapping[str, str] = {}
-        """The addresses in --initial-cluster, by name."""
+        """The addresses in --initial-cluster, by member name. The replica sets them."""
         self._id = id
         self._hello = Hello(messages.PROTOCOL, cluster, id, name)
         self._tls = tls
@@ -138,7 +138,7 @@ class Peers:
 
     def _update_dialers(self) -> None:
         """Start or cancel dial tasks so that every peer with a lower ID has one."""
-        if self._tasks is None:
+        if self._tasks is None:  # `start` has not run yet
             return
         for peer in [peer for peer in self._dialing if peer not in self._peers]:
             self._dialing.pop(peer).cancel()
@@ -173,7 +173,9 @@ class Peers:
         try:
             if self._server_tls is None:
                 host, _, port = listen.rpartition(":")
-                server: Socket = await asyncio.start_server(accept, host.strip("[]"), int(port))
+                server: SocketServer = await asyncio.start_server(
+                    accept, host.strip("[]"), int(port)
+                )
             else:
                 server = await listen_on(listen, protocol, self._server_tls, AnonymousConnections())
                 await server.start_serving()
@@ -190,7 +192,7 @@ class Peers:
         """
         assert self._listener is not None
         while True:
-            await asyncio.sleep(until_tick_s(MEMBERS_POLL_S))
+            await asyncio.sleep(until_tick_s(MEMBERS_POLL_S))  # until the period's next multiple
             if asyncio.get_running_loop().time() - self._raft_traffic_s < MEMBERS_POLL_S:
                 continue
             for writer in self._writers.values():
@@ -199,7 +201,7 @@ class Peers:
             for peer_address in dict.fromkeys(addresses):
                 response = await fetch_members((peer_address,), self._tls)
                 if response is not None and self._merge_members(response):
-                    return
+                    return  # this member has been removed
 
     def send(self, peer: str, message: Message) -> bool:
         """Send if connected, and return whether the peer was connected.
@@ -231,7 +233,7 @@ class Peers:
         while True:
             addresses = self._addresses(self._peers[peer])
             host, _, port = addresses[failures % len(addresses)].rpartition(":")
-            tls_version = self._client_tls and self._client_tls.version()
+            tls_files_version = self._client_tls and self._client_tls.version()
             try:
                 async with asyncio.timeout(CONNECT_S):
                     reader, writer = await asyncio.open_connection(
@@ -242,19 +244,19 @@ class Peers:
                 failures += 1
             else:
                 connection = connections.create_task(self._serve(reader, writer, peer))
-                if await self._wait_until_outdated(connection, tls_version):
+                if await self._wait_until_outdated(connection, tls_files_version):
                     # Dial again with the new certificate. The old connection serves meanwhile.
                     loop.call_later(CONNECT_S + OVERLAP_S, writer.transport.abort)
-                elif not connection.result():
+                elif not connection.result():  # the expected member was not at this address
                     failures += 1
             await asyncio.sleep(REDIAL_S)
 
     async def _wait_until_outdated(
-        self, connection: asyncio.Task[bool], tls_version: object
+        self, connection: asyncio.Task[bool], tls_files_version: object
     ) -> bool:
         """Wait until a connection ends (return False) or the TLS files change (return True)."""
         tls = self._client_tls
-        while not connection.done() and tls_version == (tls and tls.version()):
+        while not connection.done() and tls_files_version == (tls and tls.version()):
             await asyncio.wait([connection], timeout=CHECK_S if tls else None)
         return not connection.done()
 
@@ -305,8 +307,8 @@ class Peers:
     ) -> None:
         """Request the member list from an unknown inbound peer of the same cluster.
 
-        The peer may have joined recently, and the known members may have left before replicating
-        that.
+        The peer may be a new member: the members that we know may all have left before they sent
+        us the log entry that added it.
         """
         if (hello.protocol, hello.cluster) != (self._hello.protocol, self._hello.cluster):
             return

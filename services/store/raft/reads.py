@@ -52,7 +52,11 @@ class _Round:
 
 
 class Reads:
-    """One member's pending reads, and the ReadIndex requests from its followers."""
+    """One member's pending reads, and the ReadIndex requests from its followers.
+
+    `engine` is the Raft state machine. Its `may_read` is true on a leader that has committed an
+    entry of its own term, and `is_alone` if this member is a quorum by itself.
+    """
 
     def __init__(
         self,
@@ -117,9 +121,9 @@ class Reads:
             return
         engine = self._engine
         now_s = self._clock.monotonic_s()
-        if engine.may_read:  # this is the leader, and it has committed an entry of its term
+        if engine.may_read:
             self._round = _Round(
-                number=0,
+                number=0,  # replaced below if heartbeats are needed
                 index=engine.commit_index,
                 started_s=now_s,
                 waiters=self._waiting,
@@ -127,8 +131,8 @@ class Reads:
             )
             self._waiting = []
             self._follower_requests = []
-            if engine.is_alone:  # it is its own quorum
-                self.on_round(0)
+            if engine.is_alone:
+                self.on_round(0)  # no other member has to confirm it
             else:
                 self._round.number = engine.start_round()
         elif not engine.is_leader and engine.leader is not None and self._waiting:
@@ -144,7 +148,10 @@ class Reads:
             self._wake()
 
     def on_round(self, round: int) -> None:
-        """Complete a round that a quorum has confirmed."""
+        """On the leader, handle a quorum's confirmation of the heartbeats numbered `round`.
+
+        That completes the current round, unless those heartbeats were sent before it began.
+        """
         if self._round is None or self._round.number > round or not self._engine.is_leader:
             return
         for peer, sequence in self._round.follower_requests:

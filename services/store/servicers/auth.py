@@ -31,13 +31,19 @@ log = get_logger("auth")
 
 
 class Auth(rpc_auth_pb2_grpc.AuthServicer):
-    """The Auth service: users, roles and permissions."""
+    """The Auth service: users, roles and permissions.
+
+    Changes go through the Raft log. Reads use `tokens.auth`, this member's copy of the users and
+    roles, after `read_barrier` has waited for all committed changes to be applied. `maps_errors`
+    turns a StoreError into a gRPC status.
+    """
 
     def __init__(self, store: Store, tokens: Tokens) -> None:
         self._store = store
         self._tokens = tokens
 
     async def _change(self, command: commands.AuthCommand, response_type: Callable[..., A]) -> A:
+        """Commit a change of users or roles, and return a response that has only a header."""
         _, revision = await self._store.write(command)
         log.info("users or roles changed", change=type(command).__name__)
         return response_type(header=self._store.header(revision))
@@ -88,7 +94,8 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
                 raise
             token = self._tokens.new()
             _, revision = await self._store.write(commands.Authenticate(request.name, token))
-            if self._tokens.auth.revision == auth_revision:  # else the password may have changed
+            # If users or roles changed meanwhile, the password may have too, so check it again.
+            if self._tokens.auth.revision == auth_revision:
                 return pb.AuthenticateResponse(header=self._store.header(revision), token=token)
 
     @maps_errors
@@ -172,7 +179,7 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
             if not has_role:
                 auth.check_admin(user_name)
         permissions = auth.role(request.role).permissions
-        if request.role == ROOT:
+        if request.role == ROOT:  # report access to the whole key range
             permissions = (Permission(b"", ALL_FROM, commands.PermissionType.READWRITE),)
         return pb.AuthRoleGetResponse(
             header=self._store.header(), perm=map(_permission, permissions)

@@ -14,7 +14,7 @@ from .errors import Context, abort, maps_errors
 
 
 class Lease(rpc_pb2_grpc.LeaseServicer):
-    """The Lease service."""
+    """The Lease service. `maps_errors` turns a StoreError into a gRPC status."""
 
     def __init__(self, store: Store, rng: random.Random) -> None:
         self._store = store
@@ -25,7 +25,7 @@ class Lease(rpc_pb2_grpc.LeaseServicer):
         self, request: pb.LeaseGrantRequest, context: Context
     ) -> pb.LeaseGrantResponse:
         """Create a lease, with a random ID if none is given."""
-        id = request.ID or self._rng.getrandbits(63) or 1
+        id = request.ID or self._rng.getrandbits(63) or 1  # a positive int64: 0 means no lease
         result, revision = await self._store.write(LeaseGrant(id, request.TTL))
         assert isinstance(result, LeaseResult)
         return pb.LeaseGrantResponse(header=self._store.header(revision), ID=id, TTL=result.ttl_s)

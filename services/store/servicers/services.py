@@ -1,4 +1,4 @@
-"""Registers all gRPC services that a member offers to clients."""
+"""Registers all of etcd's gRPC services, which a member of the store offers to clients."""
 
 import random
 from typing import Any
@@ -31,7 +31,10 @@ NAMES = (
 )
 
 BATCHED_METHODS = (f"/{kv.FULL_NAME}/Txn", f"/{kv.FULL_NAME}/Range")
-"""What the API server calls for each write and each consistent read."""
+"""The methods whose calls a client may send in batches.
+
+The API server calls them for each write and each consistent read.
+"""
 
 
 def register(
@@ -44,20 +47,26 @@ def register(
     candidates: Candidates,
     rng: random.Random,
 ) -> None:
-    """Register all services on a server. `Guarded` adds authentication to a servicer."""
+    """Register all services on a server.
+
+    `Guarded` adds authentication. Its first argument builds a servicer on a `view` of the store
+    that has only the caller's permissions. `admin` names the methods that require root, and
+    `unauthenticated` those that need no credentials.
+    """
     guarded_kv: Any = Guarded(kv.KV, store, tokens)
-    kv.KV.register(guarded_kv, rpc.server)  # as `self`, so that the wrapped methods are registered
+    # The wrapper takes the place of `self`, so that its guarded methods are the ones registered.
+    kv.KV.register(guarded_kv, rpc.server)
     serve_batches(rpc, BATCHED_METHODS)
     watch.Watch(hub, tokens).register(rpc.server)
     servicer: Any = Guarded(
-        lambda store: lease.Lease(store, rng),
+        lambda view: lease.Lease(view, rng),
         store,
         tokens,
         unauthenticated=frozenset({"LeaseKeepAlive"}),
     )
     rpc_pb2_grpc.add_LeaseServicer_to_server(servicer, rpc.server)
     servicer = Guarded(
-        lambda store: cluster.Cluster(store, peers, rng),
+        lambda view: cluster.Cluster(view, peers, rng),
         store,
         tokens,
         admin=frozenset({"MemberAdd", "MemberRemove", "MemberUpdate", "MemberPromote"}),
@@ -65,7 +74,7 @@ def register(
     )
     rpc_pb2_grpc.add_ClusterServicer_to_server(servicer, rpc.server)
     servicer = Guarded(
-        lambda store: maintenance.Maintenance(store, transfers),
+        lambda view: maintenance.Maintenance(view, transfers),
         store,
         tokens,
         admin=maintenance.ADMIN,
@@ -73,18 +82,18 @@ def register(
     )
     rpc_pb2_grpc.add_MaintenanceServicer_to_server(servicer, rpc.server)
     servicer = Guarded(
-        lambda store: auth.Auth(store, tokens),
+        lambda view: auth.Auth(view, tokens),
         store,
         tokens,
         admin=auth.ADMIN,
         unauthenticated=auth.UNAUTHENTICATED,
     )
     rpc_auth_pb2_grpc.add_AuthServicer_to_server(servicer, rpc.server)
-    servicer = Guarded(lambda store: lock.Lock(store, candidates.with_store(store)), store, tokens)
+    servicer = Guarded(lambda view: lock.Lock(view, candidates.with_store(view)), store, tokens)
     lock_pb2_grpc.add_LockServicer_to_server(servicer, rpc.server)
     servicer = Guarded(
-        lambda store: election.Election(store, hub, candidates.with_store(store)), store, tokens
+        lambda view: election.Election(view, hub, candidates.with_store(view)), store, tokens
     )
     election_pb2_grpc.add_ElectionServicer_to_server(servicer, rpc.server)
     for name in NAMES:
-        rpc.add(name)
+        rpc.add(name)  # for reflection and health checks

@@ -28,7 +28,7 @@ class Limit:
 
     def __init__(self, config: Json) -> None:
         self.type: Final = config["type"]
-        self._per_s = float(config["qps"])
+        self._tokens_per_s = float(config["qps"])
         self._burst = float(config["burst"])
         self._buckets_max: int = config.get("cacheSize") or BUCKETS_MAX
         self._buckets: OrderedDict[bytes, tuple[float, float]] = OrderedDict()
@@ -38,7 +38,7 @@ class Limit:
         """Count one event, and return whether it is within the limit."""
         digest = hashlib.sha256(key.encode()).digest()  # a key can be as large as its Event
         tokens, updated_s = self._buckets.pop(digest, (self._burst, now_s))
-        tokens = min(self._burst, tokens + (now_s - updated_s) * self._per_s)
+        tokens = min(self._burst, tokens + (now_s - updated_s) * self._tokens_per_s)
         is_allowed = tokens >= 1
         self._buckets[digest] = (tokens - 1 if is_allowed else tokens, now_s)
         if len(self._buckets) > self._buckets_max:
@@ -54,7 +54,7 @@ class Limit:
                 return user
             case "SourceAndObject":
                 return "".join(trees.text(event, path) for path in (*_SOURCE, *_OBJECT))
-        return ""
+        return ""  # "Server": all events share one bucket
 
 
 def faults(limits: Sequence[Json]) -> list[Cause]:

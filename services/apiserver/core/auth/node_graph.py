@@ -43,10 +43,10 @@ class NodeGraph:
         self._volumes: dict[str, _Volume] = {}
         self._nodes_of: dict[Object, Counter[str]] = {}
         """For each object, the number of pods per node that reference it."""
-        self._volumes_with: dict[Object, set[str]] = {}
+        self._volumes_by_secret: dict[Object, set[str]] = {}
         """For each Secret, the PVs that reference it."""
         self._owned: dict[Object, str] = {}
-        """Objects that name their node directly, mapped to that node."""
+        """The node of each object that names its node directly, such as a VolumeAttachment."""
 
     def node_of(self, namespace: str, pod: str) -> str:
         """Return a pod's node, or "" if the pod is unknown or unscheduled."""
@@ -60,9 +60,9 @@ class NodeGraph:
         if resource == VOLUMES:
             return self._mounts(node, name) or self.hosts_volume(node, name)
         key = (resource, namespace, name)
-        if self._owned.get(key) == node or self._refers(node, key):
+        if self._owned.get(key) == node or self._has_pod_referencing(node, key):
             return True
-        return any(self._mounts(node, volume) for volume in self._volumes_with.get(key, ()))
+        return any(self._mounts(node, volume) for volume in self._volumes_by_secret.get(key, ()))
 
     def hosts_volume(self, node: str, volume: str) -> bool:
         """Return whether a PV is a local directory on the node."""
@@ -89,14 +89,15 @@ class NodeGraph:
         old = self._volumes.pop(name, None)
         if old is not None:
             for key in old.secrets:
-                volumes = self._volumes_with[key]
+                volumes = self._volumes_by_secret[key]
                 volumes.discard(name)
                 if not volumes:
-                    del self._volumes_with[key]
+                    del self._volumes_by_secret[key]
         if volume is None:
             return
         claim_ref = trees.members(volume, "spec.claimRef")
         namespace = claim_ref.get("namespace") or ""
+        # A PV without a claimRef is used by no pod, so it grants access to no Secrets.
         secrets = tuple(
             (SECRETS, secret_namespace, secret)
             for secret_namespace, secret in pod_references.secrets_of_volume(volume, namespace)
@@ -108,7 +109,7 @@ class NodeGraph:
             secrets=secrets,
         )
         for key in secrets:
-            self._volumes_with.setdefault(key, set()).add(name)
+            self._volumes_by_secret.setdefault(key, set()).add(name)
 
     def set_owned(self, resource: str, name: str, node: str, namespace: str = "") -> None:
         """Record the node that an object names; "" removes the entry."""
@@ -126,7 +127,7 @@ class NodeGraph:
             if not nodes:
                 del self._nodes_of[key]
 
-    def _refers(self, node: str, key: Object) -> bool:
+    def _has_pod_referencing(self, node: str, key: Object) -> bool:
         """Return whether a pod on the node references an object."""
         nodes = self._nodes_of.get(key)
         return nodes is not None and node in nodes
@@ -134,7 +135,7 @@ class NodeGraph:
     def _mounts(self, node: str, volume: str) -> bool:
         """Return whether a pod on the node uses the PVC that is bound to the PV."""
         volume_entry = self._volumes.get(volume)
-        return volume_entry is not None and self._refers(node, volume_entry.claim)
+        return volume_entry is not None and self._has_pod_referencing(node, volume_entry.claim)
 
 
 def _object_keys(namespace: str, references: Iterable[tuple[str, str]]) -> tuple[Object, ...]:

@@ -107,7 +107,7 @@ def node(write: NodeWrite) -> str | None:
     if write.verb == "delete":
         return None
     source = trees.at(new, "spec.configSource")
-    if old is None:
+    if old is None:  # the Node is being created
         if source is not None:
             return f"{subject} is not allowed to create pods with a non-nil configSource"
         if labels := _forbidden_labels(trees.labels_of(new), {}):
@@ -136,7 +136,11 @@ def pvc_status(write: NodeWrite) -> str | None:
 
 
 def volume(write: NodeWrite) -> str | None:
-    """Allow a node only to report that it has copied or deleted a local volume's directory."""
+    """Allow a node only to report that it has copied or deleted a local volume's directory.
+
+    After a deletion, the node removes the PV's finalizer. After a copy, it removes the annotation
+    COPY_FROM, or sets COPY_ERROR. It must never set COPY_FROM, which names the PV to copy.
+    """
     new = _without_directory_state(write.new)
     old = _without_directory_state(write.old)
     new_source = trees.annotations_of(write.new).get(local_volumes.COPY_FROM)
@@ -169,7 +173,8 @@ def token(write: NodeWrite) -> str | None:
 def foreign_audience(write: NodeWrite) -> str | None:
     """Return the requested token audience, or None if a volume of the pod uses that audience.
 
-    Raises ValueError if there is more than one.
+    This is not a rule: the caller goes on to check whether the node may request the returned
+    audience. Raises ValueError if the request has more than one audience.
     """
     audiences = trees.items(write.new, "spec.audiences")
     if len(audiences) > 1:
@@ -210,7 +215,7 @@ def certificate_request(write: NodeWrite) -> str | None:
 
 
 def pod_certificate(write: NodeWrite) -> str | None:
-    """Allow a node to request certificates only in its own name; see also `pod_identity`."""
+    """Allow a node to create PodCertificateRequests only in its own name."""
     if write.verb != "create":
         return f"unexpected operation {write.verb.upper()}"
     if (name := trees.text(write.new, "spec.nodeName")) == write.node:
@@ -287,7 +292,7 @@ def _referenced_resource(new: Json) -> str:
                     sources = trees.items(pod_volume, "projected.sources")
                     for key in ("clusterTrustBundle", "podCertificate"):
                         if any(key in source for source in sources):
-                            return f"{key.lower()}s"
+                            return f"{key.lower()}s"  # the resource, such as "clustertrustbundles"
                     if any(source.keys() - {"downwardAPI"} for source in sources):
                         return "serviceaccounts (via projected volumes)"
                 case _:

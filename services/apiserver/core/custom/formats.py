@@ -152,9 +152,10 @@ def _is_date(text: str) -> bool:
 
 def _is_datetime(text: str) -> bool:
     day, separator, rest = text.lower().partition("t")
-    time = re.fullmatch(_TIME, rest.partition("t")[0])
+    time = re.fullmatch(_TIME, rest.partition("t")[0])  # anything from a second "t" is ignored
     if not separator or not _is_date(day) or time is None:
         return False
+    # Each part has two digits, so comparing the strings compares the numbers.
     return time["hour"] <= "23" and time["minute"] <= "59" and time["second"] <= "59"
 
 
@@ -190,7 +191,8 @@ def _is_isbn13(text: str) -> bool:
     if not re.fullmatch("[0-9]{13}", digits):
         return False
     # The digits have the weights 1 and 3 in turn.
-    return sum(int(digit) * (1 + index % 2 * 2) for index, digit in enumerate(digits)) % 10 == 0
+    weighted = (int(digit) * (3 if index % 2 else 1) for index, digit in enumerate(digits))
+    return sum(weighted) % 10 == 0
 
 
 def _name_check(pattern: str, bytes_max: int) -> Callable[[str], bool]:
@@ -200,6 +202,7 @@ def _name_check(pattern: str, bytes_max: int) -> Callable[[str], bool]:
 
 _CHECKS: Final[dict[str, Callable[[str], bool]]] = {
     "bsonobjectid": _pattern_check("[0-9a-fA-F]{24}"),
+    # Base64, not empty.
     "byte": _pattern_check(
         "(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=|[A-Za-z0-9+/]{4})"
     ),
@@ -224,7 +227,7 @@ _CHECKS: Final[dict[str, Callable[[str], bool]]] = {
     "ssn": _pattern_check("[0-9]{3}[- ][0-9]{2}[- ][0-9]{4}"),
     "uri": _is_uri,
     "uuid": _uuid_check(),
-    "uuid3": _uuid_check("3"),
-    "uuid4": _uuid_check("4", "[89ab]"),
-    "uuid5": _uuid_check("5", "[89ab]"),
+    "uuid3": _uuid_check(version="3"),
+    "uuid4": _uuid_check(version="4", variant="[89ab]"),
+    "uuid5": _uuid_check(version="5", variant="[89ab]"),
 }

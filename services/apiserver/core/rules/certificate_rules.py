@@ -18,7 +18,7 @@ from .checks import Causes
 REQUEST: Final = "CERTIFICATE REQUEST"
 CERTIFICATE: Final = "CERTIFICATE"
 SIGNER_BYTES_MAX: Final = 571
-"""The length of `<domain>/<namespace>.<name>`."""
+"""The longest signer name: room for `<domain>/<namespace>.<name>`, 253 + 1 + 63 + 1 + 253."""
 USER_ANNOTATIONS_BYTES_MAX: Final = 256 * 1024
 
 
@@ -29,7 +29,8 @@ def request_fault(pem: bytes) -> str:
     block = next(pem_blocks.blocks(pem.decode("latin-1")), None)
     if block is None or block.type != REQUEST:
         return f"PEM block type must be {REQUEST}"
-    try:  # the whole text, as the signer and admission read it
+    # Parse the whole text and not only `block`, because the signer and admission do so too.
+    try:
         is_signed = x509.load_pem_x509_csr(pem).is_signature_valid
     except (ValueError, x509.InvalidVersion):
         return "x509: malformed certificate request"
@@ -81,7 +82,8 @@ def signer_name(field: str, name: str) -> Causes:
 
 def lifetime_s_max(signer: str) -> int:
     """Return the longest lifetime of a pod certificate; less for a signer of kubernetes.io."""
-    is_built_in = f".{signer.partition('/')[0]}".endswith(".kubernetes.io")
+    domain = signer.partition("/")[0]
+    is_built_in = domain == "kubernetes.io" or domain.endswith(".kubernetes.io")
     days = 1 if is_built_in else 91
     return days * 24 * 3600
 

@@ -1,5 +1,9 @@
 """Topology hints of endpoints, from `spec.trafficDistribution` or the topology mode annotation.
 
+A hint names the zone or node whose clients should use an endpoint. With `trafficDistribution`, that
+is the endpoint's own. With the annotation set to `Auto`, the endpoints are divided among the zones
+by their `shares`: each zone's fraction of the cluster's CPUs.
+
 Source: Kubernetes staging/src/k8s.io/endpointslice (trafficdist, topologycache).
 """
 
@@ -33,7 +37,7 @@ def is_automatic(service: Service) -> bool:
 
 
 def capacity(node: Node | None) -> tuple[str, int] | None:
-    """Return a node's zone and CPU millicores; None if the node sends no traffic."""
+    """Return a node's zone and CPU millicores; None for an unready or control plane node."""
     if node is None or not CONTROL_PLANE_LABELS.isdisjoint(node.metadata.labels):
         return None
     if not is_ready(node):
@@ -91,7 +95,10 @@ def report(
     new: Iterable[Endpoint],
     shares: Mapping[str, float],
 ) -> Iterator[RecordEvent]:
-    """Record that the annotation has led to hints, why it has not, or that it was removed."""
+    """Yield an Event if automatic hints were just enabled or disabled, or cannot be given.
+
+    `old` and `new` are the Service's endpoints of one IP family, before and after this sync.
+    """
     where = f", addressType: {family}"
     if not is_automatic(service):
         if any(endpoint.hints for endpoint in old):
@@ -106,30 +113,35 @@ def report(
         yield RecordEvent(service, "Normal", "TopologyAwareHintsEnabled", text)
 
 
-def _obstacle(zones: Collection[str], shares: Mapping[str, float]) -> str:
-    """Return why ready endpoints in these zones get no hints; empty if they do."""
-    counts = f"({len(zones)} endpoints, {len(shares)} zones)"
+def _obstacle(endpoint_zones: Collection[str], shares: Mapping[str, float]) -> str:
+    """Return why automatic hints cannot be given, or "" if they can.
+
+    `endpoint_zones` has one entry for each ready endpoint: its zone, or "" if it has none.
+    """
+    counts = f"({len(endpoint_zones)} endpoints, {len(shares)} zones)"
     if len(shares) < 2:
         return (
             "Insufficient Node information: "
             "allocatable CPU or zone not specified on one or more nodes"
         )
-    if len(zones) < len(shares):
+    if len(endpoint_zones) < len(shares):
         return f"Insufficient number of endpoints {counts}"
-    if sum(_minimums(len(zones), shares).values()) > len(zones):
+    if sum(_minimums(len(endpoint_zones), shares).values()) > len(endpoint_zones):
         return (
             "Unable to allocate minimum required endpoints to each zone "
             f"without exceeding overload threshold {counts}"
         )
-    return "" if all(zones) else "One or more endpoints do not have a zone specified"
+    return "" if all(endpoint_zones) else "One or more endpoints do not have a zone specified"
 
 
-def _minimums(endpoints: int, shares: Mapping[str, float]) -> dict[str, int]:
+def _minimums(endpoint_count: int, shares: Mapping[str, float]) -> dict[str, int]:
     """Return the fewest endpoints that each zone needs to avoid an overload.
 
     Kubernetes: `getAllocations`.
     """
-    return {zone: math.ceil(share * endpoints / OVERLOAD_MAX) for zone, share in shares.items()}
+    return {
+        zone: math.ceil(share * endpoint_count / OVERLOAD_MAX) for zone, share in shares.items()
+    }
 
 
 def _balance_zones(
@@ -145,6 +157,7 @@ def _balance_zones(
         members.setdefault(zone, []).append(uid)
 
     def surplus(zone: str) -> float:
+        """Return how many endpoints a zone has beyond its share; negative if it has fewer."""
         return len(members[zone]) - shares.get(zone, 0.0) * len(endpoint_zones)
 
     while underserved := [zone for zone in shares if len(members[zone]) < minimums[zone]]:

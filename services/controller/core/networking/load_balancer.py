@@ -1,8 +1,9 @@
-"""The load balancer reconciler: gives each Service of type LoadBalancer an address from a range.
+"""The load balancer reconciler: gives each Service of type LoadBalancer an address from a pool.
 
-An IPAddress object reserves the address before the Service's status shows it. The API server
-allocates ClusterIPs by the same objects, so the range may lie within the Service network. The
-object also marks the address as ours: any other address in a status is another controller's.
+An address is first *reserved*, by creating an IPAddress object of that name, and then *published*
+in the Service's status. The API server reserves ClusterIPs in the same way, so the pool may lie
+within the Service network. The IPAddress also marks the address as ours. Any other address in a
+status is *foreign*: another controller has put it there.
 """
 
 import zlib
@@ -49,7 +50,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     Kubernetes: `syncLoadBalancerIfNeeded`.
     """
     service = observed.service
-    address = ""
+    address = ""  # stays empty if the Service should have no address from us
     if service is not None:
         reserved = {reservation.metadata.name for reservation in observed.reserved}
         published = [ingress.ip for ingress in service.status.load_balancer.ingress]
@@ -79,7 +80,8 @@ def _may_have_our_finalizer(observed: Observed, service: Service) -> bool:
         return False
     if service.metadata.deletion_timestamp is not None and is_managed(service):
         return True
-    # Without IPAddress objects, nothing else shows that it was ours before its type changed.
+    # The Service may have been ours until its type changed. In a release without IPAddress objects,
+    # no reservation is left to show that, so assume it.
     return not observed.has_reservations and service.spec.type != "LoadBalancer"
 
 
@@ -89,7 +91,7 @@ def is_managed(service: Service) -> bool:
 
 
 def owner_of(address: IPAddress) -> tuple[str, ...]:
-    """Return namespace/name of the Service for which we reserved an address, if we did."""
+    """Return `("namespace/name",)` of the Service for which we reserved an address, or `()`."""
     parent = address.spec.parent_ref
     if parent is None or address.metadata.labels.get(well_known.IP_MANAGED_BY) != MANAGER:
         return ()

@@ -1,7 +1,9 @@
 """Mirrors the hand-written Endpoints of a Service without a selector to EndpointSlices.
 
-The proxy reads only EndpointSlices. One slice holds one `Group`: the addresses of one IP family
-that share their ports. Source: Kubernetes pkg/controller/endpointslicemirroring.
+This is needed because kube-proxy reads only EndpointSlices. One slice holds the addresses of one
+`Group`, which is a pair of an IP family, such as "IPv4", and a tuple of ports.
+
+Source: Kubernetes pkg/controller/endpointslicemirroring.
 """
 
 import ipaddress
@@ -101,7 +103,8 @@ def _desired_endpoints(source: Endpoints) -> tuple[dict[Group, list[Endpoint]], 
         for ip, endpoint in [*by_ip.items()][:ADDRESSES_MAX]:
             family = f"IPv{ipaddress.ip_address(ip).version}"
             groups.setdefault((family, ports), []).append(endpoint)
-    return groups, sum(max(len(by_ip) - ADDRESSES_MAX, 0) for by_ip in addresses.values())
+    skipped = sum(max(len(by_ip) - ADDRESSES_MAX, 0) for by_ip in addresses.values())
+    return groups, skipped
 
 
 def _endpoint(address: EndpointAddress, *, is_ready: bool) -> Endpoint:
@@ -121,7 +124,7 @@ def _sync_slice(
     meta = source.metadata
     labels = {**meta.labels, well_known.SERVICE_NAME: meta.name, MANAGED_BY: MANAGER}
     annotations = {key: text for key, text in meta.annotations.items() if key not in _NOT_COPIED}
-    trees = [tree_of(endpoint) for endpoint in endpoints]
+    endpoints_json = [tree_of(endpoint) for endpoint in endpoints]
     if mirror is None:
         family, ports = group
         metadata: Json = {
@@ -132,10 +135,11 @@ def _sync_slice(
             "ownerReferences": [controller_reference(source)],
         }
         ports_of_slice = [port_tree(port) for port in ports]
-        tree = {"addressType": family, "endpoints": trees, "ports": ports_of_slice}
+        tree = {"addressType": family, "endpoints": endpoints_json, "ports": ports_of_slice}
         yield Create(EndpointSlice, {"metadata": metadata, **tree})
         return
-    patch: Json = {} if endpoints == mirror.endpoints else {"endpoints": trees}
+    patch: Json = {} if endpoints == mirror.endpoints else {"endpoints": endpoints_json}
+    # `labels_patch` returns the merge patch between any two maps of strings.
     changed = {
         "labels": labels_patch(mirror.metadata.labels, labels),
         "annotations": labels_patch(mirror.metadata.annotations, annotations),

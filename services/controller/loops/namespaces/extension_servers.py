@@ -28,13 +28,15 @@ async def list_extension_objects(client: ObjectsClient, namespace: str) -> Exten
     objects: dict[Resource, list[Json]] = {}
     undiscovered = []
     visited: set[tuple[str, str]] = set()
+    # An APIService without a `service` is served by the main API server itself.
     remote = (entry for entry in await client.list_raw(API_SERVICES) if "service" in entry["spec"])
     for api_service in sorted(remote, key=_preference):
         spec = api_service["spec"]
         group_version = f"{spec['group']}/{spec['version']}"
         try:
             if not _is_available(api_service):
-                raise errors.Unavailable(group_version)
+                raise errors.Unavailable(group_version)  # caught below
+            # `ask` sends a GET to the aggregated API server, and returns its JSON.
             resource_list = await client.ask(f"/apis/{group_version}")
             for entry in resource_list.get("resources") or ():
                 verbs = entry.get("verbs") or ()
@@ -58,6 +60,7 @@ async def list_extension_objects(client: ObjectsClient, namespace: str) -> Exten
 
 
 def _preference(api_service: Json) -> tuple[Any, ...]:
+    """Return a sort key that puts the most preferred version of each group first."""
     spec = api_service["spec"]
     return spec["group"], -spec.get("versionPriority", 0), api_versions.rank(spec["version"])
 

@@ -1,8 +1,9 @@
 """Restart policy and CrashLoopBackOff: when an exited or failed container may start again.
 
-A *run* is one execution of a container. `Backoff` delays the restart after a run has exited, and
-`Failure` delays the retry of a start that failed, as for a missing image. A `Reset` restarts all
-containers of a pod. Pure.
+A *run* is one execution of a container. `Backoff` delays the restart after a run has exited.
+`Failure` delays the retry of a start that failed, for example because the image is missing. A
+`Reset` is a restart of all containers of a pod, caused by the rule action RestartAllContainers.
+This module does no I/O.
 
 Source: kubelet, pkg/kubelet/kuberuntime (doBackOff), client-go's flowcontrol.Backoff, and
 pkg/api/v1/pod/util.go (ContainerShouldRestart).
@@ -20,7 +21,7 @@ from .observed import ContainerRun, Observed, Phase
 BACKOFF_INITIAL_S = 10
 BACKOFF_MAX_S = 300
 RESET_AFTER_S = 600
-"""After running this long, a container restarts immediately and its backoff is reset.
+"""After running this long, a container restarts immediately and its backoff starts over.
 
 Source: kubelet's HasExpiredFunc.
 """
@@ -43,9 +44,12 @@ class Backoff:
     max_s: int = BACKOFF_MAX_S
 
     def after(self, run: ContainerRun, image: str = "") -> "Backoff":
-        """Return the backoff that applies after `run` is restarted with `image`."""
-        is_first = self.delay_s == 0 or _ran_for_long(run) or run.is_outdated(image)
-        delay_s = BACKOFF_INITIAL_S if is_first else self.delay_s * 2
+        """Return the backoff that applies after `run` is restarted with `image`.
+
+        The delay doubles. It starts over if the run lasted long, or if it used another image.
+        """
+        starts_over = self.delay_s == 0 or _ran_for_long(run) or run.is_outdated(image)
+        delay_s = BACKOFF_INITIAL_S if starts_over else self.delay_s * 2
         return Backoff(min(delay_s, self.max_s), self.max_s)
 
     def until(self, run: ContainerRun) -> datetime:
@@ -90,7 +94,7 @@ def should_restart(container: Container, policy: str, exit_code: int) -> bool:
     Kubernetes: `ContainerShouldRestart`.
     """
     if _matching_rule(container, exit_code) is not None:
-        return True
+        return True  # both actions, Restart and RestartAllContainers, restart this container
     policy = container.restart_policy or policy
     return policy == "Always" or (policy == "OnFailure" and exit_code != 0)
 
@@ -101,10 +105,13 @@ class Reset:
 
     at: datetime
     late: frozenset[str] = frozenset()
-    """Containers that were starting at the time, so their newest run must be restarted too."""
+    """The containers that were still starting when the reset was triggered.
+
+    Their newest run began after `at`, but it must be restarted like an earlier one.
+    """
 
     def is_earlier(self, run: ContainerRun) -> bool:
-        """Return whether a container's newest run predates this restart."""
+        """Return whether a container's newest run counts as older than this reset."""
         return run.name in self.late or run.started_before(self.at)
 
 
@@ -122,9 +129,10 @@ def reset_of(pod: Pod, observed: Observed) -> Reset | None:
                     exits.append((run.finished_at, run.name, run.attempt))
     if not exits:
         return None
-    exited_at, trigger, attempt = max(exits)
-    newest = observed.newest(trigger)
-    if newest is not None and newest.attempt != attempt:  # the trigger has been restarted already
+    exited_at, trigger_name, attempt = max(exits)  # the latest exit
+    newest = observed.newest(trigger_name)
+    if newest is not None and newest.attempt != attempt:
+        # The container that triggered the reset has restarted already, so no run counts as late.
         return Reset(exited_at)
     names = [container.name for container in pod.spec.containers]
     return Reset(

@@ -1,4 +1,4 @@
-"""Parses the kernel's traffic counters of network interfaces. Pure."""
+"""Parses the kernel's traffic counters of network interfaces."""
 
 from datetime import datetime
 from typing import Final, NamedTuple
@@ -6,7 +6,10 @@ from typing import Final, NamedTuple
 from ..node.stats import InterfaceStats, NetworkStats
 
 IGNORED: Final = ("lo", "veth", "docker", "pyb")
-"""Prefixes of loopback and pod-side interfaces. Source: cAdvisor, plus `pyb`."""
+"""The name prefixes of loopback, and of the virtual interfaces that connect containers.
+
+Source: cAdvisor. `pyb` is the prefix of the interfaces that Pybernetes creates.
+"""
 
 DEFAULT_INTERFACE: Final = "eth0"
 

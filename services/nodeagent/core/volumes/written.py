@@ -1,7 +1,8 @@
-"""The files of the volumes that the agent writes: configMap, secret, downwardAPI, projected.
+"""Computes the files of configMap, secret, downwardAPI and projected volumes.
 
-Pure. `references` holds what was fetched for the pod beforehand: ConfigMaps, Secrets, tokens and
-certificates. `ips` are the host's IP and the pod's, for the downward API.
+The node agent writes these volumes itself, and a `Written` is the name and the files of one. This
+module does no I/O. `references` holds what was fetched for the pod beforehand: ConfigMaps, Secrets,
+tokens and certificates. `ips` are the host's IP and the pod's, for the downward API.
 
 Source: Kubernetes pkg/volume/configmap, secret, downwardapi, projected.
 """
@@ -107,13 +108,14 @@ def _token_key(source: ServiceAccountTokenProjection) -> TokenKey:
 
 def _projected_files(
     pod: Pod,
-    id: SourceId,
+    source_id: SourceId,
     source: VolumeProjection,
     references: References,
     mode: int,
     ips: tuple[str, str],
 ) -> Iterator[File]:
-    user = fs_user(pod)
+    """Yield the files of one source. `source_id` is its volume's name and its index there."""
+    user = fs_user(pod)  # the runAsUser that all containers share, or None
     # Credentials can be private only if the pod names the user or group that must read them.
     private_mode = mode if user is None and fs_group(pod) is None else PRIVATE_MODE
     if (config := source.config_map) is not None:
@@ -133,7 +135,7 @@ def _projected_files(
         yield File(relative_path(bundle.path), content, private_mode, user)
     elif (certificate := source.pod_certificate) is not None:
         absent = f"no certificate for the pod: this cluster has no signer {certificate.signer_name}"
-        issued = references.certificates.get(id, absent)
+        issued = references.certificates.get(source_id, absent)
         if isinstance(issued, str):  # the reason why there is no certificate
             raise ConfigError(issued)
         for path, content in (
@@ -192,7 +194,7 @@ def _downward_api_files(
         if (field_ref := item.field_ref) is not None:
             text = field_value(pod, field_ref.field_path, *ips)
         elif (ref := item.resource_field_ref) is not None:
-            text = resource_value(pod, None, ref, references.allocatable)
+            text = resource_value(pod, container=None, ref=ref, allocatable=references.allocatable)
         else:
             continue
         yield File(relative_path(item.path), text.encode(), _or_default(item.mode, mode))

@@ -1,8 +1,14 @@
 """The images of the built-in "process" runtime: finds, pulls, locks and removes them.
 
 They are unpacked in `pybernetes.engine`'s image store, which other nodes and commands use at the
-same time. So a container's layers are *locked* against removal, and *checked* for damaged files. A
-container may also run without its image, on the host's files (`--images`).
+same time. So a container's layers are *locked* against removal, and *checked* for damaged files.
+
+A container may also run without its image, on the host's files. The flag `--images` sets the mode:
+`always`, `never` or `auto`. With `auto`, the image is used if it is present, if the container has
+no command, or if the host lacks that command.
+
+`Pulls.ensure` applies a container's imagePullPolicy and emits the events. It calls back into
+`LocalImages`, through `_ImagesOf`, to find or pull the image.
 """
 
 import asyncio
@@ -45,7 +51,10 @@ if TYPE_CHECKING:
     from pybernetes.engine.images.pull import Puller
 
 QUICK_ENTRIES_MAX = 1000
-"""An image with more files is checked after its container's start, which it would delay."""
+"""The most files that an image may have to be checked before its container starts.
+
+A larger image is checked afterwards, so that the check does not delay the start.
+"""
 CHECK_DELAY_S = 1.0
 """How long after its container's start a large image is checked."""
 CHECK_INTERVAL_S = 60.0
@@ -64,7 +73,7 @@ class ImageRoot:
     """The layer directories, topmost first."""
 
     def apply(self, spec: Spec, config: ContainerConfig) -> Spec:
-        """Return a spec that runs on this image. Raises StartError."""
+        """Return a container's spec with this image's layers and defaults. Raises StartError."""
         image_config = self.image.configuration
         argv = arguments(image_config, config.command, config.args)
         if not argv:
@@ -87,6 +96,7 @@ class LocalImages:
     """Finds images, pulls those that are missing, and removes them."""
 
     def __init__(self, config: Config, owners: OwnerKeeping) -> None:
+        """`owners` says how this host stores the user and group of the files in an image."""
         self._mode = config.images
         self._insecure = config.insecure_registries
         self._mirrors = mirrors(config.registry_mirrors)
@@ -105,18 +115,20 @@ class LocalImages:
         """Open the store."""
         if self._mode != NEVER:
             await in_thread(self.store.open)
-            if self.store.layers.is_shared:  # it holds private images
+            if self.store.layers.is_shared:
+                # Hide the directory from pods, because it may hold private images.
                 await in_thread(private_dirs.register, self.store.layers.path)
 
     def settle(self) -> None:
-        """Flush new images and remove what is left over, in the background."""
+        """Flush new images to disk, and remove unused images and layers, in the background."""
         if self._mode != NEVER:
-            self._run_in_background(self._settle)
+            self._run_in_background(self._flush_and_tidy)
 
     def is_needed(self, config: ContainerConfig, *, has_program: bool = False) -> bool:
         """Return whether a container runs on its image, not the host's files. Raises StartError.
 
-        `has_program` assumes that its command exists without the image, instead of looking for it.
+        With `has_program`, the container's command is assumed to exist outside the image. Otherwise
+        the host and the container's volumes are searched for the command.
         """
         if self._mode == NEVER:
             return False
@@ -127,7 +139,10 @@ class LocalImages:
         )
 
     async def pull_early(self, config: ContainerConfig, emit: EmitEvent) -> None:
-        """Pull an image, unless the container's volumes may yet provide its command."""
+        """Pull an image ahead of the container's start, if it is certain to be needed.
+
+        A command that the host lacks is no reason to pull yet, because a volume may provide it.
+        """
         if self.is_needed(config, has_program=True):
             await self._pulls.ensure(_ImagesOf(self, config), config, emit)
 
@@ -169,10 +184,13 @@ class LocalImages:
                     break  # otherwise the image was just removed, and is pulled again
             except DamagedImage as error:
                 emit("ImageDamaged", f'Container image "{config.image}": {error.strerror}')
-        self.store.use(image)
+        self.store.use(image)  # updates the time of last use
         name = reference_of(config.image)
-        if name.digest:  # this name keeps the image from now on, as a tag does
+        if name.digest:
+            # Images without a name get removed, so store `repository@digest` as a name.
             await in_thread(self.store.tag, image, [str(name)])
+        # A file's owner is either real (chown) or *recorded* in an extended attribute. The image is
+        # usable if this node works with records, or if the layers have real owners.
         if self.store.owners.are_recorded or not is_recorded(self.store.layer(image.layers[0])):
             return image
         # The image was unpacked for containers emulated with ptrace, which keep the files' owners
@@ -190,9 +208,9 @@ class LocalImages:
 
         Raises DamagedImage.
         """
-        entry_counts = [self.store.layers.entries(layer) for layer in image.layers]
-        is_size_unknown = None in entry_counts
-        should_check_now = is_size_unknown or sum(filter(None, entry_counts)) <= QUICK_ENTRIES_MAX
+        file_counts = [self.store.layers.entries(layer) for layer in image.layers]
+        is_size_unknown = None in file_counts
+        should_check_now = is_size_unknown or sum(filter(None, file_counts)) <= QUICK_ENTRIES_MAX
         if not should_check_now:
             self._schedule_check(image)
         return self.store.lock_layers(image, locks, check=should_check_now)
@@ -200,6 +218,7 @@ class LocalImages:
     def _schedule_check(self, image: StoredImage) -> None:
         """Check a large image for damage soon, unless that was requested recently."""
         now_s = time.monotonic()
+        # This runs in worker threads, so the dictionary is copied and never changed in place.
         recent = {
             id: requested_s
             for id, requested_s in [*self._checked_s.items()]
@@ -212,6 +231,7 @@ class LocalImages:
             timer.start()
 
     def _check(self, image: StoredImage) -> None:
+        """Check an image's files. Raises DamagedImage, which `_run_in_background` logs."""
         with ExitStack() as locks:
             self.store.lock_layers(image, locks, check=True)
 
@@ -219,6 +239,8 @@ class LocalImages:
         """Return a container's image if it is present and the pod's credentials allow its use."""
         name = reference_of(config.image)
         stored = self.store.find(str(name))
+        # `stored.keys` are hashes of the credentials that have pulled the image. They are compared
+        # with the pod's logins for the image's registry.
         is_allowed = stored is not None and may_use(stored.keys, matching(name, config.logins))
         return stored if is_allowed else None
 
@@ -254,17 +276,23 @@ class LocalImages:
         )
 
     def release(self) -> None:
-        """Free the nameless images, after a container or an image volume has let go of one."""
+        """Remove the images that have neither a name nor a container, in the background.
+
+        Call this after a container or an image volume has stopped using an image.
+        """
         if self._mode != NEVER:
             self._run_in_background(self.store.remove_nameless)
 
-    def _settle(self) -> None:
+    def _flush_and_tidy(self) -> None:
         self.store.flush()
-        self.store.tidy()
-        self.store.layers.migrate()
+        self.store.tidy()  # removes nameless images and unused layers
+        self.store.layers.migrate()  # upgrades the layers that older releases unpacked
 
     def _run_in_background(self, chore: Callable[[], None]) -> None:
-        """Do slow work that may be interrupted at any time. A burst of requests runs it once."""
+        """Run a slow job in a daemon thread, unless the same job is already waiting to run.
+
+        Jobs run one at a time, and must tolerate that the process exits in the middle.
+        """
 
         def run() -> None:
             with self._chores_lock:
@@ -279,6 +307,7 @@ class LocalImages:
             Thread(target=run, name="images", daemon=True).start()
 
     async def images(self) -> list[Image]:
+        """List the images. One loaded from an archive is pinned: it cannot be pulled again."""
         if self._mode == NEVER:
             return []
         entries = await in_thread(lambda: list(self.store.images()))
@@ -304,11 +333,12 @@ class LocalImages:
 
 @dataclass(frozen=True, slots=True)
 class _ImagesOf:
-    """A view of the images that one container may use."""
+    """The image store as `Pulls` sees it, limited to what one container may use."""
 
     images: LocalImages
     config: ContainerConfig
     checks_access: bool = True
+    """Tells `Pulls` that `find_image` hides images for which the pod lacks credentials."""
 
     async def find_image(self, name: str) -> Image | None:
         stored = self.images.find_usable(self.config)

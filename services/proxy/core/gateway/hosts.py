@@ -10,6 +10,7 @@ from pybernetes.primitives.memo import memoized
 T = TypeVar("T")
 
 _AUTHORITY: Final = re.compile(rb"([\w.-]{0,254}|\[[0-9A-Fa-f:.]{2,45}\])(?::(\d{0,5}))?")
+"""Matches a Host header, such as `example.com:8080` or `[::1]`; captures the host and port."""
 
 
 @memoized
@@ -38,6 +39,7 @@ class HostTable(Generic[T]):
         if not self._has_wildcards:
             return self._any if values is None else values + self._any
         values = [*values] if values else []
+        # For `a.b.com`, try `*.b.com` and then `*.com`.
         dot = host.find(".", 1)
         while dot > 0:
             values += self._values.get("*" + host[dot:], ())

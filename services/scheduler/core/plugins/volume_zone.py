@@ -23,10 +23,15 @@ SEPARATOR = "__"
 
 
 class VolumeZone:
-    """Rejects nodes outside the zones and regions of the pod's volumes."""
+    """Rejects nodes outside the zones and regions of the pod's volumes.
+
+    The scheduler caches the result of `filter` by `pod_key` and `node_key`. A rejection is *final*
+    if evicting other pods cannot help.
+    """
 
     name = "VolumeZone"
     wakes_on = frozenset({Change.CLAIM, Change.VOLUME, Change.NODE_ADDED, Change.NODE_LABELS})
+    """The changes after which a pod that this plugin rejected is tried again."""
 
     def __init__(self, volumes: Volumes) -> None:
         self._volumes = volumes
@@ -53,6 +58,7 @@ class VolumeZone:
                 allowed = value.split(SEPARATOR)
                 if "" in allowed:
                     continue  # a malformed label is ignored
+                # If the node lacks a beta label, its label with the current name counts instead.
                 location = node.labels.get(key, node.labels.get(LABELS[key]))
                 if location not in allowed:
                     reason = "node(s) had no available volume zone"

@@ -59,6 +59,10 @@ _RESTRICTED: Final[Mapping[str, Mapping[int, Check]]] = {
         25: restricted.unless(parts.is_windows, restricted.seccomp_profile),
     },
 }
+"""The further checks of the restricted level, in the same form.
+
+`unless(is_exempt, check)` skips the check for the pods that are exempt.
+"""
 _REPLACED: Final = {
     "capabilities_restricted": "capabilities_baseline",
     "procMount_restricted": "procMount",
@@ -78,7 +82,8 @@ def findings(level: Level, metadata: Json, spec: Json) -> list[Finding]:
 
 @memoized
 def _checks(level: Level) -> tuple[Check, ...]:
-    version = level.newest
+    """Return the checks of the baseline or the restricted level, in the level's version."""
+    version = level.newest  # the cluster's own minor version, such as 35 for v1.35
     if level.version != LATEST:
         version = min(int(level.version.removeprefix("v1.")), version)
     baseline_checks = _as_of(_BASELINE, version)
@@ -86,15 +91,16 @@ def _checks(level: Level) -> tuple[Check, ...]:
     if level.name == BASELINE:
         return tuple(baseline_checks.values())
     for name in restricted_checks:
-        baseline_checks.pop(_REPLACED.get(name, ""), None)
+        if name in _REPLACED:
+            baseline_checks.pop(_REPLACED[name], None)
     return (*baseline_checks.values(), *restricted_checks.values())
 
 
 def _as_of(checks: Mapping[str, Mapping[int, Check]], version: int) -> dict[str, Check]:
     """Return the implementation that each check has in a minor version, if it exists by then."""
-    checks_by_id = {}
+    checks_by_name = {}
     for name, versions in checks.items():
         applicable = [since for since in versions if since <= version]
         if applicable:
-            checks_by_id[name] = versions[max(applicable)]
-    return checks_by_id
+            checks_by_name[name] = versions[max(applicable)]
+    return checks_by_name
