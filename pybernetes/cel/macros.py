@@ -16,7 +16,9 @@ _QUANTIFIERS: Final = {
 }
 _TRANSFORMS: Final = ("transformList", "transformMap", "transformMapEntry")
 _ACCUMULATOR: Final = "__result__"
-_SORTED: Final = "@__sortBy_input__"
+"""The name that cel-go reserves for a loop's result, so that no loop variable may have it."""
+_SORT_INPUT: Final = "@__sortBy_input__"
+"""A hidden variable for the list that `sortBy` sorts, so that the list is evaluated once."""
 
 
 def expand(
@@ -30,6 +32,7 @@ def expand(
         if function != "has" or len(arguments) != 1:
             return None
         tested = arguments[0]
+        # A `Select` is `a.b`. With `test` it is `has(a.b)`, which cannot be nested.
         if not isinstance(tested, Select) or tested.test:
             issues.report(tested.at, "invalid argument to has() macro")
             return tested
@@ -61,20 +64,24 @@ def _expand_sort_by(offset: int, target: Node, names: tuple[str, ...], key: Node
     keys = Loop(
         at=offset,
         macro="map",
-        range=Name(at=offset, name=_SORTED),
+        range=Name(at=offset, name=_SORT_INPUT),
         names=names,
         test=None,
         step=key,
     )
-    arguments = [Name(at=offset, name=_SORTED), keys]
+    arguments = [Name(at=offset, name=_SORT_INPUT), keys]
     body = Call(at=offset, function="@sortByAssociatedKeys", arguments=arguments, member=True)
-    return Bind(at=offset, name=_SORTED, value=target, body=body)
+    return Bind(at=offset, name=_SORT_INPUT, value=target, body=body)
 
 
 def _expand_loop(
     offset: int, function: str, target: Node, operands: list[Node], issues: Issues
 ) -> Node | None:
-    """Expand a comprehension: its variables come first, then an optional filter, then a step."""
+    """Expand a comprehension; return None if the call is not one.
+
+    The operands are the variables, an optional filter (`test`) and a transform (`step`), as in
+    `items.map(x, x > 0, x * 2)`. `filter`, `all` and the other quantifiers have no transform.
+    """
     match function, operands:
         case "all" | "exists" | "exists_one" | "existsOne", [*names, body] if 0 < len(names) < 3:
             macro = _QUANTIFIERS[function]

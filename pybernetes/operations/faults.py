@@ -22,9 +22,7 @@ from . import activity
 SUPERVISOR = "supervisor"
 PYBERNETES = (sys.executable, "-m", "pybernetes")
 DISK_BYTES_MAX = 8 * 2**30
-"""The largest file system that may be filled; a larger one is unlikely to be dedicated to the
-cluster.
-"""
+"""The largest file system that may be filled. A larger one probably has other users."""
 RESTART_TIMEOUT_S = 10.0
 POLL_S = 0.01
 FILL_STEP_BYTES = 64 * 2**20
@@ -69,7 +67,7 @@ def freeze(spec: ClusterSpec, name: str) -> int:
 def pause(spec: ClusterSpec, name: str) -> int:
     """Freeze a process until `resume`, however long that takes; return its pid."""
     pid = freeze(spec, name)
-    run_dir.pause_marker(spec.run, name).touch()
+    run_dir.pause_marker(spec.run, name).touch()  # tells the supervisor not to restart it
     return pid
 
 
@@ -108,7 +106,7 @@ def run(
         finally:
             process.kill()  # if this thread was interrupted
     if process.returncode != 0:
-        errors = activity.REPORT.sub("", errors)
+        errors = activity.REPORT.sub("", errors)  # removes the progress lines
         ending = f"`pybernetes {arguments[0]}` failed: {forks.describe_exit(process.returncode)}"
         is_explained = process.returncode > 0 and errors.strip()
         raise ClusterError(errors.strip() if is_explained else f"{errors}{ending}")
@@ -127,6 +125,7 @@ def _send_signal(spec: ClusterSpec, name: str, number: int) -> int:
 
 
 def _pid(spec: ClusterSpec, name: str) -> int | None:
+    """Return a process's PID, or None. The supervisor is whoever locks the run directory."""
     return run_dir.locked_by(spec.run) if name == SUPERVISOR else run_dir.pid_of(spec.run, name)
 
 
@@ -150,7 +149,7 @@ class DiskFiller:
         self._file = tempfile.TemporaryFile(dir=directory)  # noqa: SIM115
 
     def fill(self) -> None:
-        """Allocate all free space."""
+        """Allocate all free space, halving the step until not even one block fits."""
         descriptor = self._file.fileno()
         stat = os.fstatvfs(descriptor)
         step = min(stat.f_bfree * stat.f_frsize, FILL_STEP_BYTES)

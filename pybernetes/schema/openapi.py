@@ -35,7 +35,7 @@ STREAMED_TYPES: Final = (
 ANY_TYPE: Final = "*/*"
 RESPONSES: Final = {200: "OK", 201: "Created", 202: "Accepted"}
 _NO_OTHERS: Final[Mapping[str, str]] = MappingProxyType({})
-_ALWAYS: Final = ("meta.v1.Status", "meta.v1.DeleteOptions", "meta.v1.WatchEvent")
+_COMMON_TYPES: Final = ("meta.v1.Status", "meta.v1.DeleteOptions", "meta.v1.WatchEvent")
 """The types that the document of every group and version includes."""
 
 
@@ -53,8 +53,8 @@ def index(hashes: Mapping[str, str], others: Mapping[str, str] = _NO_OTHERS) -> 
 def documents(scheme: Scheme) -> Mapping[str, Callable[[], Json]]:
     """Return a builder for each document, by its root path, such as `apis/apps/v1`."""
     builders: dict[str, Callable[[], Json]] = {}
-    for path in overview(scheme):
-        builders[path.path.strip("/")] = partial(_build, scheme, [path], [])
+    for path in overview(scheme):  # the discovery paths, such as /apis/ and /version/
+        builders[path.path.strip("/")] = partial(_build, scheme, [path], extra=[])
     for group, version in scheme.group_versions():
         builders[root(group, version)] = partial(document, scheme, group, version)
     return builders
@@ -64,13 +64,17 @@ def document(scheme: Scheme, group: str, version: str) -> Json:
     """Return the document of one group and version; KeyError if nothing is served there."""
     if (group, version) not in scheme.group_versions():
         raise KeyError(f"no resources in {root(group, version)}")
-    top = [path for path in overview(scheme) if path.path == f"/{root(group, version)}/"]
-    return _build(scheme, [*top, *paths(scheme, group, version)], kinds(scheme, group, version))
+    discovery_paths = [
+        path for path in overview(scheme) if path.path == f"/{root(group, version)}/"
+    ]
+    return _build(
+        scheme, [*discovery_paths, *paths(scheme, group, version)], kinds(scheme, group, version)
+    )
 
 
 def kinds(scheme: Scheme, group: str, version: str) -> list[Type]:
     """Return the types of a group and version whose schemas are published, used or not."""
-    kind_types = [scheme.types[name] for name in _ALWAYS]
+    kind_types = [scheme.types[name] for name in _COMMON_TYPES]
     for resource_type in scheme.resources():
         if (resource_type.resource.group, resource_type.resource.version) == (group, version):
             kind_types.append(resource_type.type)
@@ -87,6 +91,7 @@ def bodies(api_paths: Sequence[Path]) -> Iterator[Type]:
 
 
 def _build(scheme: Scheme, api_paths: Sequence[Path], extra: Sequence[Type]) -> Json:
+    """Build the document of some paths, with the schemas that they and the `extra` types need."""
     types = reachable([*extra, *bodies(api_paths)])
     untyped = untyped_of(api_paths)
     document: Json = {
@@ -100,7 +105,10 @@ def _build(scheme: Scheme, api_paths: Sequence[Path], extra: Sequence[Type]) -> 
 
 
 def untyped_of(api_paths: Sequence[Path]) -> set[str]:
-    """Return the names of request and response schemas that are not protobuf messages."""
+    """Return the names of the "untyped" schemas that the paths use.
+
+    These have no protobuf message, and so no `Type`: a patch, or the response of /version.
+    """
     operations = [operation for path in api_paths for operation in path.operations]
     untyped = {operation.untyped for operation in operations if operation.untyped}
     if any(operation.action == "patch" for operation in operations):
@@ -182,8 +190,8 @@ def response_types(operation: Operation) -> Sequence[str]:
 
 def patch_types(operation: Operation) -> Sequence[str]:
     """Return the media types of the patches that an operation takes."""
-    if isinstance(operation.response, Published):  # a custom resource has no strategic merge
-        return PATCH_TYPES[:-1]
+    if isinstance(operation.response, Published):  # a custom resource
+        return PATCH_TYPES[:-1]  # all but strategic merge patch
     return PATCH_TYPES
 
 

@@ -39,6 +39,7 @@ _LIST_WRAPPERS: Final = frozenset(("TypeItem", "ItemsItem", "StringArray"))
 
 
 def _default_field(value: Any) -> str:
+    """Return the field of the `DefaultType` message that holds a schema's default value."""
     if isinstance(value, bool):
         return "boolean"
     return "string" if isinstance(value, str) else "number"
@@ -85,7 +86,7 @@ def _fill(message: Any, tree: Any) -> None:
     """Write a JSON value into its corresponding message."""
     descriptor = message.DESCRIPTOR
     if descriptor.name == "Any":
-        message.yaml = orjson.dumps(tree).decode()
+        message.yaml = orjson.dumps(tree).decode()  # JSON is valid YAML
     elif descriptor.oneofs:
         _set_field(message, _oneof_field(descriptor, tree), tree)
     elif descriptor.name in _LIST_WRAPPERS:
@@ -107,6 +108,7 @@ def _oneof_field(descriptor: Any, tree: Any) -> str:
     """Return the oneof field that a value belongs in."""
     if descriptor.name in _CHOICES:
         return _CHOICES[descriptor.name](tree)
+    # The other oneofs hold a boolean, a reference, or the object itself in their first field.
     if isinstance(tree, bool):
         return "boolean"
     if "$ref" in tree and "reference" in descriptor.fields_by_name:

@@ -32,13 +32,13 @@ class Published(Type):
         self.package = f"{group}/{version}"
         self.group = group
         self.version = version
-        self.json = ""
+        self.json = ""  # an ordinary object, without a special JSON form such as `quantity`
         self.atomic = False
         self.kind = None
         self.own_fields = ()
         self.fields = fields
         self.openapi_name = ".".join([*reversed(group.split(".")), version, kind])
-        """The schema's name in OpenAPI documents."""
+        """The schema's name in OpenAPI documents, such as `com.example.v1.Widget`."""
         self._make = make
         self._simplify = simplify
 

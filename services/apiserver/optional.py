@@ -40,6 +40,7 @@ def start_encryption(
     from .storage.encryption import settings
     from .storage.encryption.transformer import Transformer
 
+    # `layout.owner` is a function that finds the resource to which a store key belongs.
     transformer = Transformer(settings.read(file), layout.owner, clock, ids)
     if config.encryption_provider_config_automatic_reload:
         tasks.create_task(settings.follow(file, transformer), name="encryption")
@@ -47,7 +48,7 @@ def start_encryption(
 
 
 def load_admission_manifests(settings: Settings, tasks: asyncio.TaskGroup) -> None:
-    """Load and follow each enabled plugin's `staticManifestsDir`. Raises ValueError."""
+    """Load and watch each enabled plugin's `staticManifestsDir`. Raises ValueError."""
     for plugin, configuration in settings.configurations.items():
         if plugin in settings.enabled and configuration.get("staticManifestsDir"):
             from .admission.manifest_files import ManifestDirectory
@@ -86,6 +87,7 @@ def start_flow_control(
     writes = math.ceil(config.max_mutating_requests_inflight / config.workers)
     control = FlowControl(reads + writes, caches.count)
     if not config.enable_priority_and_fairness:
+        # The plain limits are expressed as fixed FlowSchemas and priority levels.
         control.use(*max_in_flight_objects(reads, writes))
         return control
     controller = ConfigController(control, served, registry, caches, watches, clock)

@@ -80,7 +80,7 @@ def total_duration(items: list[Duration]) -> Duration:
 
 def index_of(items: list[Any], value: Any) -> int:
     """Return the position of the first item that is equal, or -1."""
-    spend = costs.meter()
+    spend = costs.meter()  # `equal` reports its work to this, which raises at the cost limit
     return next((index for index, item in enumerate(items) if equal(item, value, spend)), -1)
 
 
@@ -117,7 +117,7 @@ def flatten(items: list[Any], depth: int = 1) -> list[Any]:
 
 def range_of(end: int) -> list[int]:
     """Return the integers from 0 up to `end`, exclusive."""
-    costs.check_cost(end)
+    costs.check_cost(end)  # raises before a huge list is built
     return list(range(end))
 
 
@@ -149,8 +149,12 @@ def _sort_key(value: Any) -> Any:
 
 
 def _list_estimate(factor: float, size: Size) -> Estimate:
-    """Return the estimate for building a list of this size, at `factor` for each item."""
-    return Estimate(bounded(size.times(factor) + _CALL_COST), size)
+    """Return the estimate for building a list, at a cost of `factor` for each item.
+
+    A `Size` is a range of lengths, from `least` to `most`.
+    """
+    worst_cost = size.times(factor) + _CALL_COST
+    return Estimate(bounded(worst_cost), size)  # `bounded` caps it at UNBOUNDED
 
 
 def _exact_size(size: int) -> Size:
@@ -165,6 +169,7 @@ def _literal(argument: Argument, default: int) -> int:
 
 
 def _estimated_slice(items: Argument, start: Argument, end: Argument) -> Estimate:
+    """Estimate `slice`. A bound that is not a literal counts as the list's start or end."""
     length = _literal(end, items.size.most) - _literal(start, 0)
     return _list_estimate(1, _exact_size(length if length >= 0 else UNBOUNDED))
 
@@ -192,6 +197,7 @@ def _distinct_cost(_result: Any, items: list[Any]) -> int:
 
 
 def _estimated_pairs(factor: float) -> Callable[[Argument], Estimate]:
+    """Return the estimator of a function that costs `factor` for each pair of a list's items."""
     return lambda items: _list_estimate(factor, items.size.product(items.size))
 
 

@@ -1,6 +1,6 @@
 """A grpc.aio server, as an alternative to the project's own gRPC server in `transport/`.
 
-It has the same errors, client identities, limits and counters.
+Both servers have the same errors, client identities, limits and counters.
 
 Clients connect to a relay in this process, which terminates TLS and forwards their bytes. grpc.aio
 listens only on the relay's private socket; see `transport/relay.py` for the reasons.
@@ -55,7 +55,8 @@ class GrpcioServer(grpc.GenericRpcHandler):
 
     async def listen(self, address: str, tls: ssl.SSLContext | None) -> int:
         """Bind `host:port` or `unix:path`; return the port. Raises OSError."""
-        anonymous = AnonymousConnections()
+        anonymous = AnonymousConnections()  # limits the connections that have not authenticated
+        # `is_trusted`: either TLS verifies each client, or this listener trusts everyone.
         protocol = partial(RelayedConnection, self.relay, anonymous, is_trusted=True)
         listener = await listen(address, protocol, tls, anonymous)
         self._listeners.append(listener)
@@ -84,7 +85,7 @@ class GrpcioServer(grpc.GenericRpcHandler):
         if method not in self._handlers:
             factory = _HANDLER_FACTORIES[method.streams_requests, method.streams_responses]
             serve = partial(self._serve, method)
-            # `_respond` parses a single request, so that `_serve` handles a malformed one.
+            # A unary request stays bytes until `_respond`, so that `_serve` sees parse errors.
             parse = method.parse if method.streams_requests else None
             self._handlers[method] = factory(serve, parse, method.format)
         return self._handlers[method]
@@ -106,7 +107,8 @@ class GrpcioServer(grpc.GenericRpcHandler):
         except grpc.aio.AbortError:
             raise
         except Exception as error:
-            # grpc.aio raises these for a write after the client has left or the server stopped.
+            # grpc.aio raises a BaseError for a write after the client has left or the server has
+            # stopped. `leaves` flattens exception groups.
             is_cancelled = all(isinstance(leaf, grpc.aio.BaseError) for leaf in leaves(error))
             if is_cancelled:
                 raise asyncio.CancelledError from error
@@ -122,7 +124,7 @@ async def _respond(method: Method, request: Any, context: Any) -> Any:
     responses = method.behaviour(request, context)
     if not hasattr(responses, "__aiter__"):
         return await responses
-    async with aclosing(responses):  # in this task, also if it is cancelled
+    async with aclosing(responses):  # closes the generator in this task, even if cancelled
         async for response in responses:
             await context.write(response)
     return None

@@ -19,10 +19,12 @@ from . import states
 from .pod_states import State
 from .states import Summary
 
+# A DaemonSet has its template's generation in this annotation. The next two are pod labels.
 DAEMON_SET_GENERATION: Final = "deprecated.daemonset.template.generation"
 POD_GENERATION: Final = "pod-template-generation"
 POD_REVISION: Final = "controller-revision-hash"
 REVISION_DIGITS_MAX: Final = 19
+"""A ReplicaSet's revision is an int64. A longer annotation is ignored."""
 
 
 class Key(NamedTuple):
@@ -70,7 +72,7 @@ class Workload:
             self.parent.invalidate()
 
     def summary(self) -> Summary:
-        """Return the state and the detail."""
+        """Return the workload's state, such as "ok" or "idle", with a short text for display."""
         if self._summary is None:
             self._summary = self._summarize()
         return self._summary
@@ -138,6 +140,8 @@ class Workloads:
 
     def selected_by(self, namespace: str, selector: Mapping[str, str]) -> set[Workload]:
         """Return the roots whose pods or templates have all these labels."""
+        # For each label, the workloads that have it. They are intersected, starting from the
+        # smallest group.
         groups = [self._labelled.get((namespace, *pair), ()) for pair in selector.items()]
         return {
             workload.parent or workload
@@ -163,7 +167,11 @@ class Workloads:
         self._invalidate_and_prune(workload)
 
     def replace_pod(self, old: Pod, new: Pod, state: State) -> bool:
-        """Update a pod in place, given its unchanged state. Return False if it has to move."""
+        """Update a pod whose state is unchanged, in place.
+
+        If its labels or its owner changed, do nothing and return False. The caller must then remove
+        the old pod and add the new one.
+        """
         owner = _owner_of_pod(old)
         if old.metadata.labels != new.metadata.labels or owner != _owner_of_pod(new):
             return False
@@ -241,12 +249,14 @@ def _parent_of(obj: Any) -> Key | None:
 
 
 def _template_labels(workload: Workload) -> Mapping[str, str]:
+    """Return the labels of a root workload's pod template; empty for any other workload."""
     if workload.obj is None or workload.parent is not None:
         return {}
     return template_of(workload.obj).metadata.labels
 
 
 def _revision(pod: Pod) -> str:
+    """Return the template revision of a DaemonSet's or StatefulSet's pod; "" for other pods."""
     labels = pod.metadata.labels
     return labels.get(POD_GENERATION) or labels.get(POD_REVISION, "")
 

@@ -93,13 +93,15 @@ def _remove_unchanged(root: str, image: FileTree, directory: str) -> None:
             os.unlink(copy)
     for name in originals.keys() - names:
         hide_with_marker(f"{host_directory}/{name}")
+    # The removals above have changed the directory's modification time, so restore it.
     os.utime(host_directory, ns=(before.st_atime_ns, before.st_mtime_ns))
 
 
 def _is_same_directory(copy: str, status: os.stat_result, original: str) -> bool:
     """Return whether a directory still has the owner and mode of the image's original.
 
-    The tracer's copy always adds the owner's rwx bits. Its only xattr is the ownership record.
+    The tracer keeps a file's emulated owner in an xattr, the "ownership record", and copies no
+    other xattr of a directory. It always adds the owner's rwx bits to the copy.
     """
     original_mode = os.lstat(original).st_mode
     record = ownership_records.read(copy, status.st_mode)
@@ -110,7 +112,8 @@ def _is_same_directory(copy: str, status: os.stat_result, original: str) -> bool
 def _is_same_file(copy: str, status: os.stat_result, original: str) -> bool:
     original_status = os.lstat(original)
     if os.path.samestat(status, original_status):
-        return True  # the tracer replaces a hard link into a layer before any change
+        # It is still a hard link to the image's file. Any change would have made a private copy.
+        return True
     if status.st_mode != original_status.st_mode:
         return False
     if stat.S_ISLNK(status.st_mode):

@@ -73,12 +73,13 @@ class _Copier:
             yield from self._copy_source(source)
         for url, path in downloads.items():
             yield from self._add_download(url, path)
-        for name, text in self._step.texts:
+        for name, text in self._step.texts:  # the here-documents
             header = new_header(tarfile.REGTYPE, HEREDOC_MODE)
             yield from self._add_new_file(name, header, io.BytesIO(os.fsencode(text)))
 
     def _copy_source(self, source: str) -> Iterator[Member]:
-        # A wildcard may match nothing, but the directories before it must exist.
+        # A wildcard may match nothing, but the directories before it must exist. `require` raises
+        # ValueError for a missing path.
         literal_names = takewhile(lambda name: not has_wildcard(name), source.split("/"))
         selection.require(self._origin, clean_path("/".join(literal_names)))
         if self._step.keeps_parents:
@@ -156,7 +157,8 @@ class _Copier:
         try:
             with open_archive(file) as tar:
                 for member in read_members(tar):
-                    if clean_path(member.name):  # the destination keeps its own owner and mode
+                    # Skip the archive's "." entry: the destination keeps its own owner and mode.
+                    if clean_path(member.name):
                         yield from self._unpack_member(tar, member, root)
         except DAMAGE_ERRORS as error:
             raise ValueError(f"the archive {name} is damaged: {error}") from error

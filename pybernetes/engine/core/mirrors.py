@@ -24,7 +24,7 @@ class Mirror:
     host: str
     """The mirror's host name, with its port if it has one."""
     api_root: str = f"/{API_VERSION}"
-    """The path that precedes a repository's in each URL."""
+    """The start of each URL's path: `/v2` in `/v2/library/nginx/manifests/latest`."""
     allows_http: bool = False
     user: str = ""
     password: str = field(default="", repr=False)
@@ -42,9 +42,10 @@ class Mirror:
 
 
 def parse(address: str) -> Mirror:
-    """Parse `[http[s]://][user:password@]host[:port][/path]`. Raises ValueError, without secrets.
+    """Parse `[http[s]://][user:password@]host[:port][/path][?override_path]`.
 
-    `/v2` is appended to a path that lacks this component.
+    `/v2` is appended to a path that lacks this component, unless `?override_path` is given. Raises
+    ValueError, whose message never contains the password.
     """
     scheme, _, rest = address.rpartition("://")
     if scheme not in ("", "http", "https"):
@@ -81,7 +82,10 @@ def mirrors_of(registry: str, addresses: Iterable[tuple[str, str]]) -> list[Mirr
 
 
 def belongs_to_registry(host: str, *, registry: str, mirror: str) -> bool:
-    """Return whether a host, such as a token service, is the registry's and not its mirror's."""
+    """Return whether a host, such as a token service, is the registry's and not its mirror's.
+
+    For example, auth.docker.io belongs to docker.io, unless the mirror is in that domain too.
+    """
     if host == registry:
         return True
     return _domain(host) == _domain(registry) and _domain(host) != _domain(mirror)

@@ -1,7 +1,7 @@
-"""Remembers the images that builds have named, so that `load` can give them to any cluster.
+"""Records the images from `pybernetes build`, so that `pybernetes load` finds them by name.
 
 A `LayerStore` holds unpacked layers. It is either shared by all clusters of a user, or private to
-one. A `Store` holds image records, which refer to such layers. Built images are recorded in two:
+one. A `Store` holds image records, which refer to such layers. Two stores record built images:
 
 - The *user images* were built without a cluster. Their layers stay until the user removes them,
   and a Dockerfile's FROM finds them. Only the shared layer store has these.
@@ -29,7 +29,7 @@ CLUSTER_BUILDS_MAX = 200
 
 
 class BuiltImage(NamedTuple):
-    """An image that a build has given a name."""
+    """A built image, with one of its tags and the store that records it."""
 
     name: str
     store: Store
@@ -52,12 +52,15 @@ def _user_images(shared_layers: LayerStore) -> Store:
 
 
 def cluster_builds(layers: LayerStore) -> Store:
-    """Return the images that were built for the clusters of a layer store."""
+    """Return the store of the cluster builds whose layers are in `layers`."""
     return Store(layers.path / BUILDS / "named", borrowed_layers=layers)
 
 
 def add_for_user(shared_layers: LayerStore, image: StoredImage, names: Sequence[str]) -> None:
-    """Record a user image, whose layers the caller has locked. This waits for the disk."""
+    """Record a user image, which takes over its names from any cluster builds.
+
+    The caller must have locked the image's layers. This blocks until the record is on disk.
+    """
     _add(_user_images(shared_layers), image, names)
     superseded = cluster_builds(shared_layers)
     superseded.untag(names)
@@ -67,19 +70,23 @@ def add_for_user(shared_layers: LayerStore, image: StoredImage, names: Sequence[
 def add_for_cluster(
     layers: LayerStore, image: StoredImage, names: Sequence[str], *, user_images: Store | None
 ) -> None:
-    """Like `add_for_user`, for an image that a cluster gets."""
-    names_of_user = []
+    """Record an image that was built for a cluster. The caller must have locked its layers.
+
+    If the user images are in the same layer store, the names that they already have are recorded
+    there. All other names are recorded as a cluster build.
+    """
+    user_image_names = []
     if user_images and user_images.layers.path == layers.path:
-        names_of_user = [name for name in names if user_images.has_name(name)]
-    if names_of_user:
-        add_for_user(layers, image, names_of_user)
+        user_image_names = [name for name in names if user_images.has_name(name)]
+    if user_image_names:
+        add_for_user(layers, image, user_image_names)
     store = cluster_builds(layers)
-    store.forget_incomplete()
+    store.forget_incomplete()  # drops the records whose layers are gone
     newest_first = sorted(store.images(), key=attrgetter("used_at"), reverse=True)
     # Forget the least recently used images, leaving room for the new one.
     for entry in newest_first[CLUSTER_BUILDS_MAX - 1 :]:
         store.untag(entry.names)
-    _add(store, image, [name for name in names if name not in names_of_user])
+    _add(store, image, [name for name in names if name not in user_image_names])
 
 
 def find(name: str, stores: Iterable[Store]) -> BuiltImage | None:

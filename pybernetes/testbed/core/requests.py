@@ -40,7 +40,11 @@ RANDOM: Final = "?????"
 REQUESTS_MAX: Final = 20_000
 """The requests that a log keeps: about 10 MB."""
 COUNTERS_MAX: Final = 100_000
-"""The combinations of verb and object whose occurrences are counted; then counting restarts."""
+"""The size limit of each of a log's tables.
+
+At the limit, occurrences are counted from 1 again, and further claims and RBAC verbs are not
+recorded.
+"""
 SUMMARY_MAX: Final = 20
 """How many distinct requests `summary` lists."""
 
@@ -125,10 +129,11 @@ class RequestLog:
         self.revisions: dict[str, int] = {}
         """The highest resourceVersion seen, by API group: an aggregated API has its own."""
         self.claims: dict[tuple[str, str, str], Request] = {}
-        """The writes that would block others after the operator's end; `clear` keeps them.
+        """The "claims": writes that would block others after the operator has exited.
 
-        These are the writes for leader election and the creation of webhook configurations, by
-        resource, namespace and name.
+        A claim is a write for leader election, or the creation of a webhook configuration. The
+        test's teardown uses them to clean up, so `clear` keeps them. The key is the resource,
+        namespace and name.
         """
         self._early_claims: set[tuple[str, str]] = set()
         """The namespace and name of each claim made before a process listed or watched."""
@@ -138,9 +143,10 @@ class RequestLog:
         """The RBAC verbs that were needed, by API group and resource."""
 
     def count(self, request: Request) -> tuple[int, int]:
-        """Count an arriving request; return its occurrence by name, and by name without suffix.
+        """Count an arriving request, and return two candidates for its `occurrence`.
 
-        Only the response may show that a name was generated, and so which of the two applies.
+        The first counts the exact name (`web-x7k2p`), and the second the pattern (`web-?????`). The
+        caller chooses later, because only the response may show that the name was generated.
         """
         if len(self._counts) >= COUNTERS_MAX:
             self._counts.clear()
@@ -179,13 +185,14 @@ class RequestLog:
     def is_leader_election(self, lease: Json, process_names: Iterable[str]) -> bool:
         """Return whether a Lease that the operator wrote elects a leader, and is not a lock.
 
-        A process takes such a Lease before it begins to work, or briefly and in its own name.
+        A held Lease counts as an election in two cases: the process took it before its first list
+        or watch, or it has a short duration and its holder identifies a process.
         """
         metadata = lease["metadata"]
         spec = lease.get("spec") or {}
         holder = spec.get("holderIdentity") or ""
         names = "|".join(map(re.escape, filter(None, process_names)))
-        # The holder is one of the process's names, or ends with a UUID.
+        # This matches `NAME`, `NAME-suffix`, `NAME_suffix` and `anything_UUID`.
         names_process = re.fullmatch(rf"({names})([-_].*)?|.*_[-0-9a-f]{{36}}", holder)
         is_brief = (spec.get("leaseDurationSeconds") or 0) <= ELECTION_S_MAX
         is_early = (metadata["namespace"], metadata["name"]) in self._early_claims

@@ -31,7 +31,11 @@ class NotReplaced(Exception):
 
 
 async def replace(target: FaultTarget) -> None:
-    """Remove a member, and add an empty one with its name and address in its place."""
+    """Remove a member, and add an empty one with its name and address in its place.
+
+    `target` is the cluster under test. `victim` controls the member's process, whereas `old` and
+    `new` are its entries in etcd's member list.
+    """
     if target.replacing.locked():
         return  # one membership change at a time
     async with target.replacing:
@@ -41,9 +45,10 @@ async def replace(target: FaultTarget) -> None:
             deadline_s = time.monotonic() + REPLACED_S
             old = await _retry(deadline_s, lambda: _find_member(target, others, victim))
             assert old is not None
-            victim.expected_exit_faults += 1  # it exits once it learns of its removal
+            # A member exits once it learns of its removal. That must not count as a crash.
+            victim.expected_exit_faults += 1
             await _retry(deadline_s, lambda: _ensure_removed(target, others, old.ID))
-            victim.is_removed = True
+            victim.is_removed = True  # it must not run until it has been added again
             victim.kill()
             victim.expected_exit_faults -= 1
             remove_tree(victim.root / "data")
@@ -51,7 +56,7 @@ async def replace(target: FaultTarget) -> None:
             new = await _retry(
                 deadline_s, lambda: _ensure_added(target, others, victim, as_learner=as_learner)
             )
-            victim.joins = True
+            victim.joins = True  # it joins the existing cluster instead of founding one
             victim.is_removed = False
             victim.start()
             await _retry(deadline_s, lambda: _ensure_promoted(target, others, new.ID))
@@ -129,7 +134,7 @@ async def move(target: FaultTarget) -> None:
             try:
                 status = await endpoint.maintenance.Status(pb.StatusRequest(), timeout=1)
                 if status.leader != status.header.member_id:
-                    continue
+                    continue  # only the current leader can transfer leadership
                 member = await _find_member(target, [endpoint], new_leader)
                 if member is not None:
                     request = pb.MoveLeaderRequest(targetID=member.ID)

@@ -41,7 +41,11 @@ ABORT_S: Final = 1.0
 GRPC: Final = b"application/grpc"
 
 GrpcAccept = Callable[["ServerStream"], "StreamHandler"] | Relay
-"""The gRPC server's entry point: per stream for ours, per connection for grpc.aio."""
+"""Where gRPC calls go.
+
+Our own gRPC server is a function that takes each HTTP/2 stream. For grpc.aio, a `Relay` forwards
+whole connections.
+"""
 
 
 class Clock(Protocol):
@@ -53,7 +57,7 @@ class Clock(Protocol):
 
 
 class Connection(Protocol):
-    """An open connection of either kind."""
+    """An open client connection, whatever its protocol."""
 
     def drain(self) -> None:
         """Finish the requests in flight, then close."""
@@ -106,6 +110,8 @@ class Front:
         """The task of `_sweep`. It is also the sign that `tasks` still accepts new tasks."""
         self._connections: set[Connection] = set()
         self._http1: set[Http1Connection] = set()
+        """The HTTP/1.1 connections, which add themselves by calling `opened`."""
+        # These two events are opposites, because a task can only wait for an event to be set.
         self._is_empty = asyncio.Event()
         self._is_empty.set()
         self._has_connections = asyncio.Event()
@@ -162,7 +168,10 @@ class Front:
         return True
 
     async def _sweep(self) -> None:
-        """Enforce connection timeouts with one shared timer, which stops while there are none."""
+        """Periodically refresh the Date header, and enforce the timeouts of HTTP/1.1.
+
+        All connections share this one timer, which pauses while no connection is open.
+        """
         loop = asyncio.get_running_loop()
         while True:
             await self._has_connections.wait()
@@ -266,7 +275,7 @@ class _ProtocolSniffer(asyncio.Protocol):
         if tls is not None:
             self._hand_over(is_http2=tls.selected_alpn_protocol() == "h2")
         elif self._front.admit(self):
-            self._front.anonymous.add(self, self.abort)
+            self._front.anonymous.add(self, close=self.abort)  # if too many are open
             loop = asyncio.get_running_loop()
             self._timer = loop.call_later(self._front.limits.head_s, self.drain)
         else:
@@ -295,6 +304,7 @@ class _ProtocolSniffer(asyncio.Protocol):
         self._transport.abort()
 
     def _hand_over(self, *, is_http2: bool) -> None:
+        """Replace this sniffer with the real protocol, and pass on the bytes read so far."""
         if self._timer is not None:
             self._timer.cancel()
         self._front.unregister(self)
@@ -311,7 +321,7 @@ class _ProtocolSniffer(asyncio.Protocol):
 def require_client_certificate(grpc: GrpcAccept) -> GrpcAccept:
     """Wrap `grpc` so that calls without a client certificate are refused."""
     if isinstance(grpc, Relay):
-        grpc.check = _reject_all
+        grpc.check = _reject_all  # only calls without a certificate are checked
         return grpc
     from .authenticated import refuse
 

@@ -24,15 +24,17 @@ class NodeDeclaredFeatureValidator(ResizePlugin):
 
         old = msgspec.convert(trees.members(attributes.old, "spec"), PodSpec)
         new = msgspec.convert(trees.members(attributes.new, "spec"), PodSpec)
-        name = new.node_name
+        node_name = new.node_name
         required = declared_features.required_by_update(old, new)
-        if not name or not required:
+        if not node_name or not required:
             return
-        node = self._objects.of(NODES).get(paths.key(NODES, "", name))
+        # `_objects` has the API server's caches. The "" is the namespace, which nodes lack.
+        node = self._objects.of(NODES).get(paths.key(NODES, "", node_name))
         if node is None:
-            raise attributes.forbidden(f'node "{name}" not found')
+            raise attributes.forbidden(f'node "{node_name}" not found')
         declared = trees.items(node.tree(), "status.declaredFeatures")
         if missing := ", ".join(feature for feature in required if feature not in declared):
             raise attributes.forbidden(
-                f'pod update requires features {missing} which are not available on node "{name}"'
+                f"pod update requires features {missing} which are not available"
+                f' on node "{node_name}"'
             )

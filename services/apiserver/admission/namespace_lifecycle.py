@@ -45,13 +45,17 @@ class OpenNamespaces:
     async def admit(self, attributes: Attributes) -> None:
         """Raise unless the object's namespace exists and is not terminating."""
         entry = self._caches.of(NAMESPACES).get(paths.key(NAMESPACES, "", attributes.namespace))
+        # The fast path searches the namespace's JSON bytes without decoding them.
         if entry is not None and is_certainly_active(entry.raw):
             return
         tree = await namespace_of(self._caches, attributes.namespace)
         check_open(attributes.resource, attributes.shown_name, attributes.namespace, tree)
 
     def cache_key(self, attributes: Attributes) -> str:
-        """Always cacheable: nothing is mutated, and the transaction checks the namespace."""
+        """Return a constant key, which lets the admission chain reuse this plugin's result.
+
+        That is safe because nothing is mutated, and the transaction checks the namespace again.
+        """
         return ""
 
 
@@ -69,5 +73,5 @@ class ImmortalNamespaces:
         check_deletable(attributes.resource, attributes.name)
 
     def cache_key(self, attributes: Attributes) -> str:
-        """The result depends only on the name, which every delete request has."""
+        """Return a constant key: the result depends on nothing but the namespace's own name."""
         return ""

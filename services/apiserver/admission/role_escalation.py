@@ -17,7 +17,11 @@ from ..core.auth.grants import ALL, Access, Grant, PathGrant, ResourceGrant
 from ..core.resource import Requester
 from ..writing.admission_chain import Attributes
 
-_EVERYTHING = (ResourceGrant((ALL,), (ALL,), (ALL,)), PathGrant((ALL,), (ALL,)))
+_EVERYTHING = (
+    ResourceGrant(verbs=(ALL,), groups=(ALL,), resources=(ALL,)),
+    PathGrant(verbs=(ALL,), paths=(ALL,)),
+)
+"""The permissions of cluster-admin. A grant is the parsed form of an RBAC rule."""
 _GC_FIELDS = ("ownerReferences", "finalizers", "managedFields", "resourceVersion")
 """Metadata fields changed by garbage collection, or as a side effect of any update."""
 
@@ -83,6 +87,7 @@ class RoleEscalation:
 
 
 def _uncovered(held_grants: list[Grant], requested: tuple[Grant, ...]) -> list[Grant]:
+    """Return the requested permissions that the user does not hold."""
     return list(escalation.uncovered(held_grants, requested))
 
 

@@ -21,6 +21,7 @@ DEFAULT = "default"
 DEFAULT_WAIT_S = 1.5
 """How long a pod in a new namespace waits for the controller to create `default`."""
 _WRITES = (("create", ""), ("update", "ephemeralcontainers"))
+"""The (verb, subresource) pairs of the pod requests that the plugin handles."""
 
 
 class ServiceAccount:
@@ -33,7 +34,10 @@ class ServiceAccount:
         return (resource.group, resource.plural) == ("", "pods") and (verb, subresource) in _WRITES
 
     async def admit(self, attributes: Attributes) -> None:
-        """Apply the ServiceAccount to the pod. Raises Forbidden if it does not exist."""
+        """Give a new pod its ServiceAccount's name, token volume and imagePullSecrets.
+
+        Raises Forbidden if the ServiceAccount does not exist.
+        """
         pod = attributes.new
         assert pod is not None
         if attributes.subresource or well_known.MIRROR_POD in trees.annotations_of(pod):
@@ -57,7 +61,10 @@ class ServiceAccount:
             raise attributes.forbidden(violation)
 
     def cache_key(self, attributes: Attributes) -> int | None:
-        """Return the ServiceAccount's revision. The pod has not been validated yet."""
+        """Return the ServiceAccount's revision, so that results are reused until it changes.
+
+        None, for a missing ServiceAccount, forbids reuse. The pod may still be malformed here.
+        """
         key = paths.key(
             ACCOUNTS, attributes.namespace, _account_name(trees.members(attributes.new, "spec"))
         )

@@ -37,9 +37,9 @@ class Rbac:
         Before denying, it waits for the caches to catch up with the store.
         """
         verdict = self.policy.authorize(user, access)
-        if verdict is not None:
+        if verdict is not None:  # None means that no role grants the access
             return verdict
-        if await refresh_caches(self._caches):
+        if await refresh_caches(self._caches):  # true if the caches have advanced
             verdict = self.policy.authorize(user, access)
             if verdict is not None:
                 return verdict
@@ -66,6 +66,11 @@ class Rbac:
         self._has_changes = True
 
     def _catch_up(self) -> None:
+        """Apply the caches' pending changes to `_policy`.
+
+        If a feed is new or has missed changes, the policy is rebuilt: after `resync`, each feed
+        delivers all of its objects again.
+        """
         self._has_changes = False
         if any(feed.needs_resync for feed in self._feeds.values()):
             self._policy = Policy()

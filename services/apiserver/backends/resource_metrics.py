@@ -29,7 +29,7 @@ TIMEOUT_S: Final = 5.0
 """Timeout per node agent; a slower node has no metrics."""
 
 _AgentReply = tuple[Sequence[str], pb.UsageReply]
-"""The node names of an agent, and its reply."""
+"""The names of the nodes that one agent (kubelet) serves, and its reply."""
 
 log = get_logger("resource_metrics")
 
@@ -46,7 +46,7 @@ class ResourceMetrics:
         """Return the NodeMetrics of the selected nodes."""
         node_entries = self._caches.of(NODES).select(paths.prefix(NODES), selection)
         nodes = {entry.name: entry.tree() for entry in node_entries}
-        replies = await self._query(dict.fromkeys(nodes, ()))
+        replies = await self._query(dict.fromkeys(nodes, ()))  # no pod UIDs: ask about the nodes
         now = self._clock.now()
         return [
             metrics.of_node(

@@ -146,6 +146,7 @@ class Bootstrap:
         slices = kubernetes_slices(servers)
         for endpoint_slice in slices:
             await self.put(*_SLICES, "default", endpoint_slice)
+        # Delete the additional slices, named `kubernetes-ipv...`, that are no longer needed.
         resource_type = self._resources.find(*_SLICES)
         prefix = paths.key(resource_type.resource, "default", SERVICE)
         cached_slices = self._caches.of(resource_type.resource).select(prefix, Selection())
@@ -174,7 +175,11 @@ class Bootstrap:
     async def create(
         self, group: str, version: str, plural: str, namespace: str, tree: Json
     ) -> None:
-        """Create an object unless it exists."""
+        """Create an object unless it exists.
+
+        As in `put` and `delete`, `skip_on_error` only logs a failure, unless the store is
+        unavailable or times out. "" is the core API group, or no namespace.
+        """
         resource_type = self._resources.find(group, version, plural)
         if self._cached(resource_type, namespace, trees.name_of(tree)):
             return
@@ -185,7 +190,7 @@ class Bootstrap:
             log.info("created", resource=plural, name=trees.name_of(tree))
 
     async def put(self, group: str, version: str, plural: str, namespace: str, tree: Json) -> None:
-        """Create or update an object."""
+        """Create or update an object, unless the existing one differs only in its metadata."""
         resource_type = self._resources.find(group, version, plural)
         name = trees.name_of(tree)
         existing = self._cached(resource_type, namespace, name)

@@ -21,7 +21,10 @@ PORT_NAME: Final = "https-metrics"
 
 
 async def publish(components: Mapping[str, Endpoint], bootstrap: Bootstrap) -> None:
-    """Publish the components' endpoints, retrying until the store accepts the writes."""
+    """Publish each component's (address, port) once, and then idle until cancelled.
+
+    `reconcile_on_wake` is used only for its retries: it sets the event again after an error.
+    """
     is_due = asyncio.Event()
     is_due.set()
     endpoints = {name: [endpoint] for name, endpoint in components.items()}
@@ -37,6 +40,7 @@ async def put_services(components: Mapping[str, Sequence[Endpoint]], bootstrap: 
         _, target_port = replicas[0]
         ports: list[Json] = [{"name": PORT_NAME, "port": PORTS[name], "targetPort": target_port}]
         service = {"metadata": metadata, "spec": {"ports": ports}}
+        # The arguments are the API group, version, plural, namespace and object.
         await bootstrap.create("", "v1", "services", NAMESPACE, service)
         endpoints = {"metadata": metadata, "subsets": subsets(replicas, PORT_NAME)}
         await bootstrap.put("", "v1", "endpoints", NAMESPACE, endpoints)
@@ -49,6 +53,7 @@ async def _create_dns_service(bootstrap: Bootstrap) -> None:
     address = str(bootstrap.services.network_address + dns_service.ADDRESS_OFFSET)
     existing = bootstrap.find("", "v1", "services", NAMESPACE, dns_service.NAME)
     if existing is None:
+        # If another Service already has the address, the DNS Service becomes headless.
         owner = bootstrap.find("networking.k8s.io", "v1", "ipaddresses", "", address)
         service = dns_service.service(address, is_allocated=owner is not None)
         await bootstrap.create("", "v1", "services", NAMESPACE, service)

@@ -47,6 +47,7 @@ _ENDPOINTS: Final = frozenset(("healthz", "livez", "metrics", "openapi", "readyz
 _SIZED_VERBS: Final = frozenset(("GET", "LIST"))
 _READ_METHODS: Final = frozenset(("GET", "HEAD", "OPTIONS"))
 _UNKNOWN_RESOURCE: Final = ResourcePath("", "", "")
+"""The empty group, version and resource labels of a request for an unserved resource."""
 
 
 Key = tuple[str, str, str, str, str, str, str]
@@ -101,6 +102,7 @@ class Recorder:
         self._reads: BoundedCache[str, Series] = BoundedCache()
         """The series of plain GET requests, by path."""
         self._resources = resources
+        # A change of the custom resources changes which paths are served, and so their labels.
         resources.custom.listeners.append(lambda before, after: self._reads.clear())
 
     def begin(self, request: http.Request) -> "RestRecording":
@@ -133,7 +135,7 @@ class Recorder:
         path = parse(request.path)
         verb = _VERBS.get(method, _OTHER)
         dry_run = ""
-        if path is None:
+        if path is None:  # a non-resource path, such as /healthz
             label_path = _endpoint(request.path)
             scope = ""
         else:
@@ -154,7 +156,7 @@ class Recorder:
 
     def of_call(self, access: Access, verb: str, dry_run: str) -> Series:
         """Return the series for a gRPC call, shared with the equivalent REST request."""
-        if access.path:
+        if access.path:  # only a non-resource call has one
             return self._series_for(verb, _endpoint(access.path), scope="", dry_run="")
         scope = "resource" if access.name or verb == "POST" else "cluster"
         if access.namespace and scope == "cluster":
@@ -201,6 +203,7 @@ class Recording:
         self._recorder = recorder
         self._started_s = recorder.now_s()
         self._series: Series | None = None
+        """None until the response is known."""
         self._code = 0
         self._inflight_kind = "readOnly" if is_read else "mutating"
         """The in-flight count that includes this request; "" once it has become a stream."""
@@ -221,7 +224,7 @@ class Recording:
         series = self._series
         if series is None:
             return
-        if not self._inflight_kind:
+        if not self._inflight_kind:  # it was a stream
             series.running -= 1
         codes = series.codes
         code = self._code
@@ -232,7 +235,7 @@ class Recording:
         if notes is not None and (notes.waited_s or notes.is_throttled):
             duration_s = max(0.0, duration_s - notes.waited_s)
             series.throttled += notes.is_throttled
-            # reset, since a later read may inherit the request notes
+            # A later read may inherit these notes, and must not count the same wait again.
             notes.waited_s = 0.0
             notes.is_throttled = False
         series.sli_seconds.observe(duration_s)
@@ -249,7 +252,7 @@ class RestRecording(Recording):
 
     def record_response(self, response: Answer) -> None:
         """Record the response's status code and size."""
-        if not isinstance(response, Response):
+        if not isinstance(response, Response):  # a stream or an upgraded connection
             self._start_stream(self._recorder.of(self._request, is_stream=True))
             return
         self._code = response.status

@@ -28,7 +28,7 @@ class WatchOptions:
     """The options of a watch request, other than its selectors."""
 
     resource_version: str = ""
-    match: str = ""
+    match: str = ""  # resourceVersionMatch
     continue_: str = ""
     bookmarks: bool = False
     send_initial_events: bool | None = None
@@ -41,6 +41,7 @@ class Bookmark:
 
     revision: int
     ends_initial: bool = False
+    """Whether this bookmark marks the end of the initial events."""
 
     def tree(self, resource: Resource) -> Json:
         """Return the object of the BOOKMARK event."""
@@ -51,6 +52,7 @@ class Bookmark:
 
 
 WatchItem = Delivery | Bookmark
+"""One event. A `Delivery` is an ADDED, MODIFIED or DELETED event with its cached object."""
 Batch = list[WatchItem]
 
 
@@ -87,6 +89,7 @@ class Watch:
         With `wants_state`, the current objects are first sent as ADDED events. The watch ends after
         `length_s`, and counts its events in `tally`.
         """
+        # The cache holds the storage version, which may differ from the `served` one.
         stored = versions.stored_as(served)
         self.resource = served.resource
         self.options = options
@@ -104,7 +107,7 @@ class Watch:
         """The watch deadline, on the event loop's clock."""
 
     async def prepare(self, served: ResourceType) -> None:
-        """Wait until the initial state can be sent; a no-op unless it needs conversion."""
+        """Do nothing. `ConvertedWatch` overrides this to wait for the objects' conversion."""
 
     def initial_batches(self) -> Iterator[Batch]:
         """Yield the initial events in batches, then the initial-events-end bookmark."""

@@ -14,13 +14,14 @@ from pybernetes.tasks import until_tick_s
 from .etcd import Etcd
 
 HISTORY_BYTES_PER_S = 1 << 20
-"""An interval of N seconds ends early once N times this much was written: 300 MiB by default.
+"""How much may be written for each second of the compaction interval before it ends early.
 
-Our store keeps its history in memory, and busy writers would fill its quota within two intervals.
+With the default interval of 300 s, compaction runs early once 300 MiB have been written. Our store
+keeps its history in memory, and busy writers would fill its quota within two intervals.
 """
 
 CHECK_S = 4.0
-"""How often that amount is checked."""
+"""How often the number of written bytes is checked."""
 
 log = get_logger("compaction")
 
@@ -41,7 +42,7 @@ async def retry_after_compaction(
         revision = await etcd.current_revision()
         await etcd.compact(revision)
         forget(revision)
-        await etcd.disarm_no_space()
+        await etcd.disarm_no_space()  # clears the NOSPACE alarm, which blocks writes
         log.warning("compacted the full store in order to start", revision=revision)
         await write()
 

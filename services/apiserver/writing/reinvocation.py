@@ -57,8 +57,9 @@ class Rounds:
     def __init__(self) -> None:
         self._states: dict[str, PluginState] = {}
         self.is_second = False
+        """Whether the second round is running. The admission chain sets it."""
         self.needs_reinvocation = False
-        """Whether the object changed after plugins ran that may need reinvocation."""
+        """Whether a second round is needed. A plugin sets it when a hook changes the object."""
 
     def begin(self) -> None:
         """Reset the state for a new object."""

@@ -8,6 +8,7 @@ from ..cgroups.pods import PodGroups
 from ..core.resources.groups import resources_of
 from ..runtime.protocol import ContainerRuntime
 
+# Reasons why a node's size cannot be enforced, for the Node's annotation.
 SYSTEMD_DRIVER = "the runtime uses the systemd cgroup driver; use cgroupfs, or --runtime process"
 ENGINE_ON_V1 = "on cgroup v1 that needs --runtime process"
 
@@ -26,10 +27,11 @@ async def enforce_size(groups: PodGroups, runtime: ContainerRuntime) -> dict[str
     has_quota = is_process or not groups.is_v1
     await in_thread(groups.enforce_allocatable, has_quota=has_quota)
     if is_process and groups.is_v1:
+        # Running containers may predate this size, so drop or restore their own CPU quotas.
         for uid in await runtime.pods():
             for run in (await runtime.inspect(uid)).running():
                 await in_thread(groups.fit_quota, run)
-    limited_resources = resources_of(groups.size)
+    limited_resources = resources_of(groups.size)  # such as "cpu" and "memory"
     unenforced, reason = groups.unenforced(limited_resources)
     if not runtime.uses_pod_cgroups:
         unenforced = limited_resources

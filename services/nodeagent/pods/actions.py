@@ -84,11 +84,11 @@ class PodActions:
     devices: PodDevices
     recorder: EventRecorder
     addresses: AddressPool
-    groups: PodGroups
+    groups: PodGroups  # the pods' cgroups
     backoff: Backoff = Backoff()
     """The initial and maximum restart backoff."""
     seccomp_default: bool = False
-    policies: PolicyGate | None = None
+    policies: PolicyGate | None = None  # delays a new pod until its NetworkPolicies apply
     simulator: "Simulator | None" = None
     """Set for the fake runtime."""
 
@@ -137,7 +137,7 @@ class PodActions:
         except ValueError as error:
             raise StartError("FailedCreatePodSandBox", str(error)) from error
         handler = await self._resolve_handler(spec.runtime_class_name)
-        await self.volumes.clear_memory(pod)
+        await self.volumes.clear_memory(pod)  # memory-backed emptyDirs start empty
         await self.runtime.create_sandbox(
             SandboxConfig(
                 uid=uid,
@@ -224,7 +224,7 @@ class PodActions:
             async with self.prober.freezer.changing(pod.metadata.uid):
                 await self.runtime.start_container(pod.metadata.uid, config, emit)
         except StartError as error:
-            if error.reason == "RunContainerError":
+            if error.reason == "RunContainerError":  # it was created, but did not start
                 emit("Created", "Container created")
             raise
         emit("Created", "Container created")
@@ -241,7 +241,7 @@ class PodActions:
 
         Kubernetes: `generateContainerConfig`.
         """
-        target = target_of(pod, container.name)
+        target = target_of(pod, container.name)  # an ephemeral container's targetContainerName
         if target and (await self.runtime.inspect(pod.metadata.uid)).newest(target) is None:
             raise env.ConfigError(f"unable to find target container {target}")
         env_file_texts = await in_thread(env_files.read, self.pod_dir(pod), container)
@@ -253,6 +253,7 @@ class PodActions:
         termination_mounts = termination.create_message_file(
             self.pod_dir(pod), container, attempt, bound.mounts, self.runtime.owners
         )
+        # `edits` are the variables, mounts and device files that the container's devices add.
         cdi_names, edits = await self.devices.edits(pod, container)
         device_mounts = [
             BoundMount(mount.source, mount.target, mount.read_only) for mount in edits.mounts
@@ -372,7 +373,7 @@ class PodActions:
         await self.runtime.resize_container(pod.metadata.uid, step.name, step.limits)
 
     async def resize_pod(self, pod: Pod, *, is_deferred: bool) -> None:
-        """Update the pod's cgroup. Each sync does so before its steps and before its status."""
+        """Update the pod's cgroup. A resize that `is_deferred` keeps the allocated resources."""
         pod = with_allocated_resources(pod) if is_deferred else pod
         if self.groups.is_outdated(pod):
             await in_thread(self.groups.follow, pod)
@@ -449,6 +450,7 @@ class PodActions:
                 return await run_once()
             return False
 
+        # `passing=()` lets no error through: each one goes to `on_error`, and is retried.
         if await run_with_retries("hook", perform, on_error, passing=(), pod=pod.metadata.name):
             return True
         self.event(pod, container.name, "Warning", f"Failed{name}", f"{name} failed")

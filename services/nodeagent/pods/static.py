@@ -31,13 +31,15 @@ async def follow_static(
         return
     try:
         watcher = DirectoryWatcher(Path(path))
-    except OSError:  # the caller's retries then poll the directory
+    except OSError:
+        # The directory cannot be watched, so read it once. The caller retries after the error,
+        # which amounts to polling.
         files = await in_thread(_list_directory, Path(path))
         on_change(await in_thread(_read_all, files, config))
         raise
     try:
         while True:
-            files = await watcher.changed()
+            files = await watcher.changed()  # all entries; the first call returns at once
             on_change(await in_thread(_read_all, files, config))
     finally:
         watcher.close()
@@ -61,7 +63,8 @@ def _read_all(files: set[Path], config: Config) -> list[Pod]:
                 log.warning("another manifest has the same pod name; only one runs", path=str(file))
             pods.append(pod)
         except (OSError, ValueError) as error:
-            raise_if_exhausted(error)  # skipping the file would stop its pod
+            # A lack of descriptors or memory is re-raised: skipping the file would stop its pod.
+            raise_if_exhausted(error)
             log.error("could not process manifest file", path=str(file), why=str(error))
     return pods
 

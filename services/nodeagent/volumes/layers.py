@@ -34,9 +34,10 @@ def mount(layers: Sequence[Path], target: Path, owners: OwnerKeeping) -> Path:
             assemble([str(layer) for layer in layers], str(target))
         return target / "root"
     target.mkdir(parents=True, exist_ok=True)
-    if not layers or mounting.below(target):
+    if not layers or mounting.below(target):  # an empty image, or already mounted
         return target
     if len(layers) > 1:
+        # In a user namespace, overlayfs must use `user.*` xattrs instead of `trusted.*`.
         options = ["userxattr"] if user_namespace.is_inside() else []
         mounting.mount_overlay(layers, target, mounting.MS.RDONLY, *options)
         return target

@@ -43,7 +43,11 @@ class _Mmsghdr(Structure):
 
 
 class DatagramBatch:
-    """Buffers for the datagrams of a non-blocking IPv4 socket. A reply replaces its datagram."""
+    """Buffers for the datagrams of a non-blocking IPv4 socket.
+
+    Each datagram of a batch is received into its own slot, together with the sender's address. The
+    reply overwrites the datagram in that slot, and so is sent to the same address.
+    """
 
     def __init__(self, sock: socket.socket) -> None:
         self._sock = sock
@@ -98,6 +102,7 @@ class DatagramBatch:
         self._send(first, len(replies))
 
     def _send(self, first: int, end: int) -> None:
+        """Send the replies in the slots from `first` up to, but not including, `end`."""
         slots = self._slots[first:end]
         while first < end:
             _, first_header, _ = self._slots[first]
@@ -105,6 +110,6 @@ class DatagramBatch:
             sent = libc.sendmmsg(self._sock.fileno(), headers, end - first, 0)
             if sent < 0:
                 log.debug("response dropped", error=os.strerror(ctypes.get_errno()))
-            first += max(sent, 1)  # the call stops at a reply that fails
+            first += max(sent, 1)  # -1 means that the first reply failed, so skip that one
         for _, _, vector in slots:  # for the next `receive`
             vector.len = DATAGRAM_BYTES_MAX

@@ -21,7 +21,7 @@ class Concerned(Protocol):
 
 
 def concerns(plugin: object, pod: PodInfo) -> bool:
-    """Whether a filter may reject any node for a pod; true if it cannot tell."""
+    """Whether a filter may reject any node for a pod; true if it has no `concerns` method."""
     method = getattr(plugin, "concerns", None)
     return method is None or method(pod)
 
@@ -29,8 +29,9 @@ def concerns(plugin: object, pod: PodInfo) -> bool:
 class ByKind(Protocol):
     """Optional for a plugin: lets nodes with the same `node_key` (a "kind") share one result.
 
-    Large clusters also cache it for later pods, so results must depend only on `pod_key` and
-    `node_key`. `normalise` must depend on the set of scores, not on how many nodes have each one.
+    In large clusters the result is also cached for later pods, so it must depend only on `pod_key`
+    and `node_key`. If the plugin scales its scores with a `normalise` method, that must depend only
+    on which scores occur, not on how many nodes have each one.
     """
 
     wakes_on: frozenset[Change]
@@ -61,7 +62,10 @@ class Excess:
     held: Callable[[PodInfo], int]
     """Returns the amount that a pod on the node holds."""
     is_reported_with_others: bool = False
-    """Whether all such reasons of the plugin are reported, not only the first."""
+    """Whether a rejection lists the reasons of all the plugin's excesses, not only the first.
+
+    For example, a node can be reported as lacking both CPU and memory.
+    """
 
 
 def holds_nothing(pod: PodInfo) -> int:

@@ -1,7 +1,8 @@
 """The scheduler's view of PVCs, PVs and StorageClasses, and the plan to bind a pod's PVCs.
 
-Assumed bindings count immediately for the next pod: an assumed PV is not free, and a PVC that is
-being provisioned for one node is unavailable on others.
+A binding is "assumed" when the scheduler has chosen it, but has not seen it complete. It already
+counts for the next pod: an assumed PV is not free, and a PVC that is being provisioned for one node
+is unavailable on others.
 
 Source: kube-scheduler plugins/volumebinding/binder.go.
 """
@@ -55,11 +56,13 @@ class Volumes:
         self.volumes: dict[str, PersistentVolume] = {}
         self.classes: dict[str, StorageClass] = {}
         self.capacity = StorageCapacity()
-        self._free: dict[str, dict[str, PersistentVolume]] = {}  # by StorageClass, then name
-        self._reserved: dict[str, dict[str, PersistentVolume]] = {}  # by PVC, then name
-        self._assumed_claims: dict[str, str] = {}  # PV to PVC
-        self._assumed_volumes: dict[str, str] = {}  # PVC to PV
-        self._selected_nodes: dict[str, str] = {}  # PVC to node
+        self._free: dict[str, dict[str, PersistentVolume]] = {}
+        """The PVs without a `claimRef`, by StorageClass and then by PV name."""
+        self._reserved: dict[str, dict[str, PersistentVolume]] = {}
+        """The PVs with a `claimRef`, by that PVC's namespace/name and then by PV name."""
+        self._assumed_pvc_by_pv: dict[str, str] = {}
+        self._assumed_pv_by_pvc: dict[str, str] = {}
+        self._assumed_node_by_pvc: dict[str, str] = {}
 
     def set_claim(self, pvc: PersistentVolumeClaim) -> None:
         """Add or update a PVC."""
@@ -90,7 +93,7 @@ class Volumes:
 
         Kubernetes: `podHasPVCs`, `GetPodVolumeClaims`.
         """
-        for name, is_ephemeral in _names(pod):
+        for name, is_ephemeral in _claim_names(pod):
             pvc = self.claims.get(f"{pod.metadata.namespace}/{name}")
             if pvc is None:
                 if is_ephemeral:
@@ -129,6 +132,10 @@ class Volumes:
 
     def plan_unbound(self, pod: Pod, node: NodeInfo) -> Plan | str:
         """Like `plan`, but without checking the PVCs that are bound already.
+
+        The smallest PVC chooses first. Each gets its pre-bound PV, or else a free PV, or else is
+        provisioned. A PVC with a selected node is already being provisioned there, so it takes no
+        free PV and fits no other node.
 
         Kubernetes: `findMatchingVolumes`.
         """
@@ -186,10 +193,10 @@ class Volumes:
     def assume(self, plan: Plan) -> None:
         """Assume a plan's bindings and provisions. Kubernetes: `AssumePodVolumes`."""
         for volume, pvc in plan.bindings:
-            self._assumed_claims[volume.metadata.name] = key_of(pvc)
-            self._assumed_volumes[key_of(pvc)] = volume.metadata.name
+            self._assumed_pvc_by_pv[volume.metadata.name] = key_of(pvc)
+            self._assumed_pv_by_pvc[key_of(pvc)] = volume.metadata.name
         for pvc in plan.provisions:
-            self._selected_nodes[key_of(pvc)] = plan.node
+            self._assumed_node_by_pvc[key_of(pvc)] = plan.node
 
     def forget(self, plan: Plan) -> None:
         """Drop a plan's assumptions, after it succeeded or failed.
@@ -197,16 +204,16 @@ class Volumes:
         Kubernetes: `RevertAssumedPodVolumes`.
         """
         for volume, pvc in plan.bindings:
-            self._assumed_claims.pop(volume.metadata.name, None)
-            self._assumed_volumes.pop(key_of(pvc), None)
+            self._assumed_pvc_by_pv.pop(volume.metadata.name, None)
+            self._assumed_pv_by_pvc.pop(key_of(pvc), None)
         for pvc in plan.provisions:
-            self._selected_nodes.pop(key_of(pvc), None)
+            self._assumed_node_by_pvc.pop(key_of(pvc), None)
 
     def outcome(self, plan: Plan, written: Mapping[str, int]) -> str | None:
         """Return "" if a plan has completed, the error if it failed, or None while pending.
 
-        `written` holds the resourceVersions of the scheduler's writes by name; older cached objects
-        are ignored.
+        `written` holds the resourceVersions of the scheduler's own writes, by a PV's name or a
+        PVC's namespace/name. While a cached object is older than that, the plan is pending.
         """
         for volume, pvc in plan.bindings:
             name = volume.metadata.name
@@ -227,6 +234,7 @@ class Volumes:
                 return None
             if volumes.is_bound(current):
                 continue
+            # A provisioner reports its failure by removing this annotation.
             selected = current.metadata.annotations.get(volumes.SELECTED_NODE)
             if pvc in plan.provisions and selected != plan.node:
                 return f'provisioning failed for PVC "{name}"'
@@ -263,9 +271,10 @@ class Volumes:
                 yield pv
 
     def drivers_of(self, pod: Pod) -> dict[str, str]:
-        """Return the driver of each existing or future volume of a pod's PVCs, by volume.
+        """Return the CSI driver of each volume that a pod's PVCs have or will get.
 
-        A volume counts once, however many pods share it.
+        The key is `DRIVER^HANDLE` for an existing volume, and otherwise the PVC's namespace/name.
+        So a volume counts once towards a node's limit, however many pods share it.
 
         Kubernetes: `filterAttachableVolumes`.
         """
@@ -287,7 +296,7 @@ class Volumes:
         }
 
     def _claims(self, pod: Pod) -> Iterator[PersistentVolumeClaim]:
-        for name in dict(_names(pod)):  # two volumes may name the same PVC
+        for name in dict(_claim_names(pod)):  # two volumes may name the same PVC
             if (pvc := self.claims.get(f"{pod.metadata.namespace}/{name}")) is not None:
                 yield pvc
 
@@ -302,22 +311,24 @@ class Volumes:
     def _node_of(self, pvc: PersistentVolumeClaim) -> str:
         """Return a PVC's selected node, which may have been chosen for another pod."""
         annotations: Mapping[str, str] = pvc.metadata.annotations
-        return self._selected_nodes.get(key_of(pvc)) or annotations.get(volumes.SELECTED_NODE, "")
+        return self._assumed_node_by_pvc.get(key_of(pvc)) or annotations.get(
+            volumes.SELECTED_NODE, ""
+        )
 
     def _prebound_volume(self, pvc: PersistentVolumeClaim) -> PersistentVolume | None:
         """Return the PV that is assumed for, or pre-bound to, a PVC."""
         key = key_of(pvc)
-        if (assumed := self.volumes.get(self._assumed_volumes.get(key, ""))) is not None:
+        if (assumed := self.volumes.get(self._assumed_pv_by_pvc.get(key, ""))) is not None:
             return assumed
         return volumes.best_match(pvc, self._reserved.get(key, {}).values(), only_reserved=True)
 
     def _best_free_volume(
-        self, pvc: PersistentVolumeClaim, node: NodeInfo, reserved: Mapping[str, object]
+        self, pvc: PersistentVolumeClaim, node: NodeInfo, taken: Mapping[str, object]
     ) -> PersistentVolume | None:
-        """Return the best available PV; `reserved` are taken by the pod's other PVCs."""
+        """Return the best available PV, except those `taken` by the pod's other PVCs."""
         free = self._free.get(volumes.class_of(pvc), {})
         available = [
-            free[name] for name in free if name not in reserved and name not in self._assumed_claims
+            free[name] for name in free if name not in taken and name not in self._assumed_pvc_by_pv
         ]
         is_reachable = partial(matches_node_affinity, node=node)
         return volumes.best_match(pvc, available, is_reachable=is_reachable, by_size=True)
@@ -348,7 +359,7 @@ class Volumes:
 
 
 def matches_node_affinity(volume: PersistentVolume, node: NodeInfo) -> bool:
-    """Whether a node matches a PV's node affinity. Differs: Kubernetes ignores `matchFields`."""
+    """Whether a node matches a PV's node affinity. Unlike Kubernetes, this checks `matchFields`."""
     affinity = volume.spec.node_affinity
     if affinity is None or affinity.required is None:
         return True
@@ -359,7 +370,7 @@ def key_of(pvc: PersistentVolumeClaim) -> str:
     return f"{pvc.metadata.namespace}/{pvc.metadata.name}"
 
 
-def _names(pod: Pod) -> Iterator[tuple[str, bool]]:
+def _claim_names(pod: Pod) -> Iterator[tuple[str, bool]]:
     """Yield the name of each of a pod's PVCs, and whether it is ephemeral."""
     for volume in pod.spec.volumes:
         if name := volumes.claim_name(pod, volume):

@@ -48,9 +48,10 @@ class Explainer:
     def explain(
         self, namespace: str, name: str, *, is_standby: bool = False
     ) -> tuple[str, str, Explanation | None]:
-        """Return a pod's node, its queue state, and the result of a dry run.
+        """Return a pod's node (or ""), a phrase about its state, and the result of a dry run.
 
-        Raises NotFound.
+        If the scheduler ignores the pod or a plugin fails, the phrase says why and the result is
+        None. `is_standby` means that another scheduler is the leader. Raises NotFound.
         """
         pod = self._pods.get(namespace, name)
         if pod is None:
@@ -114,6 +115,7 @@ def _reply(node: str, state: str, explanation: Explanation | None) -> pb.Explain
     reply = pb.ExplainReply(node=node, state=state)
     if explanation is None:
         return reply
+    # Group the nodes by the plugin and reasons that rejected them; the largest group is first.
     groups: dict[tuple[str, tuple[str, ...]], list[str]] = {}
     for name, rejection in explanation.rejections.items():
         groups.setdefault((rejection.plugin, rejection.reasons), []).append(name)

@@ -1,4 +1,8 @@
-"""etcd's KV service (etcdserverpb.KV): converts each request to a command, and runs it."""
+"""etcd's KV service (etcdserverpb.KV): converts each request to a command, and runs it.
+
+A command is the store's own form of a request. `check` raises if it is invalid, and `maps_errors`
+turns the store's exceptions into gRPC statuses.
+"""
 
 from typing import Any
 
@@ -85,7 +89,7 @@ class KV:
         _, revision = await self._store.write(commands.Compact(request.revision))
         if request.physical:
             await self._store.machine.wait_swept()
-        return self._store.header_field(revision)
+        return self._store.header_field(revision)  # this response has only the encoded header
 
 
 # The enum members by their numbers. A lookup costs a fifth of what calling an enum does.

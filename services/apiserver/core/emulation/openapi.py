@@ -32,7 +32,7 @@ def revised(document: Json, release: Release) -> Json:
     for schema, field in map(find, release.without("required")):
         if required := [key for key in schema.pop("required", ()) if key != field]:
             schema["required"] = required
-    for entry in release.without("values"):
+    for entry in release.without("values"):  # each is TYPE.FIELD=VALUE
         name, _, value = entry.partition("=")
         schema, field = find(name)
         member = trees.members(schema, f"properties.{field}")

@@ -21,6 +21,9 @@ def containers(spec: Any, *list_names: str) -> list[Json]:
 
 
 def containers_with_paths(spec: Json, field: str) -> Iterator[tuple[str, Json]]:
-    """Yield (field path, container) for every container of the pod spec at `field`."""
+    """Yield (field path, container) for every container of a pod spec.
+
+    `field` is the path of the spec itself. With "spec", a field path is `spec.containers[0]`.
+    """
     for list_name in CONTAINER_LISTS:
         yield from trees.indexed(spec, list_name, f"{field}.")

@@ -1,5 +1,9 @@
 """Strategies for FlowSchema and PriorityLevelConfiguration, of API Priority and Fairness.
 
+A strategy holds a kind's validation and its `kubectl get` columns. Validators yield one cause for
+each field error. `trees` reads JSON by dotted path, and tolerates missing fields.
+`checks.all_or_some` requires a non-empty list that is either just `*` or has no `*`.
+
 Source: Kubernetes pkg/registry/flowcontrol, pkg/apis/flowcontrol/validation.
 """
 
@@ -20,7 +24,7 @@ from ..rules.checks import Causes
 PRECEDENCE_MAX: Final = 10_000
 QUEUES_MAX: Final = 10_000_000
 HASH_BITS_MAX: Final = 60
-"""The hash bits available for shuffle sharding."""
+"""The hash bits available for shuffle sharding. Each queue of a hand uses log2(queues) bits."""
 
 _EXEMPT: Final = "exempt"
 _QUEUING: Final = "spec.limited.limitResponse.queuing"
@@ -47,6 +51,7 @@ class _Configuration(Strategy):
     has_generation = True
 
     def keep_all_but_status(self, new: Json, old: Json) -> None:
+        """In a status update, undo every change outside the status, even in the metadata."""
         super().keep_all_but_status(new, old)
         new["metadata"] = dict(old["metadata"])
 
@@ -94,6 +99,7 @@ class FlowSchemas(_Configuration):
             yield checks.invalid(field, precedence, detail)
         method = spec.get("distinguisherMethod")
         if method is not None and method.get("type") not in ("ByNamespace", "ByUser"):
+            # Kubernetes' message shows the whole Go struct, whose field is named `Type`.
             value = checks.with_go_names(method, Type="type")
             supported = ("ByNamespace", "ByUser")
             yield checks.not_supported("spec.distinguisherMethod.type", value, supported)
@@ -164,13 +170,16 @@ class PriorityLevels(_Configuration):
 
 
 def _require_fixed_spec(obj: Json, defaults: Iterable[Json]) -> Causes:
-    """Require the default spec in a mandatory object; only `spec.exempt` may differ."""
+    """Require that the mandatory objects, `exempt` and `catch-all`, keep their default spec.
+
+    `defaults` are the built-in objects of the same kind. Only `spec.exempt` may differ.
+    """
     name = trees.name_of(obj)
     if name not in MANDATORY:
         return
     spec = trees.members(obj, "spec")
     for default in defaults:
-        is_fixed = trees.without(spec, _EXEMPT) == trees.without(default["spec"], _EXEMPT)
+        is_fixed = trees.without(spec, "exempt") == trees.without(default["spec"], "exempt")
         if trees.name_of(default) == name and not is_fixed:
             yield checks.invalid("spec", spec, f"spec of '{name}' must equal the fixed value")
 
@@ -298,6 +307,7 @@ def _validate_limited(limited: Json) -> Causes:
     type_ = response.get("type")
     if type_ not in ("Queue", "Reject"):
         yield checks.not_supported(f"{path}.limitResponse.type", type_ or "", ("Queue", "Reject"))
+    # These two messages say "Limited" where they mean "Queue", as Kubernetes' messages do.
     if type_ == "Reject" and queuing is not None:
         detail = "must be nil if limited.limitResponse.type is not Limited"
         yield checks.forbidden(_QUEUING, detail)

@@ -27,9 +27,10 @@ from .. import pods
 from ..actions import Action, Delete, Patch, RecheckAt, RecordEvent, tree_of
 
 REASON = "DeviceTaintManagerEviction"
-_DELETION = "DeletionByDeviceTaintManager"
+_CONDITION_REASON = "DeletionByDeviceTaintManager"
 
 Taints: TypeAlias = Mapping[DeviceId, tuple[DeviceTaint, ...]]
+"""Taints by device, which is identified by (driver, pool, device name)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +108,7 @@ def devices_of(claim: ResourceClaim | None) -> Iterator[DeviceId]:
 
 
 def consumers_of(claim: ResourceClaim | None) -> Iterator[tuple[str, str]]:
-    """Yield the pods that a ResourceClaim is reserved for."""
+    """Yield (namespace, name) of each pod that a ResourceClaim is reserved for."""
     if claim is not None:
         for consumer in claim.status.reserved_for:
             if (consumer.api_group, consumer.resource) == ("", Pod.resource.plural):
@@ -117,13 +118,19 @@ def consumers_of(claim: ResourceClaim | None) -> Iterator[tuple[str, str]]:
 def is_marked(pod: Pod) -> bool:
     """Whether the pod has the DisruptionTarget condition of this controller."""
     condition = pods.condition(pod, "DisruptionTarget")
-    return condition is not None and (condition.status, condition.reason) == ("True", _DELETION)
+    return condition is not None and (condition.status, condition.reason) == (
+        "True",
+        _CONDITION_REASON,
+    )
 
 
 def _tolerated_until(
     taint: DeviceTaint, tolerations: tuple[DeviceToleration, ...], now: datetime
 ) -> datetime | None:
-    """Return when the shortest matching toleration expires; None if any has no limit."""
+    """Return when the shortest matching toleration expires; None if any has no limit.
+
+    If no toleration matches, this is the time at which the taint was added.
+    """
     limits = [
         # without an effect, a toleration never expires
         toleration.toleration_seconds if toleration.effect else None
@@ -133,7 +140,8 @@ def _tolerated_until(
     finite = [limit for limit in limits if limit is not None]
     if len(finite) < len(limits):
         return None
-    return (taint.time_added or now) + timestamps.span(max(0, min(finite, default=0)))
+    tolerated_s = max(0, min(finite, default=0))
+    return (taint.time_added or now) + timestamps.span(tolerated_s)
 
 
 def _is_finished_or_deleted(pod: Pod) -> bool:
@@ -146,7 +154,7 @@ def _set_disruption_target(pod: Pod, now: datetime) -> Iterator[Patch]:
         type="DisruptionTarget",
         status="True",
         last_transition_time=now.replace(microsecond=0),
-        reason=_DELETION,
+        reason=_CONDITION_REASON,
         message="Device Taint manager: deleting due to NoExecute taint",
     )
     if not is_marked(pod):

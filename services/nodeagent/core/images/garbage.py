@@ -40,7 +40,8 @@ def surplus_bytes(disk: Disk, policy: Policy) -> int:
     """Return the number of bytes to free; 0 below the high threshold."""
     if disk.used_percent < policy.high_percent:
         return 0
-    return max(0, disk.size_bytes * (100 - policy.low_percent) // 100 - disk.free_bytes)
+    target_free_bytes = disk.size_bytes * (100 - policy.low_percent) // 100
+    return max(0, target_free_bytes - disk.free_bytes)
 
 
 def removable_images(

@@ -68,12 +68,15 @@ def status(report: Report) -> PodStatus:
     )
     phase = pod.status.phase
     if not is_terminal(pod):
+        # `plan.terminal` is "Succeeded" or "Failed" once no container will run again.
         phase = plan.terminal or _phase(inputs, inits, mains)
     if phase in ("Succeeded", "Failed"):
         inits, mains = _terminate_waiting(pod, inits, mains)
+    # `shown_sandbox` is None until the pod's volumes are mounted.
     ip = inputs.shown_sandbox.ip if inputs.shown_sandbox else pod.status.pod_ip
     is_resizing = report.resize.pending or report.resize.changes or report.resize.error
-    # The last reason and message stay for as long as the phase does.
+    # `plan.ending` says why the node terminates the pod, as in an eviction. Without it, the last
+    # reason and message stay for as long as the phase does.
     last_cause = pod.status if phase == pod.status.phase else PodStatus()
     cause = plan.ending or last_cause
     return PodStatus(
@@ -138,8 +141,9 @@ def _phase(inputs: Inputs, inits: Statuses, mains: Statuses) -> str:
     sandbox = inputs.observed.sandbox
     if pod.metadata.deletion_timestamp is not None:
         return pod.status.phase or "Pending"
-    current = inputs.observed.since(sandbox.created_at if sandbox else None)
-    was_initialised = any(current.newest(main.name) for main in mains)  # since the last reboot
+    # Runs from before the current sandbox do not count: after a reboot, a pod initialises again.
+    in_this_sandbox = inputs.observed.since(sandbox.created_at if sandbox else None)
+    was_initialised = any(in_this_sandbox.newest(main.name) for main in mains)
     for container, init in zip(pod.spec.init_containers, inits, strict=True):
         is_started_sidecar = is_sidecar(container) and (init.started or was_initialised)
         if init.state.running and not is_started_sidecar:
@@ -148,9 +152,11 @@ def _phase(inputs: Inputs, inits: Statuses, mains: Statuses) -> str:
 
 
 def _hide_init_reruns(pod: Pod, inits: Statuses) -> Statuses:
-    """Hide that an init container runs again after a reboot, if the API would refuse that.
+    """Keep the old, terminated status of an init container that runs again after a reboot.
 
-    Differs: a kubelet reports no status at all until it has finished.
+    The API server lets a container leave the terminated state only if it may restart, or if the pod
+    has a RestartAllContainers rule. A kubelet differs: it reports no status at all until the init
+    container has finished again.
     """
     if can_restart_all(pod.spec):
         return inits
@@ -179,7 +185,8 @@ def _terminate_waiting(pod: Pod, inits: Statuses, mains: Statuses) -> tuple[Stat
             replace(entry, state=NEVER_RAN) if entry.state.waiting else entry for entry in statuses
         )
 
-    # The turn has come for the init containers up to the last that started, and for the first.
+    # The pod has reached every init container up to the last one that started. If none has started,
+    # it has reached the first.
     started = (count for count, init in enumerate(inits, start=1) if init.container_id)
     reached_count = max(started, default=1)
     was_initialised = (
@@ -219,7 +226,8 @@ def status_patch(pod: Pod, desired: PodStatus) -> Json | None:
     """
     if desired == _comparable_status(pod.status, desired):
         return None
-    # a copy of another owner's condition may be stale, and would undo its last change
+    # Send only the conditions that the agent owns. Our copy of another, such as a readiness gate,
+    # may be stale and would undo its owner's last change.
     owned = tuple(filter(is_owned, desired.conditions))
     tree = msgspec.to_builtins(replace(desired, conditions=owned))
     deletions = condition_deletions(desired.conditions, pod.status.conditions)
@@ -250,7 +258,10 @@ def guard_phase(pod: Pod, patch: Json) -> Json:
 
 
 def _comparable_status(current: PodStatus, desired: PodStatus) -> PodStatus:
-    """Return the current status, with the fields of other owners copied from `desired`."""
+    """Return the current status without the differences from `desired` that need no patch.
+
+    These are the order of the conditions, and the fields that the agent does not write.
+    """
     order = {condition.type: index for index, condition in enumerate(desired.conditions)}
     conditions = sorted(
         current.conditions, key=lambda condition: order.get(condition.type, len(order))

@@ -42,7 +42,7 @@ class DockerImages:
     def __init__(self, docker: Docker, image_store: Path) -> None:
         self._docker = docker
         self._image_store = image_store
-        self._pullable: dict[str, str] = {}
+        self._status_ids: dict[str, str] = {}
         """Cached `imageID` values for container statuses, by the immutable image ID."""
         self._users: dict[str, str] = {}
         """Cached users of the images that Docker describes incompletely, by image ID."""
@@ -70,6 +70,7 @@ class DockerImages:
         return replace(image, names=tuple(alias for alias in image.names if "@" not in alias))
 
     def _is_loaded(self, name: str, image_id: str) -> bool:
+        """Whether `pybernetes build` or `load` has recorded this image in `_image_store`."""
         try:
             reference = parse(name)
         except ValueError:  # Docker also finds an image by its ID
@@ -77,10 +78,11 @@ class DockerImages:
         return loaded.is_recorded(self._image_store, reference, image_id)
 
     async def _inspect(self, name: str) -> Image | None:
+        """Return an image as Docker describes it; None if it is absent."""
         try:
             details = await self._docker.images.inspect(name)
             image = _image(details)
-            if details.get("Os"):
+            if details.get("Os"):  # only an incomplete description lacks it
                 return image
             return replace(image, user=await self._user_of_incomplete(image.id))
         except DockerError as error:
@@ -97,6 +99,7 @@ class DockerImages:
         from another blob. A container still gets the image's configuration.
         """
         if id not in self._users:
+            # `finish` defers cancellation, so that the temporary container is removed.
             self._users[id] = await finish(self._read_user_from_container(id))
         return self._users[id]
 
@@ -114,7 +117,10 @@ class DockerImages:
             raise StartError("ImageInspectError", text) from error
 
     async def pull_image(self, config: ContainerConfig, logins: Sequence[Login] = ()) -> Image:
-        """Pull a container's image. Raises StartError with the engine's error."""
+        """Pull a container's image, trying each login in turn, or anonymously if there is none.
+
+        Raises StartError with Docker's last error.
+        """
         reference = reference_of(config.image)
         failure = ""
         for login in logins or (None,):
@@ -139,12 +145,17 @@ class DockerImages:
         return [Path(path) for path in (data["UpperDir"], *lower) if path]
 
     async def unpack(self, id: str, directory: Path) -> Sequence[Path]:
-        """Export an image and unpack it, once; return its layers. Raises StartError."""
+        """Return an image's layer directories, for an image volume. Raises StartError.
+
+        The first call exports the image from Docker and unpacks it into a private store in
+        `directory`. Later calls find it there.
+        """
         from pybernetes.engine.images.archives import load  # imported lazily: few nodes need it
         from pybernetes.engine.images.store import UnpackingStore
 
-        store = UnpackingStore(directory, REAL_OWNERS)
-        name = f"localhost/volume:{id.partition(':')[2]}"
+        store = UnpackingStore(directory, REAL_OWNERS)  # files get their owners with chown
+        _algorithm, _, digest = id.partition(":")
+        name = f"localhost/volume:{digest}"
         await in_thread(store.open, may_share=False)
         if (stored := await in_thread(store.find_intact, name)) is None:
             archive = directory / "export.tar"
@@ -169,12 +180,14 @@ class DockerImages:
 
     async def status_image_id(self, id: str) -> str:
         """Return the `imageID` for a container status, in the format of cri-dockerd."""
-        if id not in self._pullable:
+        if id not in self._status_ids:
             digests: Sequence[str] = ()
             with suppress(DockerError):  # the image was removed while in use
                 digests = (await self._docker.images.inspect(id))["RepoDigests"] or ()
-            self._pullable[id] = f"docker-pullable://{digests[0]}" if digests else f"docker://{id}"
-        return self._pullable[id]
+            self._status_ids[id] = (
+                f"docker-pullable://{digests[0]}" if digests else f"docker://{id}"
+            )
+        return self._status_ids[id]
 
     async def ensure_pause(self) -> None:
         """Load the pause image unless it is present."""

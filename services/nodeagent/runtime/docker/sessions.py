@@ -11,15 +11,15 @@ from pybernetes.tasks import TaskGroup
 
 from ..container_process import send_signal
 
-STDERR = 2
+STDERR = 2  # the number of this stream in Docker's multiplexed output
 # Polling until the engine reports an exec's PID, which may be after its first output.
 PID_POLLS = 100
 PID_POLL_S = 0.02
 DETACH_KEYS = "ctrl-@,ctrl-^,ctrl-@,ctrl-_,ctrl-@,ctrl-^,ctrl-@,ctrl-_"
-"""The detach sequence.
+"""A key sequence for detaching that users never type.
 
-The engine buffers each key until the next arrives, and shells and editors use the default Ctrl-P
-Ctrl-Q, so this is a sequence that users never type.
+Docker holds back each key of the sequence until the next key arrives. Its default, Ctrl-P Ctrl-Q,
+would therefore delay Ctrl-P, which shells and editors use.
 """
 
 
@@ -59,6 +59,7 @@ class DockerExec:
             transport.write_eof()
 
     def resize(self, width: int, height: int) -> None:
+        """Note the terminal's new size. A task that `output` runs sends it to Docker."""
         self._size = (width, height)
         self._resized.set()
 
@@ -83,11 +84,12 @@ class DockerExec:
                 await self._execution.resize(w=width, h=height)
 
     async def wait(self) -> int:
+        """Return the exit code. This does not block, so call it after `output` has ended."""
         return int((await self._execution.inspect())["ExitCode"] or 0)
 
     async def close(self) -> None:
         """Kill the command's process group if it is still running, and close the stream."""
-        # the command or its container has exited
+        # These errors mean that the command or its container has already exited.
         with suppress(self._error_type, ProcessLookupError):
             state = await self._state()
             if state["Running"]:

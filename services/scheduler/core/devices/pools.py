@@ -79,7 +79,7 @@ class Pool:
         if self._remaining is None:
             content = self.content
             self._remaining = dict(content.counters)
-            for name in usage.in_pool(self.id):
+            for name in usage.in_pool(self.id):  # the allocated devices
                 if (device := content.devices.get(name)) is not None:
                     for key, amount in consumed_counters(device).items():
                         self._remaining[key] -= amount
@@ -135,6 +135,7 @@ class Pools:
         Kubernetes: `GatherPools`.
         """
         pool_parts: list[tuple[Pool, Sequence[SliceGroup]]] = []
+        # Visit the pools with multi-node slices and those with slices on this node, once each.
         for pool_id in {**self._by_node.get("", {}), **self._by_node.get(node.name, {})}:
             pool = self._pools[pool_id]
             if parts := [part for part in pool.content.parts if part.reaches(node)]:
@@ -159,9 +160,7 @@ def consumed_counters(device: Device) -> Counters:
 
 
 def _content(slices: Sequence[Slice]) -> PoolContent:
-    """Combine the slices of one generation of a pool, and check that they are complete and
-    valid.
-    """
+    """Combine the slices of a pool's generation, and check that they are complete and valid."""
     with_devices = (slice_ for slice_ in slices if not slice_.spec.shared_counters)
     groups = groupby(with_devices, lambda slice_: slice_.node_selection)
     parts = tuple(SliceGroup(node_selection, [*group]) for node_selection, group in groups)
@@ -174,8 +173,9 @@ def _content(slices: Sequence[Slice]) -> PoolContent:
     ]
     counters = dict(_counters(slices))
     is_invalid = (
-        len(devices) < len(all_devices)
-        or len({*counter_set_names}) < len(counter_set_names)
+        len(devices) < len(all_devices)  # a duplicate device name
+        or len({*counter_set_names}) < len(counter_set_names)  # a duplicate counter set
+        # A device consumes a counter that does not exist.
         or any(not consumed_counters(device).keys() <= counters.keys() for device in all_devices)
     )
     is_last = any(device.binding_conditions for device in all_devices)

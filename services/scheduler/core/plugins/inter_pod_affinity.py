@@ -46,7 +46,10 @@ class AffinityCounts:
     scoring_terms: tuple[tuple[str, Tally, int], ...]
     """The topology key, pod counts and weight of each term that affects the score."""
     matchers: Mapping[Term | None, PodMatcher]
-    """A matcher for each anti-affinity term; the key None is for all affinity terms together."""
+    """Functions that return 1 for a pod that matches, and otherwise 0.
+
+    Each anti-affinity term has one. The one under the key None tests all affinity terms together.
+    """
 
     @property
     def is_first(self) -> bool:
@@ -95,9 +98,11 @@ class InterPodAffinity:
         return None
 
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
-        """Yield the violated terms, each with the number of pods that preemption must remove.
+        """Yield the violated terms, for preemption.
 
-        `lower` holds the node's pods of lower priority, which are the possible victims.
+        An `Excess` has the rejection, the number of matches that must go, and a function that says
+        how many of them evicting a given pod removes. `lower` holds the node's pods of lower
+        priority, which are the possible victims.
         """
         state = self.counts_for(pod)
         labels = node.labels
@@ -118,6 +123,7 @@ class InterPodAffinity:
         domains = [node.labels.get(term.topology_key) for term, _ in state.affinity]
         if None in domains:
             return False
+        # The affinity holds if, for each term, a matching pod remains in the node's domain.
         pairs = zip(domains, state.affinity, strict=True)
         if all(tally.get(domain or "", 0) > evicted for domain, (_, tally) in pairs):
             return True

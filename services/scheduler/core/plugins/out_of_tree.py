@@ -23,7 +23,8 @@ class OutOfTreePlugin:
     def __init__(self, name: str, plugin: Any) -> None:
         """Raises ValueError if the plugin has none of the supported methods."""
         self.name = name
-        self.wakes_on = frozenset(getattr(plugin, "wakes_on", Change))  # by default, every change
+        self.wakes_on = frozenset(getattr(plugin, "wakes_on", Change))
+        """The cluster changes that requeue a rejected pod; by default, all of the enum `Change`."""
         self._normalise: Callable[..., Mapping[str, int]] | None
         self._normalise = getattr(plugin, "normalise", None)
         implemented = [

@@ -31,7 +31,7 @@ class FileArgument(NamedTuple):
 
     path_index: int
     directory_index: int | None = None
-    """The descriptor at which a relative path starts."""
+    """The index of the argument with the directory descriptor at which a relative path starts."""
     flags_index: int | None = None
     follows_symlink: bool = True
     inverting_flag: int = AT_SYMLINK_NOFOLLOW
@@ -58,15 +58,20 @@ def path_at(*, flags_index: int) -> FileArgument:
 def find_file(
     root: Root, thread: Thread, where: FileArgument, *, follow: bool = True, is_entry: bool = False
 ) -> tuple[ResolvedFile, NewArguments]:
-    """Return the file that a call names, and the arguments to replace, by index, to reach it.
+    """Return the file that a call names, and the new arguments that lead the kernel to it.
 
-    `is_entry` is for a call that adds the name to its directory or removes it. Such a call follows
-    no symlink at the end, not even before a slash. Raises OSError.
+    The new arguments are keyed by index, such as `{0: host_path}`; `{}` leaves the call unchanged.
+    `root` is the container's file system, and `thread` is stopped at the call. Raises OSError.
+
+    With `follow=False`, a final symlink is not followed, whatever `where` says. `is_entry` is for a
+    call that adds the name to its directory or removes it. Such a call follows no final symlink,
+    not even before a slash.
     """
     path_index, directory_index, flags_index, follows_symlink, inverting_flag = where
     arguments = thread.arguments
     directory = AT_FDCWD if directory_index is None else as_int(arguments[directory_index])
     flags = 0 if flags_index is None else arguments[flags_index]
+    # With AT_EMPTY_PATH, a NULL or empty path means the descriptor's own file.
     if where is DESCRIPTOR or (flags & AT_EMPTY_PATH and not arguments[path_index]):
         return file_of_descriptor(thread, directory), {}
     given_path = thread.read_string(arguments[path_index])

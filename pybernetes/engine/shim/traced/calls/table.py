@@ -16,7 +16,10 @@ from .sockets import SocketCalls
 
 
 def handlers_by_number(root: Root, spec: Spec) -> Handlers:
-    """Return a container's handlers for the calls that this processor has."""
+    """Return a container's handlers by system call number, for this CPU architecture.
+
+    `root` is the container's view of the file system, and `spec` is its configuration.
+    """
     handlers_with_root = {
         **opening.HANDLERS,
         **metadata.HANDLERS,

@@ -82,6 +82,7 @@ def policy_of(labels: Mapping[str, str], default: Policy) -> tuple[Policy, list[
                 faults.append(_invalid_label(f"{mode}-version", version, _INVALID_VERSION))
                 version = LATEST
             levels_by_mode[mode] = replace(levels_by_mode[mode], version=version)
+    # Without a warn label, warnings are at least as strict as a valid enforce label.
     warn_follows_enforce = (
         labels.get(f"{PREFIX}enforce") in LEVELS and f"{PREFIX}warn" not in labels
     )

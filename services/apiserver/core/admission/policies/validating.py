@@ -37,6 +37,7 @@ class Denial:
 
     message: str
     reason: str = "Invalid"
+    """The reason for the response's Status; empty if an expression could not be evaluated."""
     index: int = 0
     """Index of the failed validation."""
 
@@ -127,7 +128,11 @@ def _compile_message(compiler: Compiler, text: str | None) -> Expression | None:
 
 
 def _denial_message(validation: Json, expression: Expression | None, run: Run) -> str:
-    """Return the messageExpression's result, else the static message, else the expression."""
+    """Return the message for a failed validation.
+
+    This is the result of its messageExpression (`expression`), if that is one line and not too
+    long. Otherwise it is the static message, or else a text that quotes the failed check.
+    """
     evaluated = ""
     if expression is not None:
         try:
