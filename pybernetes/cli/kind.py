@@ -77,6 +77,7 @@ def main(argv: Sequence[str]) -> int:
     """Run one command; return 0 or 1. Raises OSError."""
     arguments = parse(argv or ["--help"])
     try:
+        # With PYBERNETES_KIND_SUDO=true, `sudo.run` repeats the command as root.
         if arguments.command is _load_images and sudo.is_needed():
             return _load_images_with_sudo(arguments)
         if arguments.command is not _version and sudo.is_needed():
@@ -99,12 +100,12 @@ def parse(argv: Sequence[str]) -> Arguments:
     """
     words: list[str] = []
     flags: list[str] = []
-    literal: list[str] = []
+    after_double_dash: list[str] = []
     rest = iter(argv)
     for word in rest:
         name, _, value = word.partition("=")
         if word == "--":
-            literal = [word, *rest]
+            after_double_dash = [word, *rest]
         elif not word.startswith("-"):
             words.append(word)
         elif name in SWITCHES and value in ("true", "false"):
@@ -117,7 +118,7 @@ def parse(argv: Sequence[str]) -> Arguments:
                 flags += islice(rest, 1)
     # A command sets `data_dir` once it knows its cluster, so that messages can name that.
     defaults = Arguments(quiet=False, verbosity=0, data_dir=None)
-    return build_parser().parse_args([*words, *flags, *literal], defaults)
+    return build_parser().parse_args([*words, *flags, *after_double_dash], defaults)
 
 
 def build_parser() -> argparse.ArgumentParser:
@@ -224,6 +225,7 @@ def _warn(arguments: Arguments, text: str) -> None:
 
 
 def _name(arguments: Arguments, configured: str = "") -> str:
+    """Return the cluster's name. `configured` is the name in kind's config file, if any."""
     return arguments.name or os.environ.get(NAME_VARIABLE) or configured or DEFAULT_NAME
 
 
@@ -270,40 +272,40 @@ def _create(arguments: Arguments) -> None:
         timeout_s = max(TIMEOUT_MIN_S, durations.parse(arguments.wait) / 1e9)
     except ValueError as error:
         raise ClusterError(f'invalid argument for "--wait" flag: {error}') from error
-    cluster = config.DEFAULT
+    kind_config = config.DEFAULT
     try:
         if file := arguments.config:
-            cluster = config.parse(
+            kind_config = config.parse(
                 sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
             )
     except (OSError, ValueError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
         raise ClusterError(f"failed to create cluster: {file}: {reason}") from error
-    name = _name(arguments, cluster.name)
-    target = kubeconfigs.target(arguments.kubeconfig)
-    config.node_names(name, cluster)  # checks the name
+    name = _name(arguments, kind_config.name)
+    kubeconfig_path = kubeconfigs.target(arguments.kubeconfig)
+    config.node_names(name, kind_config)  # checks the name
     directory = data_dirs.directory_of(PREFIX + name)
     arguments.data_dir = directory
     if directory.exists():
         text = f'node(s) already exist for a cluster with the name "{name}"'
         raise ClusterError(f"failed to create cluster: {text}")
-    kubeconfigs.read(target)  # reject a damaged kubeconfig before anything starts
+    kubeconfigs.read(kubeconfig_path)  # reject a damaged kubeconfig before anything starts
     _log(arguments, f'Creating cluster "{name}" ...')
     warn = partial(_warn, arguments)
-    overrides = create.release_fields(cluster, arguments.image, warn)
-    for text in config.warnings(cluster, is_privileged=preflight.is_privileged()):
+    spec_overrides = create.release_fields(kind_config, arguments.image, warn)
+    for text in config.warnings(kind_config, is_privileged=preflight.is_privileged()):
         _warn(arguments, text)
     for variable in filter(os.environ.get, IGNORED_VARIABLES):
         _warn(arguments, f"{variable} is ignored: nodes are not containers")
-    overrides |= create.spec_fields(name, cluster, warn, log=partial(_log, arguments))
+    spec_overrides |= create.spec_fields(name, kind_config, warn, log=partial(_log, arguments))
     # Creating the directory acts as a lock: only one of two concurrent commands may clean up.
     directory.mkdir(mode=0o700, parents=True)
     try:
-        spec = create.start(directory, overrides, cluster, timeout_s)
-        kubeconfigs.add(target, kubeconfig.admin_tree(spec))
+        spec = create.start(directory, spec_overrides, kind_config, timeout_s)
+        kubeconfigs.add(kubeconfig_path, kubeconfig.admin_tree(spec))
     except (ClusterError, OSError) as error:
         if not arguments.retain:
-            _remove(directory)
+            _stop_and_purge(directory)
         hint = "" if arguments.retain else "\nThe cluster was deleted; --retain keeps its logs."
         raise ClusterError(f"failed to create cluster: {error}{hint}") from error
     _report_created(arguments, spec)
@@ -324,7 +326,7 @@ def _report_created(arguments: Arguments, spec: ClusterSpec) -> None:
     _log(arguments, f"\nkubectl cluster-info --context {spec.context}{flag}")
 
 
-def _remove(directory: Path) -> None:
+def _stop_and_purge(directory: Path) -> None:
     if (directory / "cluster.json").exists() and (spec := load(directory)):
         stop(spec, run_dir.locked_by(spec.run), remove_pods=True)
     purge(directory)
@@ -345,7 +347,7 @@ def _delete_many(arguments: Arguments) -> None:
 def _delete(arguments: Arguments, name: str) -> None:
     _log(arguments, f'Deleting cluster "{name}" ...')
     if cluster := _clusters().get(name):
-        _remove(cluster.directory)
+        _stop_and_purge(cluster.directory)
     for path in kubeconfigs.paths(arguments.kubeconfig):
         kubeconfigs.remove(path, PREFIX + name)
 

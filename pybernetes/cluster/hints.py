@@ -2,7 +2,8 @@
 
 Services and pure code do not know how the user selects their cluster. They write each command in
 full, as in "run `pybernetes down`, then `pybernetes up`", and the code that shows the message calls
-`for_cluster`. That covers every ClusterError, finding and check of `doctor`.
+`for_cluster`. For a cluster named dev, that turns `pybernetes up` into `pybernetes up --name dev`.
+It is applied to every ClusterError, every diagnosed problem and every check of `pybernetes doctor`.
 """
 
 import os
@@ -74,8 +75,8 @@ def flag_for(directory: Path) -> str:
 def with_flag(text: str, flag: str) -> str:
     """Insert a flag after the name of each command in a text.
 
-    Exceptions are a command that selects a cluster already, and one for another machine, which
-    "there" or "on" follows: "run `pybernetes leave` there".
+    A command is left alone if it selects a cluster already. So is a command for another machine,
+    which is recognized by a following "there" or "on", as in "run `pybernetes leave` there".
     """
     if not flag or "pybernetes" not in text:
         return text

@@ -51,6 +51,7 @@ class ConnectionState:
         self._hint = hint
         self._changes = Changes()
         self._pages = 0
+        """The number of running `states` iterators, each of which counts as an open page."""
         self._has_pages = asyncio.Event()
         self._guarded: set[asyncio.Timeout] = set()
         """A timeout without a deadline for each running `guard`; expiring it aborts that block."""
@@ -80,7 +81,7 @@ class ConnectionState:
             return
         if problem and self.connected:
             while self._guarded:  # an outage begins: abort the running reads
-                self._guarded.pop().reschedule(0)
+                self._guarded.pop().reschedule(0)  # a deadline in the past expires at once
         self.connected = not problem
         self.message = problem
         self._changes.notify()
@@ -90,7 +91,7 @@ class ConnectionState:
         failures = 0
         while True:
             while not self.connected:
-                await self._changes.after(self._changes.version)
+                await self._changes.after(self._changes.version)  # until the next `notify`
             try:
                 async with self.guard():
                     return await read()
@@ -119,7 +120,7 @@ class ConnectionState:
     async def _check_readyz(self) -> str:
         """Request /readyz, and return what is wrong; "" if the API server is available."""
         try:
-            with suppress(Forbidden):
+            with suppress(Forbidden):  # a server that denies the request is still reachable
                 await self._rest.request("GET", "/readyz", timeout_s=PROBE_TIMEOUT_S)
         except Unauthorized:
             return REJECTED

@@ -29,7 +29,12 @@ _TRANSIENT: Final = (errors.Unavailable, errors.Timeout, errors.TooManyRequests,
 
 
 class Reader(Informer[Any]):
-    """An informer that stays empty while its list request is denied, and retries on `recheck`."""
+    """An informer that stays empty while its list request is denied, and retries on `recheck`.
+
+    It overrides three methods of `Informer`: `_list_or_watch`, `_listed` and `_report`. The
+    inherited `_reflector` decides whether to list or to watch next, and turns responses into
+    changes. The inherited `_apply` passes a change to the `_indexes` and the handlers.
+    """
 
     def __init__(
         self,
@@ -66,7 +71,10 @@ class Reader(Informer[Any]):
         return [obj for objects in self._indexes["namespace"].values() for obj in objects.values()]
 
     async def _list_or_watch(self) -> bool:
-        """Make the informer's next request; after a refusal, wait for `recheck`, not a backoff."""
+        """Make the informer's next request; after a refusal, wait for `recheck`, not a backoff.
+
+        Returns False only if a watch has ended by itself without delivering anything.
+        """
         is_list = isinstance(self._reflector.next_request(), List)
         try:
             if is_list:
@@ -88,13 +96,13 @@ class Reader(Informer[Any]):
         # The objects are removed before the refusal is announced, because that starts the
         # readers of single namespaces, which add some of them again.
         self._set_access(is_readable=False, is_refused=self.is_refused)
-        await self._apply_in_steps(Listed([], ""))
+        await self._apply_in_steps(Listed([], ""))  # an empty list deletes every object
         self._set_access(is_readable=False, is_refused=True)
-        await self._until_recheck(asyncio.Event().wait())
+        await self._until_recheck(asyncio.Event().wait())  # nothing sets this event
         self._is_watch_refused = False
 
     async def _handle_refused_watch(self) -> None:
-        """Let the next list start at once after a first refusal, and at `recheck` after others.
+        """Delay the list that follows a refused watch until `recheck`, except the first time.
 
         So a user who may list but not watch gets a new list at each recheck.
         """
@@ -113,6 +121,7 @@ class Reader(Informer[Any]):
             self._wait = None
 
     async def _listed(self, response: Listed[Any]) -> None:
+        """Apply the response to a successful list request."""
         self._set_access(is_readable=self.is_readable, is_refused=False)
         await self._apply_in_steps(response)
         self._set_access(is_readable=True, is_refused=False)
@@ -196,6 +205,7 @@ class Feed:
             self._apply(obj, None)
 
     def _apply(self, old: Any, new: Any) -> None:
+        """Apply a change to the model. `old` is None for a new object, `new` for a deleted one."""
         if self._model.apply(old, new):
             self._on_change()
 

@@ -50,9 +50,13 @@ class Sources:
     """The data sources of the live views."""
 
     clients: Connection
+    """The API clients. Their `access` has the kubeconfig's credentials and default namespace."""
     components: Addresses
+    """The `host:port` of the scheduler, the controller and the proxy; empty if unknown."""
     connection: ConnectionState
+    """Tells whether the API server is reachable."""
     discover: Callable[[], Awaitable[Mapping[str, Kind]]]
+    """Returns the kinds that the API server serves."""
     clock: Clock
 
 
@@ -83,6 +87,7 @@ class Watcher:
                 tasks.create_task(self._recheck_after_outages(self._sources.connection))
                 tasks.create_task(self._follow_secrets())
                 if components:
+                    # Poll the proxy's routes and the controllers' errors into the model.
                     snapshot = self.model.snapshot
                     tasks.create_task(follow_reports(snapshot, self.changes, access, components))
                 while True:
@@ -109,8 +114,12 @@ class Watcher:
     ) -> AsyncIterator[tuple[str, Sequence[Finding]]]:
         """Yield the namespace to show and its findings, now and after changes.
 
-        Findings also depend on the time. So while there are any, or a grace period runs, this
-        yields every few seconds too. `has_own_findings` says whether the caller shows further ones.
+        `selected` is the namespace that the user chose, or "" for all. In place of all, a user who
+        may not list all pods gets the kubeconfig's namespace.
+
+        Findings also depend on the time. So this also yields every few seconds while there are
+        findings, or a problem is still too recent to be reported. `has_own_findings` returns true
+        if the caller shows findings of its own, which need these periodic updates too.
         """
         while True:
             await self.settled()
@@ -132,10 +141,11 @@ class Watcher:
 
     def release(self, namespace: str) -> None:
         """Undo `use`."""
-        self.users -= Counter([namespace])
+        self.users -= Counter([namespace])  # this also removes a count that reaches zero
         self._update_feed_namespaces()
 
     def _update_feed_namespaces(self) -> None:
+        """Tell each feed which namespaces to read if it may not read the whole cluster."""
         for feed in self._feeds.values():
             feed.want(set(self.users))
 
@@ -145,6 +155,7 @@ class Watcher:
         self._feeds[kind.resource] = feed
 
     async def _follow_secrets(self) -> None:
+        """Poll the Secrets that Ingresses refer to, once the model is filled."""
         await self.settled()
         await follow_secrets(self.model.snapshot, self.changes, self._sources.clients.client)
 
@@ -165,11 +176,11 @@ class Watcher:
         except ApiError:
             served_resources = set(self._feeds)  # until the next recheck
         has_changed = self.model.add_resources(served_resources) or not self._is_discovered
-        served = set(filter(gateway_objects.is_examined, served_resources))
-        running = set(filter(gateway_objects.is_examined, self._feeds))
-        for resource in running - served:
+        served_gateway_resources = set(filter(gateway_objects.is_examined, served_resources))
+        watched_gateway_resources = set(filter(gateway_objects.is_examined, self._feeds))
+        for resource in watched_gateway_resources - served_gateway_resources:
             self._feeds.pop(resource).close()
-        for resource in served - running:
+        for resource in served_gateway_resources - watched_gateway_resources:
             self._add_feed(gateway_objects.kind_of(resource), tasks)
         self._is_discovered = True
         if has_changed:

@@ -5,15 +5,16 @@ How a container starts:
 1. `images` pulls or loads an image, and unpacks each layer once into a store that clusters share.
 2. The caller describes the container in a `spec.Spec`, and `client.Engine.create` writes that into
    the container's directory. All of a container's state is there (`container.Container`).
-3. `Engine.start` asks the fork server (`shim/server.py`) for a shim (`shim/run.py`).
+3. `Engine.start` asks the fork server (`shim/server.py`) for a *shim* (`shim/run.py`): a small
+   process that supervises this one container.
 4. The shim forks the container's first process, and records the start.
 5. That process takes the steps of `shim/setup/steps.py`: it joins its cgroups and namespaces,
    builds its root, takes its user and restrictions, and executes its program.
 6. From then on the shim only copies the output to the log and to attached clients. At the exit it
    kills what is left, and records the exit code.
 
-The shim outlives its caller, whose successor finds the container by its directory. `Engine.exec`
-forks a process that takes the same steps into a running container (`shim/enter.py`).
+The shim outlives its caller. A restarted caller finds the container again by its directory. For
+`Engine.exec`, a new process enters a running container by the same steps (`shim/enter.py`).
 
 A spec has one of four modes (`spec.Mode`):
 
@@ -25,8 +26,9 @@ A spec has one of four modes (`spec.Mode`):
 
 Without an image, a container runs on the host's files, less those that its spec hides.
 
-`shim`, `spec`, `images/unpack.py` and `layer_stack.py` run on a bare interpreter. They import
-only a little of the standard library, and such modules of `pybernetes.linux`. `core` is pure,
-`host` has the directories, users and restrictions of the machine, and `builder` makes images from
-Dockerfiles.
+`shim`, `spec`, `images/unpack.py` and `layer_stack.py` run on a bare interpreter. They import only
+a little of the standard library, and modules of `pybernetes.linux` that keep to the same rule.
+
+Of the other packages, `core` has logic without I/O, `host` has the directories, users and
+restrictions of the machine, and `builder` makes images from Dockerfiles.
 """

@@ -1,6 +1,7 @@
 """Reports on standard error what a long command is doing, also if that is a pipe or a file.
 
-It uses a signal, because a process with a second thread can neither fork nor enter a namespace.
+A report is a line such as "10 s  still working". A timer signal triggers it, not a thread, because
+a process with a second thread can neither fork nor enter a namespace.
 """
 
 import os
@@ -12,7 +13,7 @@ from contextlib import contextmanager, suppress
 from typing import Final
 
 INTERVAL_S: Final = 5.0
-"""A command that takes less reports nothing."""
+"""The time between reports. A command that finishes sooner reports nothing."""
 REPORT: Final = re.compile(r"^ +\d+ s  still .*\n", re.MULTILINE)
 """Matches the line of a report, for callers that capture a command's standard error."""
 

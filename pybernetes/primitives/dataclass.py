@@ -44,7 +44,7 @@ def _build(
         }
     class_attributes = vars(new_cls)
     for name, method in methods.items():
-        # a class that defines __eq__ has __hash__ set to None
+        # None counts as missing: Python sets `__hash__` to None in a class that defines `__eq__`.
         if class_attributes.get(name) is None:
             setattr(new_cls, name, method)
     return new_cls
@@ -65,7 +65,14 @@ class _LazyInit:
 
 
 def _compile_init(cls: Any, *, frozen: bool) -> Callable[..., None]:
-    """Generate and compile `__init__`: each field adds a parameter and an assignment."""
+    """Generate and compile `__init__`: each field adds a parameter and an assignment.
+
+    For `size: int = 1` and `tags: list = field(default_factory=list)`, the source is:
+
+        def __init__(self, size=_default_size, tags=_MISSING):
+            self.size = size
+            self.tags = _make_tags() if tags is _MISSING else tags
+    """
     namespace: dict[str, Any] = {"_set": object.__setattr__, "_MISSING": MISSING}
     positional: list[str] = ["self"]
     keyword_only: list[str] = []
@@ -103,7 +110,7 @@ def _make_eq_and_hash(cls: Any) -> tuple[Callable[[Any, object], bool], Callable
     """Return `__eq__` and `__hash__` based on field values."""
     fields = dataclasses.fields(cls)
     compared_values = _getter([field.name for field in fields if field.compare])
-    hashed = _getter(
+    hashed_values = _getter(
         [field.name for field in fields if (field.compare if field.hash is None else field.hash)]
     )
 
@@ -115,7 +122,7 @@ def _make_eq_and_hash(cls: Any) -> tuple[Callable[[Any, object], bool], Callable
         )
 
     def __hash__(self: Any) -> int:
-        return hash(hashed(self))
+        return hash(hashed_values(self))
 
     return __eq__, __hash__
 
@@ -137,6 +144,7 @@ def _raise_frozen(self: Any, name: str, *_: object) -> NoReturn:
 
 def _restore(self: Any, state: Any) -> None:
     """`__setstate__` for pickle and copy: restore values from both slots and `__dict__`."""
+    # The state is the `__dict__`; with slots, it is a pair of that (or None) and the slots' values.
     for values in state if isinstance(state, tuple) else (state,):
         for name, value in (values or {}).items():
             object.__setattr__(self, name, value)

@@ -27,6 +27,7 @@ DEPTH_MAX: Final = 64
 
 
 _STEP_PREFIXES: Final = frozenset({"f:", "k:", "v:", "i:"})
+"""How a key in FieldsV1 starts: it names a field, or a list item by its key, value or index."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,9 +71,9 @@ Managers = dict[Manager, Owned]
 def read(entries: Any, *, is_stored: bool = False) -> Managers:
     """Parse managedFields entries. The result is empty if any entry is malformed.
 
-    With `is_stored`, the field sets are not checked or sorted again.
+    `is_stored` means that they come from storage, so their field sets are valid and sorted already.
     """
-    by_manager: dict[str, tuple[Manager, Owned]] = {}
+    by_identity: dict[str, tuple[Manager, Owned]] = {}
     for entry in entries or ():
         operation = entry.get("operation")
         fields = entry.get("fieldsV1") or {}
@@ -90,8 +91,8 @@ def read(entries: Any, *, is_stored: bool = False) -> Managers:
             if not _is_field_set(fields):
                 return {}
             fields = fieldsets.ordered(fields)
-        by_manager[manager.identity] = manager, Owned(fields, entry.get("time") or "")
-    return dict(by_manager.values())
+        by_identity[manager.identity] = manager, Owned(fields, entry.get("time") or "")
+    return dict(by_identity.values())
 
 
 def _is_field_set(fields: Any, depth: int = 0) -> bool:
@@ -99,7 +100,7 @@ def _is_field_set(fields: Any, depth: int = 0) -> bool:
     if not isinstance(fields, dict) or depth >= DEPTH_MAX:
         return False
     for step, children in fields.items():
-        is_valid_step = step == fieldsets.SELF or step[:2] in _STEP_PREFIXES
+        is_valid_step = step == fieldsets.SELF or step[:2] in _STEP_PREFIXES  # SELF is "."
         if not is_valid_step or not _is_field_set(children, depth + 1):
             return False
     return True
@@ -139,17 +140,19 @@ def capped(managers: Managers) -> Managers:
         if count <= UPDATERS_MAX:
             break
         version = manager.api_version
+        # A version's oldest entry has nothing to be merged with yet. When a second one follows, the
+        # oldest is renamed to ANCIENT, and the later ones are merged into it.
         if version not in oldest_by_version:
             oldest_by_version[version] = manager
             continue
-        bucket = Manager(ANCIENT, UPDATE, version)
-        if bucket not in result:
-            result[bucket] = result.pop(oldest_by_version[version])
+        ancient = Manager(ANCIENT, UPDATE, version)
+        if ancient not in result:
+            result[ancient] = result.pop(oldest_by_version[version])
         owned = result[manager]
-        merged = fieldsets.union(owned.fields, result[bucket].fields)
-        if manager != bucket:
+        merged = fieldsets.union(owned.fields, result[ancient].fields)
+        if manager != ancient:
             del result[manager]
-        result[bucket] = Owned(merged, owned.time)
+        result[ancient] = Owned(merged, owned.time)
         count -= 1
     return result
 

@@ -20,6 +20,7 @@ from pybernetes.rpc.dra import health_pb2, health_pb2_grpc, v1_pb2, v1_pb2_grpc
 from .node_plugin import Context, NodePlugin, listening
 
 CDI = Path("/var/run/cdi")
+"""The directory of Container Device Interface specs, which say how a device changes a container."""
 
 
 class NameDriver(
@@ -70,7 +71,7 @@ class NameDriver(
         for claim in request.claims:
             self._file(claim).unlink(missing_ok=True)
             self.prepared.pop(claim.uid, None)
-            response.claims[claim.uid].error = ""
+            response.claims[claim.uid].error = ""  # creates the entry that reports success
         return response
 
     def forget(self) -> None:

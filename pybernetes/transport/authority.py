@@ -35,7 +35,11 @@ DASH = 0b010110
 """The Huffman codes of `/` and `-`."""
 
 LAST_CODES: Final = ((5, 0x09), (6, 0x2D), (7, 0x7B), (8, 0xFD))
-"""Each length in bits with its last Huffman code. These lengths cover a URL's characters."""
+"""Pairs of a length in bits and the highest Huffman code of that length.
+
+HPACK's codes ascend with their length. So bits whose value is above the highest code are the start
+of a longer code. These four lengths cover a URL's characters.
+"""
 
 
 class AuthorityRepair:
@@ -69,12 +73,12 @@ class AuthorityRepair:
             length = int.from_bytes(data[offset : offset + LENGTH_BYTES], "big")
             end = offset + FRAME_HEADER_BYTES + length
             if len(data) < offset + FRAME_HEADER_BYTES:
-                break
+                break  # the frame's header is incomplete
             if data[offset + TYPE_OFFSET] != HEADERS or length > FRAME_BYTES_MAX:
                 self._skip_bytes = end - offset
                 continue
             if len(data) < end:
-                break
+                break  # the frame's payload is incomplete
             ready.append(self._repair(data[offset:end]))
             offset = end
             if self.is_over:
@@ -103,7 +107,7 @@ def _repair_frame(frame: bytes) -> bytes:
     start, end, is_huffman = authority
     value = frame[start:end]
     if len(value) != end - start:
-        return frame
+        return frame  # the value goes on beyond this frame
     return frame[:start] + _without_slashes(value, is_huffman=is_huffman) + frame[end:]
 
 
@@ -113,7 +117,7 @@ def _find_authority(frame: bytes) -> tuple[int, int, bool] | None:
     offset = FRAME_HEADER_BYTES
     end = len(frame)
     if flags & PADDED:
-        end -= frame[offset]
+        end -= frame[offset]  # the payload's first byte is the length of the padding
         offset += 1
     if flags & PRIORITY:
         offset += PRIORITY_BYTES
@@ -140,7 +144,11 @@ def _find_authority(frame: bytes) -> tuple[int, int, bool] | None:
 
 
 def _read_integer(data: bytes, offset: int, prefix_bits: int) -> tuple[int, int]:
-    """Decode an HPACK integer; return it and the offset after it."""
+    """Decode an HPACK integer; return it and the offset after it.
+
+    It starts in the low `prefix_bits` of the first byte. If those are all ones, each following byte
+    adds seven bits, the lowest first, and its top bit says whether another byte follows.
+    """
     limit = (1 << prefix_bits) - 1
     value = data[offset] & limit
     offset += 1

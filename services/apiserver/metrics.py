@@ -1,4 +1,12 @@
-"""The API server's Prometheus metrics, with Kubernetes' names so that its dashboards work."""
+"""The API server's Prometheus metrics, with Kubernetes' names so that its dashboards work.
+
+Other parts of the server do the counting; this module only reads their numbers. `labelled` builds a
+metric from its name, its help text, its label names, and pairs of label values and a number.
+
+The `Recorder` has a *series* of counters for each kind of request. `series.labels` are the values
+of LABELS (verb, group, version, resource, subresource and scope). `series.key` is the same tuple
+with the value of `dry_run` appended.
+"""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
@@ -98,7 +106,8 @@ class ApiServerMetrics:
 
     def _apiservices(self) -> "Iterator[tuple[tuple[str], int]]":
         """Yield each APIService's name, with 1 if it is unavailable."""
-        entries = self._caches.of(API_SERVICES).select(paths.prefix(API_SERVICES), Selection())
+        select_all = Selection()
+        entries = self._caches.of(API_SERVICES).select(paths.prefix(API_SERVICES), select_all)
         for entry in entries:
             yield (entry.name,), 0 if is_available(entry.tree()) else 1
 

@@ -2,6 +2,15 @@
 
 `start` is called by `__main__`, and by programs that embed an agent. Parts that need each other are
 first built, and then connected by assigning callbacks.
+
+The parts whose names do not explain them:
+
+- `Freezer` pauses the pods that have a PVC, while `pybernetes save` reads their volumes.
+- `Sources` watches the ConfigMaps and Secrets that pods refer to.
+- `PolicyGate` delays a new pod until its NetworkPolicies are in force.
+- `PodActions` has the operations on a pod's sandbox and containers, and the parts that they need.
+- `Progress` reports the agent's pending work, for clients that wait until the cluster is idle.
+- An `Extension` is what an embedding program, such as `pybernetes kind`, adds to the agent.
 """
 
 import asyncio
@@ -119,11 +128,13 @@ async def start(
     plugins = Plugins(config, {csi.TYPE: drivers, dra.TYPE: actions.devices.drivers})
 
     await runtime.start(manager.on_change)
+    # `enforce_size` limits the cgroup of all pods; its annotation says what it cannot enforce.
     annotations = {**shared.credentials.annotations(), **await enforce_size(shared.groups, runtime)}
     server = RpcServer(config.listen, shared.credentials.serving)
     serve_progress(client.progress, server)
     statistics = Statistics(config, runtime, shared.groups, manager.pods, clock, manager.observed)
     evictions = _build_evictions(shared, statistics, manager)
+    # The manager calls `host` for the state of the node when it admits a pod.
     manager.host = partial(evictions.host, supports_strict_groups=runtime.supports_strict_groups)
     stop_serving = await _serve_api(shared, actions, manager, statistics, evictions, server, tasks)
 
@@ -171,7 +182,7 @@ async def _open_shared(
     client = ObjectsClient(channel, field_manager="nodeagent", progress=progress)
 
     config = _with_rootless_ranges(config)
-    settings = read_settings(config.config)
+    settings = read_settings(config.config)  # the KubeletConfiguration file of --config
     config = with_file_settings(config, settings)
 
     groups = open_groups(config, settings)
@@ -197,11 +208,15 @@ async def _open_shared(
 
 def _with_rootless_ranges(config: Config) -> Config:
     """Return the config with the range that this node's pods have in a rootless pod network."""
-    holder = RootlessNetwork.find(config.rootless_network, config.cluster_cidr, config.service_cidr)
-    if holder is None:
+    network = RootlessNetwork.find(
+        config.rootless_network, config.cluster_cidr, config.service_cidr
+    )
+    if network is None:
         return config
-    pods = holder.pods
-    return replace(config, cluster_cidr=str(pods), pod_cidr=relocate_subnet(config.pod_cidr, pods))
+    pod_range = network.pods
+    return replace(
+        config, cluster_cidr=str(pod_range), pod_cidr=relocate_subnet(config.pod_cidr, pod_range)
+    )
 
 
 def _build_actions(
@@ -292,7 +307,10 @@ def _follow_dependencies(
     informers: Informers,
     on_change: Callable[[str], None],
 ) -> None:
-    """Have everything that a pod waits for call `on_change` with its UID."""
+    """Make each part that a pod may wait for call `on_change` with that pod's UID.
+
+    Two such parts are created here, unless the emulated Kubernetes release lacks their feature.
+    """
     sources.on_change = on_change
     actions.volumes.on_change = on_change
     actions.devices.on_change = on_change
@@ -322,6 +340,7 @@ def _connect_heartbeat(
     """Connect the heartbeat to the parts that contribute to the Node object or depend on it."""
 
     def refresh_tokens(node: Node) -> None:
+        """Sync the pods that need new tokens, because an annotation of the Node asks for that."""
         for uid in tokens.follow(node, manager.running):
             manager.on_dependency_change(uid)
 
@@ -331,7 +350,7 @@ def _connect_heartbeat(
     heartbeat.watched_node = partial(own_node.get, "", name)
     heartbeat.has_csi_drivers = actions.volumes.drivers.has_any
     heartbeat.on_node = refresh_tokens
-    tokens.on_refreshed = heartbeat.poke
+    tokens.on_refreshed = heartbeat.poke  # `poke` asks for an immediate update of the Node's status
     heartbeat.annotations = lambda: {**annotations, **gate.annotations(), **tokens.annotations()}
     heartbeat.on_registered = manager.resync_static
     heartbeat.devices = devices.plugins.counts

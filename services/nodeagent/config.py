@@ -129,7 +129,7 @@ class Config(ComponentOptions):
 
     def __post_init__(self) -> None:
         """Validate the flags. Raises ValueError."""
-        parse_targets(self.metrics_targets)
+        parse_targets(self.metrics_targets)  # only for its errors
         ComponentOptions.__post_init__(self)
         for flag, value in (
             ("--shutdown-on-sigterm", self.shutdown_on_sigterm),

@@ -1,5 +1,8 @@
 """The CEL format library: `!format.dns1123Label().validate(self.name).hasValue()`.
 
+`Optional` is CEL's optional value, not Python's type, and NONE is `optional.none()`. An `Overload`
+declares a CEL function by its name, parameter types, result type and implementation.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library/format.go.
 """
 
@@ -19,10 +22,12 @@ from . import urls
 FORMAT: Final = opaque("kubernetes.NamedFormat")
 
 _PATTERN_LENGTH_MAX: Final = 128
+"""The `pattern_length` that a cost estimate assumes, since it does not know the format."""
 _DATE: Final = re.compile("[0-9]{4}-[0-9]{2}-[0-9]{2}")
 _TIME: Final = re.compile(
     "([0-9]{2}):([0-9]{2}):([0-9]{2})(.[0-9]+)?(z|([+-][0-9]{2}:[0-9]{2}))", re.IGNORECASE
 )
+"""Matches a time with its zone, such as `12:30:00Z` or `12:30:00.5+02:00`."""
 _UUID: Final = re.compile(
     "[0-9a-f]{8}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{12}", re.IGNORECASE
 )
@@ -78,6 +83,7 @@ def _uri(text: str) -> Sequence[str]:
 
 
 def _must(test: Callable[[str], object], message: str) -> Callable[[str], Sequence[str]]:
+    """Return a check that reports `message` for a string that fails `test`."""
     return lambda text: () if test(text) else (message,)
 
 
@@ -120,14 +126,23 @@ _RULES: Final[dict[str, tuple[int, Callable[[str], Sequence[str]]]]] = {
 
 
 def _cost(_result: Any, rule: Format, text: str) -> int:
+    """Return the cost of a `validate` call, which is priced like matching a regular expression.
+
+    TRAVERSAL and PATTERN are the costs per character of the text and of the pattern. `scaled`
+    multiplies and rounds up.
+    """
     return scaled(len(text) + 1, TRAVERSAL) * scaled(rule.pattern_length, PATTERN)
 
 
 def _estimate(_rule: Argument, text: Argument) -> Estimate:
-    return Estimate(bounded(text.size.times(TRAVERSAL) * scaled(_PATTERN_LENGTH_MAX, PATTERN)))
+    """Return `_cost` for the longest possible text, before the expression is evaluated."""
+    text_cost = text.size.times(TRAVERSAL)
+    pattern_cost = scaled(_PATTERN_LENGTH_MAX, PATTERN)
+    return Estimate(bounded(text_cost * pattern_cost))  # capped at the largest possible cost
 
 
 def _constant(name: str) -> Overload:
+    """Declare the CEL function that returns one format, such as `format.uuid()`."""
     pattern_length, _ = _RULES[name]
     named_format = Format(name, pattern_length)
     return Overload(f"format.{name}", (), FORMAT, lambda: named_format)

@@ -1,11 +1,13 @@
-"""Gives a stage the layer of its next step: from the cache, or by performing the step.
+"""Finds the layer of an image build's next step in the cache, or makes it by performing the step.
 
 A step is a Dockerfile instruction that changes files: COPY, ADD, WORKDIR or RUN. Its "origins" are
-the stages and images that it names with --from.
+the stages and images that it names with --from; an empty origin means the build context. COPY, ADD
+and WORKDIR are all represented by `Copy`.
 
 A step that reads the context reads it twice: once for the digest that is looked up, and after a
 miss once more for the layer. The user may edit a file in between, so the layer is stored under the
-digest of the second pass.
+digest of the second pass. Each pass is a `LayerTar`: a stream of the files as a tar archive, whose
+`digest` is known once its `pieces()` have been read.
 """
 
 import os
@@ -36,9 +38,9 @@ from .running import fit_for_overlay, run_step
 from .workspace import Workspace
 
 BIND_COPY = "source"
-"""The name of the file or directory that a bind mount shows, in the directory of its copy."""
+"""A RUN's bind mount gets a copy of its source under this name, as in `bind-0/source`."""
 KEY_VERSION = 1
-"""A part of every key. Raise it when a step would make another layer than it has so far."""
+"""A part of every cache key. Raise it when a change of the builder changes what steps produce."""
 RANDOM_ID_BYTES = 32
 
 
@@ -54,7 +56,7 @@ class RootFs:
 
     @property
     def mountable_layers(self) -> tuple[str, ...]:
-        """The names, of which overlayfs needs at least one."""
+        """The layers' names, or one empty layer if there are none: overlayfs needs at least one."""
         return self.layers or (EMPTY_LAYER,)
 
     def with_step(self, step: CachedStep) -> "RootFs":
@@ -70,7 +72,7 @@ class RootFs:
 async def ensure_layer(
     workspace: Workspace, step: Step, *, below: RootFs, origins: Mapping[str, RootFs]
 ) -> CachedStep | None:
-    """Return a step's locked layer; None for a WORKDIR whose directory exists.
+    """Return a step's layer, locked against removal; None for a WORKDIR whose directory exists.
 
     `origins` has the layers of each name in `step.origins`. Raises ValueError, OSError, ImageError
     and StartError.
@@ -101,7 +103,8 @@ class _LayerMaker:
                 return None
         if not _arguments_determine_content(step):
             return await self._copy_by_content(step, image)
-        # Such a step gets a second key, with which a hit reads and downloads nothing.
+        # The result is also cached by the step's arguments. A hit under that key saves reading and
+        # downloading the files.
         origin_layers = self._origins[step.origin].layers if step.origin else None
         key = self._key(step, origin_layers)
         if cached := await self._find(key):
@@ -111,6 +114,9 @@ class _LayerMaker:
         return result
 
     async def _copy_by_content(self, step: Copy, image: FileTree) -> CachedStep:
+        """Find or make the layer of a copy, with the digest of the copied files as the cache
+        key.
+        """
         with ExitStack() as cleanup:
             downloads = {url: await self._download(url, step, cleanup) for url in step.urls}
             origin = self._tree_of_origin(step.origin)
@@ -122,6 +128,7 @@ class _LayerMaker:
                 tar = new_pass()
                 result = await self._store_tar(tar.pieces())
                 self._cache.add_step(self._key(tar.digest), result)
+        # Warn if a file's UID or GID is above the range that this user can give to files.
         warn_of_lost_ids(tar.highest_ids, self._store.owners, self._workspace.progress)
         return result
 
@@ -144,7 +151,7 @@ class _LayerMaker:
         tars = {mount: self._tar_of(mount) for mount in binds}
         with (
             self._store.layers.temporary() as (directory, lock),
-            fit_for_overlay(directory, self._workspace.mode),
+            fit_for_overlay(directory, self._workspace.mode),  # mounts a tmpfs there if necessary
         ):
             bind_copies = await self._unpack_binds(tars, directory, lock)
             changes = await run_step(
@@ -185,6 +192,10 @@ class _LayerMaker:
     # --- the cache ----------------------------------------------------------------------------
 
     def _key(self, *parts: object) -> str:
+        """Return a cache key for `parts` on top of the layers below.
+
+        `layer_kind` tells apart the ways in which a store can record the owners of files.
+        """
         return cache_key(KEY_VERSION, layer_kind(self._store), self._below.layers, *parts)
 
     async def _find(self, key: str) -> CachedStep | None:
@@ -196,6 +207,7 @@ class _LayerMaker:
         return cached
 
     async def _digest_for_lookup(self, tar: LayerTar) -> str:
+        """Read a tar stream only to compute its digest; return "" if the cache is not used."""
         if not self._workspace.request.uses_cache:
             return ""
         async for _chunk in layers.stream_in_thread(tar.pieces(has_headers=False)):

@@ -20,8 +20,11 @@ from pybernetes.linux.xattrs import CAPABILITY
 from .tree_stream import FileHeader, TreeItem
 
 PREFIX: Final = ownership_records.PREFIX.encode()
+"""The start of the names of all extended attributes that belong to a record."""
 STAT: Final = ownership_records.STAT.encode()
+"""The attribute that holds the recorded owner and mode."""
 REAL_CAPABILITY: Final = CAPABILITY.encode()
+"""The kernel's attribute for file capabilities, which only root can set."""
 RECORDED_CAPABILITY: Final = PREFIX + REAL_CAPABILITY
 ROOT: Final = Ids(uid=0, gid=0)
 
@@ -32,13 +35,14 @@ def apply_records(items: Iterable[TreeItem], names: Collection[str]) -> Iterator
     Only the trees with these `names` are converted. A file of this user that has no record becomes
     root's. One that cannot have a record, such as a symlink, gets the owner of its directory.
     """
-    owner_by_depth = [ROOT]  # at index N: the owner of the directory that has the depth N entries
-    is_recorded = False
+    # A stack with the owners of the current file's parent directories, outermost first.
+    owner_by_depth = [ROOT]
+    is_converted_tree = False
     for item in items:
         if isinstance(item, FileHeader) and item.depth == 0:
-            is_recorded = os.fsdecode(item.name) in names
-        if isinstance(item, FileHeader) and is_recorded:
-            del owner_by_depth[item.depth + 1 :]
+            is_converted_tree = os.fsdecode(item.name) in names
+        if isinstance(item, FileHeader) and is_converted_tree:
+            del owner_by_depth[item.depth + 1 :]  # the file's own directory is then the last
             if item.uid == os.geteuid():
                 item.uid, item.gid = ROOT if can_have_record(item.mode) else owner_by_depth[-1]
             apply_record(item)
@@ -64,10 +68,13 @@ def _rename_xattr(header: FileHeader, *, old: bytes, new: bytes) -> None:
 
 
 def record(header: FileHeader, *, has_owner: bool) -> None:
-    """Move a file's owner, mode and capabilities to a record, in place of any that it has."""
+    """Move a file's owner, mode and capabilities to a record, in place of any that it has.
+
+    Without `has_owner`, only the capabilities are recorded.
+    """
     drop_record(header)
     _rename_xattr(header, old=REAL_CAPABILITY, new=RECORDED_CAPABILITY)
     if has_owner and can_have_record(header.mode):
         value = ownership_records.Ownership(header.uid, header.gid, header.mode).format()
         header.xattrs.append((STAT, value))
-        header.mode = ownership_records.real_mode(header.mode)
+        header.mode = ownership_records.real_mode(header.mode)  # keeps access for the real owner

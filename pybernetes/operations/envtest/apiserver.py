@@ -29,7 +29,12 @@ DEFAULTS = {
 
 
 def configure(version: str, arguments: Sequence[str], warnings: list[str]) -> Config:
-    """Return the settings for kube-apiserver's arguments. Raises ValueError."""
+    """Convert kube-apiserver's arguments to our settings. Raises ValueError.
+
+    A message for each ignored flag is appended to `warnings`.
+    """
+    # `options` has the list of values of each flag. `flags.take` removes a flag from it, and
+    # returns its last value or a default.
     options = {flag: [value] for flag, value in DEFAULTS.items()} | flags.parse(arguments)
     if "authentication-config" not in options:  # its `anonymous` field excludes the flag
         options.setdefault("anonymous-auth", ["true"])
@@ -42,6 +47,7 @@ def configure(version: str, arguments: Sequence[str], warnings: list[str]) -> Co
         raise ValueError("--cert-dir or --tls-cert-file is required")
     if flags.take(options, "insecure-port", "0") != "0":
         raise ValueError("--insecure-port was removed in Kubernetes 1.24")
+    # Our server enables NodeRestriction by default, and kube-apiserver does not.
     if "NodeRestriction" not in ",".join(options.get("enable-admission-plugins", ())):
         options.setdefault("disable-admission-plugins", []).append("NodeRestriction")
     minor = releases.minor_of(
@@ -57,7 +63,7 @@ def configure(version: str, arguments: Sequence[str], warnings: list[str]) -> Co
         from pybernetes.services.controller.config import Config as ControllerConfig
 
         with configuration.checking(CONTROLLERS, ",".join(names)):
-            ControllerConfig(controllers=names)
+            ControllerConfig(controllers=names)  # built only to reject unknown names
     return replace(config, grpc_listen=config.listen)
 
 
@@ -102,6 +108,7 @@ def _drop_fixed_flags(options: flags.Flags) -> Iterator[str]:
         yield "--allow-privileged=false is ignored: privileged containers are always allowed"
     signing_key = options.get("service-account-signing-key-file", [""])[-1]
     for file in options.pop("service-account-key-file", ()):
+        # A file with the signing key's name and another extension is taken to be its public half.
         if os.path.splitext(file)[0] != os.path.splitext(signing_key)[0]:
             yield f"--service-account-key-file={file} is ignored: the signing key verifies tokens"
     issuers = options.get("service-account-issuer", [])
@@ -114,8 +121,10 @@ def _serve(config: Config) -> int:
     from pybernetes.component.run import run_with
     from pybernetes.services.apiserver.workers import first
 
-    start = first.start
+    start = first.start  # starts the API server's first worker in this process
     names = _requested_controllers()
+    # `controllers.start` wraps the server's start. It also creates a client CA, so it is used even
+    # without controllers if no such CA was given.
     if names or config.tls_ca is None:
         from . import controllers
 

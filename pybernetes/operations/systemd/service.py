@@ -1,7 +1,11 @@
 """Starts and stops the supervisor of an installed cluster through systemd.
 
-systemd may restart a killed supervisor at any time. So each process that prepares a start (`up`,
-`join`, `recover`, the service itself) holds a lock on the data directory.
+The supervisor is the process that runs a cluster's components. A cluster is "installed" if
+`pybernetes install` has given it a systemd unit, which is called "the service" here. A `directory`
+is always the cluster's data directory.
+
+systemd may restart a killed supervisor at any time. So each process that prepares a start holds a
+lock on the data directory: the commands `up`, `join` and `recover`, and the service itself.
 """
 
 import fcntl
@@ -50,7 +54,7 @@ HOST_VARIABLES: Final = (
     "SSL_CERT_FILE",
     "SSL_CERT_DIR",
 )
-"""The variables that services read besides their PYBERNETES_* settings."""
+"""The variables that the cluster's components read besides their PYBERNETES_* settings."""
 
 _lock_descriptors: list[int] = []
 """The descriptor of the locked data directory, if this process holds the lock."""
@@ -62,7 +66,7 @@ def find(directory: Path) -> Path | None:
     """Return the unit file of a data directory; None if it is not installed."""
     if os.geteuid() != 0 or not BOOTED.is_dir():
         return None
-    line = os.fsencode(unit.identity(directory))
+    line = os.fsencode(unit.identity(directory))  # only this directory's unit has that line
     files = (file for file in sorted(UNITS.glob("pybernetes*.service")) if file.is_file())
     return next((file for file in files if line in file.read_bytes().splitlines()), None)
 
@@ -72,6 +76,7 @@ def writable_by_others(directory: Path) -> Path | None:
     for path in (directory, *directory.parents):
         if path.exists():
             file_stat = path.stat()
+            # In a sticky parent, such as /tmp, users cannot rename or delete root's entries.
             is_sticky = path != directory and file_stat.st_mode & stat.S_ISVTX
             is_shared = file_stat.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
             if file_stat.st_uid != 0 or (is_shared and not is_sticky):
@@ -106,13 +111,16 @@ def unlock() -> None:
 def before_up(directory: Path, owner: int | None) -> None:
     """If the cluster is installed, put its supervisor under systemd and take the lock.
 
-    Raises ClusterError.
+    `owner` is the PID of `up --owner`, whose exit would stop the cluster. An installed cluster
+    cannot have one. Raises ClusterError.
     """
     if (file := find(directory)) is None:
         return
     if owner is not None:
         raise ClusterError(f"--owner: {file.name} runs this cluster; see `pybernetes uninstall`")
     require_root_only(directory)
+    # `locked_by` returns the PID of a running supervisor. The service cannot be started if this
+    # process holds the directory's lock already, because it would wait for that lock.
     if not _lock_descriptors and run_dir.locked_by(directory / "run") is not None:
         systemctl("start", file.name)  # no effect if it is active
     lock(directory)
@@ -132,7 +140,7 @@ def start(spec: ClusterSpec, file: Path) -> int:
 def restart(spec: ClusterSpec, file: Path) -> int:
     """Enable the service and start or replace its supervisor; return the pid."""
     systemctl("enable", file.name)
-    unlock()
+    unlock()  # the service takes the lock when it starts
     try:
         systemctl("restart", file.name)  # unlike `start`, it does not wait for RestartSec
     except ClusterError as error:
@@ -153,7 +161,8 @@ def remove(directory: Path) -> None:
     """Stop the service and delete its unit, if there is one. Raises ClusterError, OSError."""
     if (file := find(directory)) is not None:
         stop(directory)
-        systemctl("reset-failed", "--", f"{file.name}*")  # a pattern may match no loaded unit
+        # Unlike a plain name, a pattern causes no error if the unit is not loaded.
+        systemctl("reset-failed", "--", f"{file.name}*")
         file.unlink()
         systemctl("daemon-reload")
         (directory / ENVIRONMENT).unlink(missing_ok=True)
@@ -198,6 +207,7 @@ def enter(directory: Path) -> None:
     """
     require_root_only(directory)
     if address := os.environ.pop("NOTIFY_SOCKET", ""):
+        # A leading "@" stands for the zero byte that starts the name of an abstract socket.
         _notify_sockets.append("\0" + address[1:] if address.startswith("@") else address)
     lock(directory)
     os.environ.update(saved_environment(directory))

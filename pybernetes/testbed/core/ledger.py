@@ -30,9 +30,12 @@ class _Entry:
     """What is known about one plan."""
 
     attempt: Attempt | None = None
-    """The run that counts, with the differences that undisturbed runs do not explain."""
+    """The latest recorded run. It has only the differences that no undisturbed run has shown."""
     difference: str = ""
-    """The first difference that it had, even if that has been explained since."""
+    """A description of that run's first difference; "" if it had none.
+
+    It is kept even if a later undisturbed run shows the same difference.
+    """
     is_confirmed: bool = False
     """Whether a repetition has differed in the same way."""
     is_finished: bool = False
@@ -43,7 +46,8 @@ class _Entry:
 class Ledger:
     """The attempts of all plans.
 
-    `judge` returns the differences of an attempt, by all that is known when it is called.
+    `judge` compares an attempt with the undisturbed runs so far, and returns its differences. Its
+    answer can change: a difference no longer counts once an undisturbed run has shown it too.
     """
 
     def __init__(self, plans: Iterable[Plan], judge: Callable[[Attempt], list[Difference]]) -> None:
@@ -51,7 +55,7 @@ class Ledger:
         self._judge = judge
 
     def record(self, attempt: Attempt) -> None:
-        """Record a run. One whose fault did not fire does not replace one that differed."""
+        """Record a run, unless its fault did not fire and the plan's previous run has differed."""
         entry = self._entries[attempt.plan]
         if entry.difference and not attempt.has_fired:
             return
@@ -62,7 +66,10 @@ class Ledger:
             entry.difference = prefix + attempt.differences[0].title
 
     def record_repetition(self, repetition: Attempt) -> None:
-        """Confirm a suspect if its repetition has one of its symptoms."""
+        """Confirm a suspect if the repeated run shares a symptom with it.
+
+        A symptom is a difference without the name of its object.
+        """
         repetition = self._with_current_differences(repetition)
         suspect = self.suspect(repetition.plan)
         if suspect and repetition.has_fired and repetition.symptoms & suspect.symptoms:
@@ -75,7 +82,7 @@ class Ledger:
         self._entries[plan].error = error
 
     def judge_again(self) -> None:
-        """Drop the differences that undisturbed runs have explained by now."""
+        """Judge all runs again, to drop the differences that undisturbed runs have shown since."""
         for entry in self._entries.values():
             if entry.attempt is not None:
                 entry.attempt = self._with_current_differences(entry.attempt)
@@ -95,7 +102,10 @@ class Ledger:
         return entry.attempt if is_suspect and plan not in self._failed_plans() else None
 
     def groups(self) -> list[list[Attempt]]:
-        """Return the runs of each finding, starting with a confirmed one."""
+        """Return the runs of each finding, starting with a confirmed one.
+
+        An unconfirmed run can join a group with the same cause, but never starts a group.
+        """
         groups: list[list[Attempt]] = []
         confirmed_first = sorted(self._entries.values(), key=lambda entry: not entry.is_confirmed)
         for entry in confirmed_first:

@@ -32,7 +32,7 @@ def check_leases(
     """Yield the leases that expired early, and the writes that used a revoked lease.
 
     `ordered` says what caused each revision, and `recorded` when a watch first saw it. `rate_max`
-    is the maximum relative rate of a member's clock.
+    is how fast a member's clock may run: with 2.0, a lease may expire after half of its TTL.
     """
     leases = _lease_histories(calls)
     for revision, ids in ordered.lease_ends.items():
@@ -43,7 +43,7 @@ def check_leases(
                 yield f"revision {revision} ended lease {id}, which nobody was granted"
                 continue
             if lease_history.revoke_requested_s <= seen_s:
-                continue
+                continue  # it may have been revoked, so it did not have to last for its TTL
             for call in lease_history.confirmed:
                 due_s = call.invoked_s + call.answer.TTL / rate_max
                 if seen_s < due_s:
@@ -52,7 +52,8 @@ def check_leases(
                         f" not before {due_s:.4f}: {call}"
                     )
     for revision, call in ordered.writers.items():
-        used_leases = {event.kv.lease for event in ordered.world.events[revision]} - {0}  # 0: none
+        events = ordered.world.events[revision]
+        used_leases = {event.kv.lease for event in events} - {0}  # a key without a lease has 0
         for lease in used_leases:
             lease_history = leases.get(lease)
             if lease_history is not None and lease_history.ended_s < call.invoked_s:
@@ -68,7 +69,7 @@ def _lease_histories(calls: Iterable[Call]) -> dict[int, _LeaseHistory]:
             if is_ok:
                 leases.setdefault(call.answer.ID, _LeaseHistory()).confirmed.append(call)
         elif isinstance(request, pb.LeaseKeepAliveRequest):
-            if is_ok and call.answer.TTL > 0:
+            if is_ok and call.answer.TTL > 0:  # otherwise, the lease had already ended
                 leases.setdefault(request.ID, _LeaseHistory()).confirmed.append(call)
         elif isinstance(request, pb.LeaseRevokeRequest):
             lease_history = leases.setdefault(request.ID, _LeaseHistory())

@@ -28,7 +28,10 @@ class NamespaceExists:
             raise errors.not_found(NAMESPACES, attributes.namespace)
 
     def cache_key(self, attributes: Attributes) -> str:
-        """Always cacheable: the storage transaction checks the namespace."""
+        """Return a constant key, so that this plugin never prevents caching an admission result.
+
+        That is safe, because the storage transaction checks the namespace again.
+        """
         return ""
 
 
@@ -53,4 +56,4 @@ class NamespaceAutoProvision:
             await self._create_namespace(attributes.namespace)
 
     def cache_key(self, _: Attributes) -> None:
-        """Not cacheable: the namespace may be missing."""
+        """Return None, so that the admission result is not cached: the namespace may be missing."""

@@ -19,6 +19,8 @@ from ..core.auth.jwt_settings import Expression
 COST_MAX: Final = 1_000_000
 """Cost limit per expression, as everywhere in Kubernetes."""
 
+# The fields of the CEL object types. `object_of` takes a type's name and a function that looks up a
+# field by name, which is the `get` of one of these dictionaries.
 _USER: Final = {
     "username": Field("username", STRING),
     "uid": Field("uid", STRING),
@@ -80,7 +82,7 @@ class _Compiled:
         return any(_selects(node, variable, field) for node in _nodes(self._program.tree))
 
     def value(self, variable: Json) -> Any:
-        """Evaluate the expression. Raises ValueError."""
+        """Evaluate the expression, given the value of its variable. Raises ValueError."""
         try:
             result, _cost = self._program.evaluate({self._variable: variable}, COST_MAX)
         except (EvaluationError, CostExceeded) as error:
@@ -89,7 +91,10 @@ class _Compiled:
 
 
 def compile_expression(text: str, variable: str, is_condition: bool) -> Expression:
-    """Compile an expression, which must be boolean if `is_condition`. Raises ValueError."""
+    """Compile an expression, which must be boolean if `is_condition`. Raises ValueError.
+
+    `variable` names the only variable that it may use: "claims", "request" or "user".
+    """
     try:
         program = _environment(variable).compile(text)
     except CompileError as error:
@@ -117,7 +122,7 @@ def _nodes(value: Any) -> Iterator[Node]:
         yield value
         for name in type(value).__dataclass_fields__:
             yield from _nodes(getattr(value, name, None))
-    elif isinstance(value, Entry):
+    elif isinstance(value, Entry):  # a `key: value` pair in a literal
         yield from _nodes(value.key)
         yield from _nodes(value.value)
     elif isinstance(value, list | tuple):

@@ -19,7 +19,11 @@ _EVENTS: Final = ("", "v1", "events", NAMESPACE)
 
 
 class WebhookEvents:
-    """Writes the Events in the background and without admission, which may be what fails."""
+    """Writes the Events in the background and without admission, which may be what fails.
+
+    `Bootstrap` is the API server's access to its own objects. An `Outcome` is the result of one
+    call of a webhook; its `plural` and `name` identify the object that configures the webhook.
+    """
 
     def __init__(self, bootstrap: Bootstrap, clock: Clock) -> None:
         self._bootstrap = bootstrap
@@ -46,6 +50,7 @@ class WebhookEvents:
             # Outcomes stay pending until the cache has their Events. Otherwise `record` would
             # overlook a success that follows at once.
             await asyncio.sleep(PAUSE_S)
+            # Keep only the outcomes that `record` has added or replaced in the meantime.
             self._pending = {
                 name: outcome
                 for name, outcome in self._pending.items()
@@ -57,7 +62,8 @@ class WebhookEvents:
 
         The Event is about the webhook's configuration, which for a conversion webhook is a CRD.
         """
-        group = "admissionregistration.k8s.io" if outcome.webhook else "apiextensions.k8s.io"
+        is_admission = bool(outcome.webhook)  # a conversion webhook has no name
+        group = "admissionregistration.k8s.io" if is_admission else "apiextensions.k8s.io"
         configuration = self._bootstrap.find(group, "v1", outcome.plural, "", outcome.name)
         if outcome.error and configuration:
             await self._bootstrap.put(*_EVENTS, event_of(outcome, configuration, self._clock.now()))

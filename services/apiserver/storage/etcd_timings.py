@@ -31,7 +31,7 @@ DURATIONS_S = (
 )
 
 Owner = Callable[[str], tuple[str, str] | None]
-"""Key → (group, plural) of the resource that it belongs to."""
+"""A function that returns the group and plural of an etcd key's resource; None if it has none."""
 
 
 class Timings:
@@ -62,7 +62,8 @@ class Timings:
 def operation_of(guards: Mapping[str, int], puts: Mapping[str, bytes]) -> tuple[str, str]:
     """Return a transaction's operation (create, update or delete) and its object's key.
 
-    The first guard is on that key; revision 0 means that the object must not exist yet.
+    `guards` has the revision that each key must have for the transaction to succeed; 0 means that
+    the key must not exist yet. The object's key is the first of them. `puts` has the new values.
     """
     for key, revision in guards.items():
         if key in puts:

@@ -1,5 +1,8 @@
 """Content negotiation: the Accept, Accept-Encoding and Content-Type headers.
 
+A client can ask for an object to be *converted* to another kind. It names the kind, its group and
+its version in the Accept header, as in `application/json;as=Table;g=meta.k8s.io;v=v1`.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/negotiation;
 RFC 9110, 12.5.3.
 """
@@ -29,7 +32,9 @@ STREAM_TYPES = (JSON_TYPE, PROTOBUF_TYPE)
 """Media types of watches; YAML has no event framing."""
 
 _TEXT_ONLY = (TABLE, AGGREGATED)
+"""The conversions that are not available as protobuf."""
 _VERSIONS = {AGGREGATED: (_DISCOVERY, ("v2", "v2beta1"))}
+"""The API group and versions of a conversion. Those not listed have _META_VERSIONS."""
 _META_VERSIONS = (_META, ("v1", "v1beta1"))
 
 
@@ -48,8 +53,8 @@ class Form:
 def form(accept: str, *conversions: str, streams: bool = False, has_message: bool = True) -> Form:
     """Return the first supported format that the client accepts. Raises NotAcceptable.
 
-    `conversions` are the allowed `as=` kinds; `streams` is true for a watch. A kind without a
-    protobuf message (`has_message`) can use protobuf only when converted.
+    `conversions` are the allowed `as=` kinds; `streams` is true for a watch. `has_message` is false
+    for a kind without a protobuf definition, which can be sent as protobuf only when converted.
     """
     return _negotiate(accept, conversions, streams, has_message)
 
@@ -63,12 +68,12 @@ def _negotiate(accept: str, conversions: tuple[str, ...], streams: bool, has_mes
         for media_type in offered:
             if not _matches(media_range, media_type):
                 continue
-            form = _form(media_type, parameters, conversions)
-            if form is None:
+            candidate = _requested_form(media_type, parameters, conversions)
+            if candidate is None:
                 continue
-            needs_message = media_type == PROTOBUF_TYPE and not form.convert
+            needs_message = media_type == PROTOBUF_TYPE and not candidate.convert
             if has_message or not needs_message:
-                return form
+                return candidate
     raise NotAcceptable(f"only the following media types are accepted: {', '.join(offered)}")
 
 
@@ -88,10 +93,10 @@ def body_type(content_type: str) -> str:
 def _matches(media_range: str, media_type: str) -> bool:
     if media_range in (media_type, "*/*"):
         return True
-    return media_range == "application/*"
+    return media_range == "application/*"  # all our media types start with `application/`
 
 
-def _form(
+def _requested_form(
     media_type: str, parameters: Mapping[str, str], conversions: tuple[str, ...]
 ) -> Form | None:
     """Return the format that a media type's parameters request; None if it is not supported."""

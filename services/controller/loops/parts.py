@@ -22,7 +22,9 @@ from ..perform import Performer
 from ..shell import Controller
 
 K = TypeVar("K", bound=Hashable)
+"""The type of the keys in a controller's work queue."""
 S = TypeVar("S")
+"""The type of the state that a controller observes for one key."""
 
 
 class Loop(Protocol):
@@ -80,8 +82,13 @@ class ControllerContext:
     ) -> Controller[K, S]:
         """Build a controller whose Events come from `component`, by default `<name>-controller`.
 
-        `Controller` explains the other arguments. `workers_min` is for controllers that write each
-        of thousands of objects once.
+        For each queued key, `observe` returns the current state, or None if there is nothing to do.
+        `reconcile` turns that state into actions, such as API writes. At the start, the controller
+        waits until the informers in `needs` have synced, and then queues all `keys`.
+
+        `size` returns how many objects a reconcile reads; the pause before the key's next reconcile
+        is proportional to it. `workers_min` raises the number of workers, for a controller that has
+        to write thousands of objects.
         """
         component = component or f"{name}-controller"
         events = EventRecorder(self.client, component=component, clock=self.clock, ids=self.ids)

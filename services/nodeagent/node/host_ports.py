@@ -30,15 +30,23 @@ class HostPorts:
         self._addresses = addresses
         self._shares_network = shares_network
         self._text: str | None = None
+        """The annotation's value when it was last computed."""
         addresses.on_change = self._on_address_change
 
     def annotations(self) -> Mapping[str, str | None]:
-        """Return the annotation; a value of None removes it. Empty until addresses are restored."""
+        """Return the annotation as a patch, in which a value of None removes it.
+
+        After a restart of the agent, the patch is empty until the pods' IP addresses are known
+        again.
+        """
         if not self._addresses.is_restored:
             return {}
-        by_pod = self._addresses.by_pod
+        addresses_by_pod = self._addresses.by_pod
         shares_network = self._shares_network
-        ports = [*claims(self._pods(), by_pod, shares_network=shares_network), *self.fixed]
+        ports = [
+            *claims(self._pods(), addresses_by_pod, shares_network=shares_network),
+            *self.fixed,
+        ]
         self._text = host_ports.encode(ports) if ports else None
         return {host_ports.ANNOTATION: self._text}
 

@@ -33,6 +33,7 @@ class ImageGarbageCollector:
         self, config: Config, settings: Settings, runtime: ContainerRuntime, clock: Clock
     ) -> None:
         self._image_dir = runtime.folder or config.image_dir or config.data_dir
+        """Where the images are, unless the runtime has a separate `image_folder` for them."""
         self._data_dir = config.data_dir
         self._runtime = runtime
         self._clock = clock
@@ -56,7 +57,8 @@ class ImageGarbageCollector:
     async def remove_unused(self, *, is_image_disk: bool = True) -> None:
         """Remove all unused images that have reached the minimum age, and the cached layers.
 
-        `is_image_disk` tells whether the pressure was measured on the image file system.
+        `is_image_disk` tells whether the disk pressure was measured on the image file system. If it
+        was not, and the images are on another disk, the cached layers are kept.
         """
         if self._runtime.name != "docker":
             if is_image_disk or not await in_thread(self._is_on_other_disk):
@@ -76,9 +78,10 @@ class ImageGarbageCollector:
         """
         now = self._clock.now()
         disk = await self._disk()
-        surplus = surplus_bytes(disk, self._policy)
+        surplus = surplus_bytes(disk, self._policy)  # the bytes to free; 0 below the high threshold
         target_free_bytes = disk.free_bytes + surplus if surplus else 0
-        self._runtime.remove_nameless_images()  # another cluster's container may have held one
+        # An image that has lost its names may be left, because another cluster was using it.
+        self._runtime.remove_nameless_images()
         if surplus:
             await self._runtime.remove_cached_layers()
         for image in await self._candidates():
@@ -92,6 +95,7 @@ class ImageGarbageCollector:
         images = await self._runtime.images()
         now = self._clock.now()
         self._first_seen = {image.id: self._first_seen.get(image.id, now) for image in images}
+        # `in_use` can be empty, because the runtime itself keeps the images that are in use.
         return removable_images(
             images, in_use=(), first_seen=self._first_seen, policy=self._policy, now=now
         )
@@ -101,6 +105,7 @@ class ImageGarbageCollector:
         return Disk(disk.size_bytes, disk.free_bytes)
 
     def _is_on_other_disk(self) -> bool:
+        """Return whether the images are on another file system than the data directory."""
         folder = self._runtime.image_folder or self._data_dir
         return folder.exists() and folder.stat().st_dev != self._data_dir.stat().st_dev
 

@@ -58,7 +58,7 @@ JUMPS_MAX = 32
 """The allowance for compression pointers in `decode_name`, which must not follow a loop."""
 
 OWNER_IS_QUESTION = b"\xc0\x0c"
-"""A pointer to the question's name."""
+"""A compression pointer to offset 12, the question's name, for use as the name of a record."""
 
 RECORD_HEAD = struct.Struct(">HHIH")
 """The fixed fields between a record's owner name and its RDATA: type, class, TTL, length."""
@@ -68,7 +68,10 @@ _OPT_START = b"\0" + OPT.to_bytes(2)
 _POINTER = 0xC0
 """In a label's length byte, these bits mark a pointer to the rest of the name (compression)."""
 _NAMES_IN_DATA = {NS: (0, 1), CNAME: (0, 1), PTR: (0, 1), SOA: (0, 2), MX: (2, 1), SRV: (6, 1)}
-"""The offset and count of compressible names in the RDATA, by record type."""
+"""By record type: the offset in the RDATA at which its names start, and how many there are.
+
+For example, an MX record has two bytes of preference, and then one name.
+"""
 
 
 class Malformed(ValueError):
@@ -150,6 +153,8 @@ def parse_query(message: bytes, *, by_tcp: bool) -> Query:
     """Parse one question. Raises Malformed, also for a response."""
     if len(message) < HEADER_BYTES:
         raise Malformed("message shorter than a DNS header")
+    # After the ID come the flags, and the counts of questions, answers, authority records and
+    # additional records.
     flags, questions, _, _, additional = struct.unpack_from(">2x5H", message)
     if flags & RESPONSE:
         raise Malformed("a response, not a query")
@@ -193,6 +198,7 @@ def parse_header(message: bytes) -> Header:
 
 def responds_to(query: bytes, message: bytes) -> bool:
     """Return whether a message is a response with the query's ID."""
+    # Byte 2 is the upper byte of the flags.
     is_response = len(message) >= HEADER_BYTES and bool(message[2] << 8 & RESPONSE)
     return is_response and message[:2] == query[:2]
 
@@ -200,7 +206,7 @@ def responds_to(query: bytes, message: bytes) -> bool:
 def parse_answers(message: bytes) -> list[Record]:
     """Return the answer section of a response. Raises Malformed."""
     try:
-        questions, answers = struct.unpack_from(">4xHH", message)
+        questions, answers = struct.unpack_from(">4xHH", message)  # skips the ID and the flags
         offset = HEADER_BYTES
         for _ in range(questions):
             _, name_end = decode_name(message, offset)
@@ -223,8 +229,9 @@ def parse_answers(message: bytes) -> list[Record]:
 def decode_name(message: bytes, offset: int) -> tuple[bytes, int]:
     """Return the name at `offset` without compression, and where it ends. Raises Malformed."""
     wire = bytearray()
-    end = 0  # set at the first pointer: the message goes on behind that
-    for _ in range(JUMPS_MAX + LABEL_BYTES_MAX * 2):  # each step reads a pointer or a label
+    end = 0  # the offset after the first pointer, where the message continues; 0 without a pointer
+    # Each step reads a pointer or a label. The limit allows for 126 labels besides the pointers.
+    for _ in range(JUMPS_MAX + LABEL_BYTES_MAX * 2):
         if offset >= len(message):
             break
         length = message[offset]
@@ -232,6 +239,7 @@ def decode_name(message: bytes, offset: int) -> tuple[bytes, int]:
             if offset + 1 >= len(message):
                 break
             end = end or offset + 2
+            # The other 14 bits of a pointer's two bytes are the offset of the rest of the name.
             offset = (length & ~_POINTER) << 8 | message[offset + 1]
             continue
         if length > LABEL_BYTES_MAX:
@@ -262,8 +270,9 @@ def build_answer(
 ) -> bytes:
     """Return the response to `query`.
 
-    If it is too long, it has TC set and as many answers as fit, because some clients, such as musl
-    before 1.2.4, do not retry over TCP. Additional records are left out without TC.
+    If it is too long, it has the TRUNCATED flag. It still has as many answers as fit, because some
+    clients, such as musl before 1.2.4, do not retry over TCP. If only the additional records do not
+    fit, they are left out and the flag is not set.
     """
     edns = [] if query.edns_version is None else [_opt_record(code, query.edns_flags & DNSSEC_OK)]
     flags |= RESPONSE | RECURSION_AVAILABLE | (code & RESPONSE_CODE)

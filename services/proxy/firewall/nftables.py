@@ -1,5 +1,7 @@
 """Writes nftables tables through netlink, so that no `nft` program is needed.
 
+The module `nft` has the message types and their encoding, and `nfta` the numbers of attributes.
+
 Source: linux/netfilter/nfnetlink.h.
 """
 
@@ -125,14 +127,17 @@ class Nftables:
         """Yield a netlink socket subscribed to all ruleset changes."""
         with self._connect() as events:
             events.setblocking(False)
-            events.bind((0, 0))
+            events.bind((0, 0))  # the kernel chooses the port; no multicast groups yet
             events.setsockopt(SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, NOTIFICATIONS)
             yield events
 
     def _dump(
         self, kind: int, selector: nft.Attributes, family: int = 0
     ) -> Iterator[tuple[int, Mapping[int, bytes]]]:
-        """Yield the family and the attributes of each object."""
+        """Yield the address family and the attributes of each object that a GET request lists.
+
+        `selector` has the attributes that the objects must have. `family` 0 means all families.
+        """
         with self._connect() as kernel:
             kernel.send(_frame(SUBSYSTEM << 8 | kind, NLM_F_DUMP, selector, family))
             while True:
@@ -141,12 +146,13 @@ class Nftables:
                 for message_type, body in messages_in(received):
                     if message_type == NLMSG_DONE:
                         return
-                    yield body[0], attributes_in(body[NFGENMSG.size :])
+                    object_family = body[0]  # the first field of NFGENMSG
+                    yield object_family, attributes_in(body[NFGENMSG.size :])
 
     def _request(self, frames: bytes) -> None:
         """Send frames. The kernel handles them within `send`, and has queued any error by then."""
         with self._connect() as kernel:
-            kernel.setsockopt(SOL_NETLINK, NETLINK_CAP_ACK, 1)
+            kernel.setsockopt(SOL_NETLINK, NETLINK_CAP_ACK, 1)  # errors do not echo the request
             if len(frames) >= RESPONSE_BYTES_MAX:
                 _enlarge_send_buffer(kernel, len(frames))
             kernel.send(frames)
@@ -162,8 +168,11 @@ def _text(value: bytes) -> str:
 def _frame(
     kind: int, flags: int = 0, content: nft.Attributes | None = None, family: int = nft.IPV4
 ) -> bytes:
-    body = NFGENMSG.pack(family if content else 0, 0, SUBSYSTEM) + nft.encode(content or {})
-    return NLMSGHDR.pack(NLMSGHDR.size + len(body), kind, flags | NLM_F_REQUEST, 0, 0) + body
+    """Encode one request. A batch's begin and end markers have no content and no family."""
+    version = sequence_number = port_id = 0
+    body = NFGENMSG.pack(family if content else 0, version, SUBSYSTEM) + nft.encode(content or {})
+    size = NLMSGHDR.size + len(body)
+    return NLMSGHDR.pack(size, kind, flags | NLM_F_REQUEST, sequence_number, port_id) + body
 
 
 def _enlarge_send_buffer(kernel: socket.socket, size: int) -> None:
@@ -207,6 +216,6 @@ async def _wait_for_notification(
                 raise
             return
         for message_type, body in messages_in(received):
-            kind = message_type ^ (SUBSYSTEM << 8)
+            kind = message_type ^ (SUBSYSTEM << 8)  # removes the subsystem from the upper byte
             if is_relevant(kind, body):
                 return

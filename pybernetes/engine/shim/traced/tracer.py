@@ -10,6 +10,9 @@ process that supervises a container. A *command* is run in an existing container
 A container's tracer passes signals on to the first process and exits with it, and the kernel then
 kills the other processes. A command's tracer must stay for the command's background processes,
 until the container exits. So the shim waits for a relay, which exits as soon as the command has.
+
+A *tracee* is a traced process. `Handlers` maps the numbers of system calls to the functions that
+emulate them. A seccomp filter stops a tracee at these calls, and the `StopLoop` runs the handler.
 """
 
 import _thread
@@ -62,6 +65,7 @@ def is_allowed() -> bool:
         _become_tracee({CPU.numbers["getuid"]: lambda _: PROBE_UID})
         os._exit(0 if os.getuid() == PROBE_UID else FAILURE_EXIT_CODE)
 
+    # The CPU architecture must be supported. `succeeds` runs the trial in a forked process.
     return MACHINE in PROCESSORS and namespaces.succeeds(try_tracing)
 
 
@@ -75,7 +79,7 @@ def enter(spec: Spec, container_pid: int) -> None:
     handlers = handlers_by_number(root, spec)
     # The tracer and its tracees may inspect each other only with the same capabilities.
     capabilities.keep_now(spec.capabilities or ())
-    if root.is_new:
+    if root.is_new:  # a container starts; otherwise, a command enters an existing one
         _become_tracee(handlers)
     else:
         _become_tracee(handlers, entered_pid=container_pid)
@@ -94,7 +98,8 @@ def _become_tracee(handlers: Handlers, *, entered_pid: int | None = None) -> Non
         if relay_pipe is not None:
             os.dup2(relay_pipe, RELAY_DESCRIPTOR)
         _run_tracer(child_pid, handlers, entered_pid)
-    # Without a tracer, filtered calls fail. The tracer closes the pipe once it is ready.
+    # Only the child gets here. It waits for the tracer, without which filtered calls would fail.
+    # The read ends when the tracer closes the pipe, in `_close_inherited_descriptors`.
     os.close(ready_writer)
     os.read(ready_reader, 1)
     os.close(ready_reader)
@@ -103,7 +108,10 @@ def _become_tracee(handlers: Handlers, *, entered_pid: int | None = None) -> Non
 
 
 def _fork_below_relay() -> int:
-    """Fork, and return a pipe in the child. The parent exits with the code that it reads there."""
+    """Fork, and return the write end of a pipe in the child.
+
+    The parent becomes the relay: it reads an exit code from the pipe, and exits with that code.
+    """
     reader, writer = os.pipe()
     if os.fork() == 0:
         return writer
@@ -114,6 +122,7 @@ def _fork_below_relay() -> int:
 
 
 def _seize_or_kill(child_pid: int) -> None:
+    """Attach to the child with ptrace. If that fails, kill the child and raise StartError."""
     try:
         ptrace.seize(child_pid)
     except OSError as error:
@@ -131,11 +140,12 @@ def _run_tracer(child_pid: int, handlers: Handlers, entered_pid: int | None) -> 
     _forward_signals(child_pid)
     prctl.adopt_orphans()
     _close_inherited_descriptors()
-    gc.freeze()  # a collection must not copy the pages that are shared with the fork server
+    gc.freeze()  # a collection must not copy the memory pages that were inherited by forking
     gc.enable()
     exit_code = FAILURE_EXIT_CODE
     try:
         if entered_pid:
+            # Exit with the container: this descriptor becomes readable when its tracer exits.
             _thread.start_new_thread(_exit_when_readable, (exit_descriptor(entered_pid),))
         exit_code = loop.run_until_child_exits()
         if entered_pid:

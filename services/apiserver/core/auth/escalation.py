@@ -1,5 +1,7 @@
 """RBAC escalation check: finds the requested permissions that a user does not hold.
 
+A `Grant` is a parsed RBAC rule, for resources or for non-resource URLs. ALL is the wildcard `*`.
+
 Source: Kubernetes staging/src/k8s.io/component-helpers/auth/rbac/validation/policy_comparator.go,
 pkg/registry/rbac/validation.
 """
@@ -34,6 +36,7 @@ def _split(grant: Grant) -> Iterator[Grant]:
     if isinstance(grant, PathGrant):
         yield from (PathGrant((verb,), (path,)) for path in grant.paths for verb in grant.verbs)
         return
+    # A grant without resourceNames applies to all objects, and its parts have no names either.
     names: list[tuple[str, ...]] = [(name,) for name in grant.names] or [()]
     for group in grant.groups:
         for resource in grant.resources:

@@ -4,6 +4,9 @@ Each user and group has a `_SubjectRules` for every namespace in which it is bou
 whole cluster. That holds an index of the granted rules by API group and resource. A change of a
 role or binding only discards the affected indexes, and the next check rebuilds them.
 
+A `Grant` is a parsed rule of a role, for resources or, as a `PathGrant`, for non-resource URLs. An
+`Access` is what a request wants to do. ALL is the wildcard `*`.
+
 Source: Kubernetes pkg/registry/rbac/validation/rule.go, plugin/pkg/auth/authorizer/rbac.
 """
 
@@ -109,7 +112,8 @@ class Policy:
             return
         new = self._bindings[key] = _parse_binding(key, binding)
         self._bindings_by_role.setdefault(new.role, set()).add(key)
-        for subject in reversed(new.subjects):  # of subjects with the same identity, the first wins
+        # A ServiceAccount may also be listed as a User. Going backwards lets the first entry win.
+        for subject in reversed(new.subjects):
             subject_rules = self._ensure_subject(subject).setdefault(new.namespace, _SubjectRules())
             subject_rules.bindings[key] = (new, subject)
             subject_rules.rules = None
@@ -150,11 +154,12 @@ class Policy:
         return list(dict.fromkeys(messages))
 
     def _bindings_of(self, user: Requester, namespace: str) -> Iterator[_Binding]:
-        subject_bindings = list(self._rules_of_user(user))
+        """Yield each binding of a user or its groups once, the ClusterRoleBindings first."""
+        rules_of_subjects = list(self._rules_of_user(user))
         seen: set[ObjectKey] = set()
         scopes = ("", namespace) if namespace else ("",)
         for scope in scopes:
-            for by_namespace in subject_bindings:
+            for by_namespace in rules_of_subjects:
                 subject_rules = by_namespace.get(scope)
                 if subject_rules is None:
                     continue
@@ -173,6 +178,7 @@ class Policy:
                 yield by_namespace
 
     def _match(self, subject_rules: _SubjectRules, access: Access) -> Verdict | None:
+        """Return the decision of the first rule that allows an access; None if no rule does."""
         rules = (
             subject_rules.rules
             if subject_rules.rules is not None
@@ -198,10 +204,11 @@ class Policy:
         return None
 
     def _build_index(self, subject_rules: _SubjectRules) -> dict[str, dict[str, list[_Rule]]]:
+        """Rebuild a subject's `rules` and `paths` from its bindings, and return the `rules`."""
         rules: dict[str, dict[str, list[_Rule]]] = {}
         subject_rules.paths.clear()
         for binding, subject in subject_rules.bindings.values():
-            verdict = Verdict(True, binding.reason(subject))
+            verdict = Verdict(allowed=True, reason=binding.reason(subject))
             for grant in self._roles.get(binding.role, ()):
                 verbs = frozenset(grant.verbs)
                 if isinstance(grant, PathGrant):

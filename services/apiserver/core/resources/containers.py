@@ -1,5 +1,8 @@
 """Validation of a pod's containers, init containers and ephemeral containers.
 
+A validator yields `Causes`, which are field errors. Its `field` argument is the path of what it
+checks. `trees.indexed` returns the items of a list with their paths, such as `spec.containers[0]`.
+
 Source: Kubernetes pkg/apis/core/validation/validation.go (validateContainers,
 validateInitContainers, validateEphemeralContainers).
 """
@@ -129,9 +132,9 @@ def _validate_init(spec: Json, field: str, pod: _PodContext) -> Causes:
             yield checks.duplicate(f"{path}.name", name)
         elif name:
             seen_names.add(name)
-        # Init containers run one at a time, so they may share host ports. Kubernetes reports a
-        # conflict at index 0.
-        yield from _validate_host_ports(container, f"{field}.initContainers[0]", set())
+        # Init containers run one at a time, so they may share host ports. For a conflict within one
+        # of them, Kubernetes' error always names index 0.
+        yield from _validate_host_ports(container, f"{field}.initContainers[0]", used_ports=set())
         if container.get("restartPolicy") == "Always":
             yield from _validate_lifecycle_and_probes(container, path, pod)
             continue

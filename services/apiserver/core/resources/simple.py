@@ -1,4 +1,8 @@
-"""Kinds that need little more than table columns."""
+"""The kinds that need little more than the columns that `kubectl get` shows.
+
+A `Strategy` has the API server's rules for one kind. With `skips_schema_validation`, its objects
+are not checked against the schema, because the strategy's validation covers those checks.
+"""
 
 from collections.abc import Callable
 

@@ -1,7 +1,10 @@
 """Validation shared by the workload kinds.
 
-These are Deployments, ReplicaSets, StatefulSets, DaemonSets and ReplicationControllers. Source:
-Kubernetes pkg/apis/apps/validation/validation.go.
+These are Deployments, ReplicaSets, StatefulSets, DaemonSets and ReplicationControllers. A validator
+yields `Causes`, which are field errors. `trees.at` reads a dotted path in JSON; `trees.members`,
+`items` and `count` do the same for a dictionary, a list and an integer, by default empty or 0.
+
+Source: Kubernetes pkg/apis/apps/validation/validation.go.
 """
 
 from collections.abc import Mapping
@@ -88,8 +91,9 @@ def template_labels(obj: Json) -> dict[str, str]:
 def default_labels(obj: Json) -> None:
     """Give an object without labels those of its pod template.
 
-    As in Kubernetes, both then share one dictionary, unless the name is generated. A Job thus also
-    gets the labels that are generated for its pods later.
+    As in Kubernetes, the object and its template then share one dictionary. So a Job also gets the
+    labels that are later generated for its pods. An object that has no name yet, because it uses
+    generateName, gets a copy instead.
     """
     pod_labels = template_labels(obj)
     if pod_labels and not trees.labels_of(obj):
@@ -146,7 +150,7 @@ def _percent(value: str) -> int:
 
 
 def is_zero(value: Any) -> bool:
-    """Return whether an integer or percentage is zero. As in Kubernetes, a malformed one is."""
+    """Return whether an integer or percentage is zero; as in Kubernetes, True if malformed."""
     if not isinstance(value, str):
         return bool(value == 0)
     digits = value.removesuffix("%")
@@ -183,7 +187,8 @@ def validate_collision_count(new: Json, old: Json) -> Causes:
 def validate_status_counts(status: Json, *counts: str, ready_field: str = "") -> Causes:
     """Require status counts to be non-negative and at most status.replicas.
 
-    `ready_field` is the field name to report if availableReplicas exceeds readyReplicas.
+    `counts` are the fields that status.replicas limits. If `ready_field` is set, availableReplicas
+    must not exceed readyReplicas either, which the error message calls by that name.
     """
     for name in ("replicas", *counts, *_OTHER_COUNTS):
         yield from checks.at_least(f"status.{name}", status.get(name), 0)

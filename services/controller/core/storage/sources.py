@@ -1,7 +1,10 @@
 """The data sources of PVCs: whether the built-in provisioner can copy one, and why not.
 
-A `source` here is the PV that holds the data of a PVC or VolumeSnapshot. It is the source PVC
-itself if that has no usable PV, and None if the source does not exist.
+A PVC's data source is another PVC or a VolumeSnapshot. A `source` argument here is one of:
+
+- the PV that holds the data to copy;
+- the PVC to copy, if that PVC is unbound or being deleted;
+- None, if the data source does not exist.
 """
 
 from collections.abc import Iterator

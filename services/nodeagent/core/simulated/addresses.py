@@ -19,44 +19,44 @@ _POD_OFFSETS: Final = ((1 << PODS_MAX) - 1) << 2
 class Block:
     """The pod CIDR of one node, and its allocated addresses."""
 
-    __slots__ = ("_first", "_last", "_used", "number")
+    __slots__ = ("_last_offset", "_network_address", "_used", "number")
 
     def __init__(self, number: int) -> None:
         self.number = number
-        self._first = int(NETWORK.network_address) + (number << BLOCK_BITS)
-        self._used = 0  # a bit for each address
-        self._last = 1
+        self._network_address = int(NETWORK.network_address) + (number << BLOCK_BITS)
+        self._used = 0  # bit N is set while the address at offset N is allocated
+        self._last_offset = 1  # the offset allocated most recently; at first, the node's own
 
     @property
     def cidr(self) -> str:
-        return f"{IPv4Address(self._first)}/{32 - BLOCK_BITS}"
+        return f"{IPv4Address(self._network_address)}/{32 - BLOCK_BITS}"
 
     @property
     def node_ip(self) -> str:
-        return str(IPv4Address(self._first + 1))
+        return str(IPv4Address(self._network_address + 1))
 
     def address(self, offset: int) -> str:
         """Return the address at an offset returned by `take`."""
-        return str(IPv4Address(self._first + offset))
+        return str(IPv4Address(self._network_address + offset))
 
     def take(self) -> int:
         """Allocate the next free address and return its offset. Raises LookupError."""
         free = _POD_OFFSETS & ~self._used
         if not free:
             raise LookupError(f"no address is left in {self.cidr}")
-        start = self._last + 1
-        free_after_last = free >> start << start
+        start = self._last_offset + 1
+        free_after_last = free >> start << start  # clears the bits below `start`
         candidates = free_after_last or free  # wraps around at the end of the block
         lowest_bit = candidates & -candidates
-        self._last = lowest_bit.bit_length() - 1
-        self._used |= 1 << self._last
-        return self._last
+        self._last_offset = lowest_bit.bit_length() - 1
+        self._used |= 1 << self._last_offset
+        return self._last_offset
 
     def reserve(self, address: str) -> int | None:
         """Mark an address as used and return its offset; None if it is outside this block."""
         if ":" in address:  # IPv6
             return None
-        offset = int(IPv4Address(address)) - self._first
+        offset = int(IPv4Address(address)) - self._network_address
         if not 1 < offset <= PODS_MAX + 1:
             return None
         self._used |= 1 << offset

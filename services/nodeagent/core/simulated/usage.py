@@ -21,7 +21,7 @@ class PodUsage(NamedTuple):
     cpu: float = 0.0
     memory_bytes: int = 0
     load: int | None = None
-    """Index of the rule whose load replaces `cpu`."""
+    """The index of the rule whose load the pod shares; None if it uses the fixed `cpu`."""
 
 
 def usage_of(status: PodStatus, behaviour: Behaviour) -> PodUsage:
@@ -41,7 +41,7 @@ class Loads:
         self._cores_per_pod: dict[int, float] = {}
         for index, rule in enumerate(rules):
             if rule.load and pod_counts.get(index):
-                cores, _ = rule.load  # both ends of the range are equal
+                cores, _ = rule.load  # parsed as a (low, high) range, but a load has equal ends
                 self._cores_per_pod[index] = cores / pod_counts[index]
 
     def cpu(self, pod: PodUsage) -> float:

@@ -47,13 +47,17 @@ def remove_shared(files: PodFiles) -> None:
 def first_user(ip: str) -> int:
     """Return the host UID of root in a pod's user namespace; pods' ranges do not overlap.
 
-    The range is derived from the low bits of the pod's IP address, so that all fit into 32 bits.
+    The 32-bit UIDs are divided into ranges of IDS_PER_NAMESPACE. The pod's IP address chooses one.
     """
-    return ((int(IPv4Address(ip)) % PODS_MAX) + 1) * IDS_PER_NAMESPACE
+    range_number = int(IPv4Address(ip)) % PODS_MAX + 1  # range 0 has the host's own users
+    return range_number * IDS_PER_NAMESPACE
 
 
 def unsupported_reason(config: SandboxConfig, *, has_namespaces: bool) -> str:
-    """Return why a sandbox config is unsupported on this node; empty if it is supported."""
+    """Return why a sandbox config is unsupported on this node; empty if it is supported.
+
+    `has_namespaces` says whether the node has the privileges to create namespaces for its pods.
+    """
     if not (config.host_users or has_namespaces):
         return format_needs_root("hostUsers: false")
     for name in config.sysctls:
@@ -73,8 +77,8 @@ def set_sysctls(files: PodFiles, sysctls: Mapping[str, str]) -> None:
 
     def write() -> None:
         for name, value in sysctls.items():
-            # Dots separate the parts of a sysctl's name, and a slash stands for a dot within a
-            # part.
+            # Dots and slashes swap: `net.ipv4.conf.eth0/1.forwarding` is the file
+            # `net/ipv4/conf/eth0.1/forwarding`.
             path = Path("/proc/sys", normalize(name).translate({ord("."): "/", ord("/"): "."}))
             try:
                 path.write_text(value)

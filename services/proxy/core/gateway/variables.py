@@ -12,6 +12,7 @@ from .messages import Origin, Request, value_of
 
 EXPANDED_BYTES_MAX: Final = 64 << 10
 HOSTS: Final = ("host", "server_name", "http_host", "best_http_host")
+"""The variables that stand for the request's host."""
 
 _VARIABLE: Final = re.compile(r"\$(?:\{(\w+)\}|(\w*))", re.ASCII)
 """Matches `${name}` or `$name`."""
@@ -34,6 +35,7 @@ def _host_name(routed: Routed) -> str:
 
 
 def _scheme(routed: Routed) -> str:
+    """Return the request's scheme. The SNI `server_name` is None only without TLS."""
     return "http" if routed.origin.server_name is None else "https"
 
 

@@ -22,7 +22,8 @@ object and adds the new one; what both have cancels out. The calls run this way:
     put_pod    -> _count_pod                                      the pod as a peer
     both       -> _regroup -> _join_all                           which groups a pod is in
 
-`ruleset` explains how the kernel uses the elements.
+An `Element` is a tuple of an nftables set, a key and, if the set is a map, a value. The rules that
+look packets up in these sets are built by `ruleset.py`, from the `Layout`.
 """
 
 from collections import Counter
@@ -69,11 +70,14 @@ REMOVE = -1
 
 
 class Layout(NamedTuple):
-    """The dimensions of the chains. Counts are rounded up, so the chains rarely change."""
+    """What determines the nftables rules. Counts are rounded up, so the rules rarely change."""
 
     shapes: frozenset[Shape]
+    """The sets of grants in use: one per direction, address prefix length and port prefix size."""
     groups_per_pod: int
+    """The most groups that the rules must try for one pod."""
     backends_per_front: int
+    """The most backends that the rules must try for one frontend (a Service's address and port)."""
 
 
 @dataclass(slots=True)
@@ -170,7 +174,7 @@ class Compiler:
         return policies.values()
 
     def count_node(self, address: str, step: int) -> None:
-        """Add (1) or remove (-1) an address of a node."""
+        """Add or remove an address of a node; `step` is ADD or REMOVE."""
         self.elements.count([(NODES, packed(address), b"")], step)
 
     def put_front(self, front: Front, backends: tuple[Backend, ...]) -> None:
@@ -180,6 +184,8 @@ class Compiler:
         if backends:
             self.backends[front] = backends
             self.elements.count(elements.backends_of(front, backends), ADD)
+            # A larger frontend does not affect the layout. Its backends are not listed:
+            # `backends_of` only puts it into the set of large frontends.
             if len(backends) <= BACKENDS_MAX:
                 self._backends_per_front = max(
                     self._backends_per_front, _round_up_to_power_of_two(len(backends))
@@ -224,6 +230,8 @@ class Compiler:
 
     def _count_pod(self, pod: Endpoint, step: int) -> None:
         """Count a pod's own elements, and those of the grants that have it as a peer."""
+        # Our built-in servers count as pods without a UID. They can be peers, but no policy
+        # isolates them.
         if pod.uid:
             self.elements.count(elements.pod_elements(pod), step)
         for selector in self._index.matching[pod.address]:
@@ -231,7 +239,7 @@ class Compiler:
                 self.elements.count(grant.elements_for(pod), step)
 
     def _count_policy(self, direction: str, policy: Policy, step: int) -> None:
-        """Add a policy to its selection and to the existing groups of that, or remove it."""
+        """Add or remove a policy in its selection, and its rules in that selection's groups."""
         self._index.add_selector(policy.pods)
         selection = self._selections[direction].setdefault(policy.pods, _Selection())
         if step > 0:
@@ -267,7 +275,7 @@ class Compiler:
         """Put a pod into its groups. It joins before it leaves, so unchanged groups survive."""
         old = self._memberships.pop((direction, address), None)
         pod = self.pod(address)
-        if pod is not None and pod.uid:
+        if pod is not None and pod.uid:  # a built-in server has no UID, and joins no group
             new = self._memberships[direction, address] = self._join_all(direction, pod)
             add_count(self._list_lengths, new.list_length, ADD)
             self.elements.count(new.elements, ADD)
@@ -326,9 +334,11 @@ class Compiler:
             numbered = (port for port in rule.ports if not port.name)
             ports = [key for port in numbered for key in elements.port_keys(port)]
         elif group.port_name in named_ports:
+            # This key has no port number. The kernel looks the number up for each pod, in the
+            # elements that `_join_all` adds.
             ports = [(BY_NAME, b"")]
         else:
-            return
+            return  # the rule does not mention this group's port
         if not rule.ports:
             ports = [ALL_PORTS]
         if group.direction == INGRESS:

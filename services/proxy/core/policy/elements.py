@@ -7,7 +7,7 @@
 - A *frontend* is an address and port of the proxy, such as a Service's.
 
 The kernel walks a pod's groups, and a frontend's backends, as linked lists: a map leads from each
-item to the next. Its position among the groups is the *cursor*.
+item to the next. The *cursor* is the group that the walk has reached, or START or ALLOWED.
 
 For a pod in the groups 3 and 7, the map has (pod IP, START) -> 3 and (pod IP, 3) -> 7. At each
 group, the kernel looks for a grant of (group, peer prefix, port prefix).
@@ -37,7 +37,7 @@ FRONTS = "fronts"  # the frontends that have a list of backends
 NEXT_ADDRESS = "next_backend_address"  # (frontend, backend) -> the next backend's address
 NEXT_PORT = "next_backend_port"  # (frontend, backend) -> the next backend's port
 LARGE_FRONTS = "large_fronts"  # those with more than BACKENDS_MAX backends
-NAMED_PORTS = "named_ports"
+NAMED_PORTS = "named_ports"  # (pod IP, group, protocol, port) for each named port with a group
 
 # The values of the cursor.
 ALLOWED = 0  # the walk is over, and the connection may pass
@@ -70,7 +70,7 @@ Element = tuple[Shape | str, bytes, bytes]
 """An nftables element: (set, key, map value). Each field of a key is padded to 4 bytes."""
 
 PortKey = tuple[int, bytes]
-"""A port prefix: its length, and its protocol and value as the end of a key."""
+"""A port prefix: its length in bits, and the protocol and port fields that end a grant's key."""
 ALL_PORTS: Final[PortKey] = (ANY_PROTOCOL, b"")
 
 
@@ -141,6 +141,7 @@ def groups_of(direction: str, address: str, groups: list[int]) -> Iterator[Eleme
     """Yield the linked list of a pod's groups. A pod without groups is not isolated."""
     positions = (START, *groups) if groups else (START, ALLOWED)
     for current, successor in pairwise(positions):
+        # Each direction has its own map, which is named after it.
         yield direction, packed(address) + cursor(current), cursor(successor)
 
 
@@ -156,6 +157,7 @@ def pod_elements(pod: Endpoint) -> Iterator[Element]:
     """Yield the elements that every pod has."""
     address = packed(pod.address)
     yield SELF, address + address, b""
+    # The node agent waits for this element before it starts the pod.
     yield policy_table.PODS, policy_table.pod_key(address, pod.uid), b""
 
 

@@ -4,17 +4,22 @@
        ▲──────────┘                             │
        └────────────────given up────────────────┘
 
-A node is unneeded while nothing keeps it and `drain.predict` finds room for its pods. It is
-draining while it has the taint. The drain is given up as soon as the node is needed again or the
-evictions stall, and the node then keeps its pods until the workloads change. So with unchanged
-workloads each node is drained at most once, and the cluster reaches a fixed point.
+A node is unneeded while it has no `_reason_to_stay` and a simulation finds room for its pods
+elsewhere. It is draining while it has TAINT, the autoscaler's NoSchedule taint. The drain is given
+up as soon as the node is needed again or the evictions stall. The node then gets the annotation
+SCALE_DOWN_FAILED, and keeps its pods until the workloads change. So with unchanged workloads each
+node is drained at most once, and the cluster reaches a fixed point.
 
-The taint and that failure are stored on the Node. A restart loses only the timers, which merely
+The taint and that annotation are stored on the Node. A restart loses only the timers, which merely
 delays a removal.
 
 A `Drain` is the prediction for one node. Its `moving` pods are evicted one by one. Its `last` pods
 are evicted together, because their replacements fit only once the node is gone. Its `receivers` are
-the nodes that get those pods. The `scale_up` plan says what the pending pods need.
+the nodes that get those pods. A node's `workload_pods` are those that would need another node: all
+but daemons and terminating pods.
+
+The `scale_up` plan describes the pending pods. Its `placed` pods fit on existing nodes. No new node
+would help its `refused` pods, and `stuck` has one of each kind of these.
 """
 
 import zlib
@@ -113,7 +118,7 @@ def plan(
     for group, number, info, node in _existing_members(cluster, groups):
         name = info.name
         nodes[name] = node
-        if number <= group.minimum:
+        if number <= group.minimum:  # the lowest-numbered nodes of a group always stay
             result.statuses[name] = f"it is part of its group's minimum of {group.minimum}"
         elif name in scale_up.awaited:
             result.statuses[name] = "it is starting, or pending pods need it"
@@ -133,26 +138,26 @@ def plan(
     is_draining = False
     for name, pods, drain in _find_unneeded(simulation, order, pdbs, rival_of, result.statuses):
         node = nodes[name]
-        start = since.get(name, now)
-        is_due = (now - start).total_seconds() >= policy.delay_s
+        timer_start = since.get(name, now)
+        is_due = (now - timer_start).total_seconds() >= policy.delay_s
         must_wait = is_draining and bool(drain.receivers)  # pods move off one node at a time
         if taint := drain_taint(node):
             progress_at = _continue_drain(
-                node, taint, pods, drain, scale_up, pdbs, result, progress_at=start, now=now
+                node, taint, pods, drain, scale_up, pdbs, result, progress_at=timer_start, now=now
             )
             if progress_at is None:
                 continue  # given up: without an entry in `since`, it is untainted below
-            start = progress_at
+            timer_start = progress_at
             result.statuses[name] = DRAINING
             is_draining = True
         elif is_due and not must_wait:
             result.taint.append(node)
             result.statuses[name] = DRAINING
             is_draining = True
-            start = now
+            timer_start = now
         else:
             result.statuses[name] = _unneeded_status(policy)
-        result.since[name] = start
+        result.since[name] = timer_start
 
     kept = (node for name, node in nodes.items() if name not in result.since)
     result.untaint = [node for node in kept if drain_taint(node)]
@@ -185,7 +190,7 @@ def _continue_drain(
         return now  # waiting for a pod to end is not a stall
     if now - progress_at > STALL_MAX and (left := _evictable_pods(pods)):
         limit = f"{STALL_MAX.total_seconds():.0f} s"
-        status = f"pod {_title(left[0])} could not be evicted within {limit}"
+        status = f"pod {_namespaced_name(left[0])} could not be evicted within {limit}"
         result.statuses[node.metadata.name] = status
         return None
     if drain.moving or drain.last:
@@ -230,23 +235,23 @@ def _reason_to_stay(
     taint = drain_taint(node)
     if pods and _utilization(info) >= policy.threshold:
         return f"its pods request {policy.threshold:.0%} or more of its CPU, memory or devices"
-    for pod in sorted(pods, key=lambda entry: _title(entry.pod)):
-        title = _title(pod.pod)
+    for pod in sorted(pods, key=lambda entry: _namespaced_name(entry.pod)):
+        pod_name = _namespaced_name(pod.pod)
         safe_to_evict = pod.pod.metadata.annotations.get(SAFE_TO_EVICT)
         if safe_to_evict == "false":
-            return f"pod {title} has the annotation {SAFE_TO_EVICT}=false"
+            return f"pod {pod_name} has the annotation {SAFE_TO_EVICT}=false"
         if safe_to_evict != "true" and controller_of(pod.pod) is None:
-            return f"pod {title} has no controller that would replace it"
+            return f"pod {pod_name} has no controller that would replace it"
         if tolerates(pod.pod.spec.tolerations, TAINT):
-            return f"pod {title} tolerates the taint {TAINT.key}, so it could return"
+            return f"pod {pod_name} tolerates the taint {TAINT.key}, so it could return"
         created_at = pod.pod.metadata.creation_timestamp
         if taint and _seconds_since_taint(taint, created_at) >= TAINT_MIN_S:
-            return f"pod {title} was put on it during the drain"
+            return f"pod {pod_name} was put on it during the drain"
         if taint:
             continue  # the drain itself uses up the PDBs
         for key in pdbs.of(pod):
             if not _allows_eviction(pdbs[key], pod.pod):
-                return f"PodDisruptionBudget {key} allows no eviction of pod {title}"
+                return f"PodDisruptionBudget {key} allows no eviction of pod {pod_name}"
     failed = node.metadata.annotations.get(SCALE_DOWN_FAILED)
     if pods and failed and failed == workloads_checksum():
         return "its last drain was given up, and the workloads have not changed since"
@@ -265,13 +270,15 @@ def _find_unneeded(
     rival_of: Callable[[str], Pod | None] | None,
     statuses: dict[str, str],
 ) -> Iterator[tuple[str, list[Pod], Drain]]:
-    """Yield the nodes that can go in this order, with their pods; set the others' `statuses`.
+    """Yield each node of `order` that can go, with its pods and its predicted drain.
 
-    `rival_of` returns a Pending pod that would take the room that a node's pods need, if any.
+    For every other node of `order`, write into `statuses` why it stays. `rival_of` returns a
+    Pending pod that would take the room that a node's pods need, if any.
     """
     cluster = simulation.cluster
     candidates = set(order)
-    # `place` starts from the end: with the nodes that stay, then those that would go last.
+    # `predict` tries the targets from the end: first the nodes that stay, then those that would go
+    # last.
     targets = [*order, *(node.name for node in cluster.snapshot() if node.name not in candidates)]
     receivers: set[str] = set()
     for name in order:
@@ -284,22 +291,26 @@ def _find_unneeded(
         mark = simulation.mark()
         pods = [pod_info.pod for pod_info in info.pods.values()]
         is_started = drain_taint(info.node) is not None
+        # Look for a rival at two moments: here, when the pods are evicted but not yet replaced, and
+        # below, after the whole drain.
         early_rival = None
         if rival_of:
             simulation.set_node(with_taints(info.node, TAINT))
             for pod_info in workload_pods(info):
                 simulation.remove_pod(pod_info)
-            early_rival = rival_of(name)  # between the evictions and their replacements
+            early_rival = rival_of(name)
             simulation.undo(mark)
         drain = predict(simulation, info, targets)
         if isinstance(drain, PodInfo):  # `predict` returns the pod for which it found no room
-            statuses[name] = f"pod {_title(drain.pod)} fits on no other node"
-        elif not is_started and pdbs.violating(drain.last, Counter()):
+            statuses[name] = f"pod {_namespaced_name(drain.pod)} fits on no other node"
+        elif not is_started and pdbs.violating(drain.last, terminating=Counter()):
             statuses[name] = (
                 "its pods would have to move together, which a PodDisruptionBudget forbids"
             )
         elif drain.receivers and rival_of and (pod := early_rival or rival_of(name)):
-            statuses[name] = f"the Pending pod {_title(pod)} would compete with its pods for a node"
+            statuses[name] = (
+                f"the Pending pod {_namespaced_name(pod)} would compete with its pods for a node"
+            )
         else:
             receivers |= drain.receivers
             yield name, pods, drain
@@ -316,8 +327,10 @@ def _is_replaced_later(pod: Pod) -> bool:
 def _next_evictions(drain: Drain, taint: Taint, scale_up: ScaleUp, pdbs: PdbIndex) -> list[Pod]:
     """Return the pods to evict now: the next moving one, or else all of the last ones."""
     if not drain.moving:
-        return [] if pdbs.violating(drain.last, Counter()) else [info.pod for info in drain.last]
-    # A pending pod that is younger than the taint may replace the previously evicted one.
+        would_violate_pdb = pdbs.violating(drain.last, terminating=Counter())
+        return [] if would_violate_pdb else [info.pod for info in drain.last]
+    # A pending pod that is younger than the taint may be the replacement of the pod that was
+    # evicted last. Wait until it is scheduled.
     if any(
         _seconds_since_taint(taint, pod.metadata.creation_timestamp) >= 0 for pod in scale_up.placed
     ):
@@ -328,7 +341,10 @@ def _next_evictions(drain: Drain, taint: Taint, scale_up: ScaleUp, pdbs: PdbInde
 def _finish_drain(
     node: Node, taint: Taint, pods: Sequence[Pod], now: datetime, result: ScaleDown
 ) -> None:
-    """Once the workload has ended, evict the DaemonSet pods that it may rely on; then remove."""
+    """Evict the DaemonSet pods of a drained node, and remove the node once they have ended.
+
+    They are evicted only after all other pods have ended, because those may rely on them.
+    """
     ending = [pod for pod in pods if _is_ending(pod, now)]
     daemons = _evictable_pods(pods)
     if all(map(is_daemon, ending)):
@@ -356,6 +372,7 @@ def _evictable_pods(pods: Iterable[Pod]) -> list[Pod]:
 
 def _checksum(cluster: Cluster, scale_up: ScaleUp, pdbs: PdbIndex) -> str:
     """Return a checksum of the PDBs, and of the number of pods of each controller."""
+    # Daemons do not count. A terminating pod counts only if its replacement has to wait for it.
     pods = [
         pod
         for node in cluster.snapshot()
@@ -374,7 +391,7 @@ def _utilization(node: NodeInfo) -> float:
     shares = (
         sum(pod.requests.get(name, 0) for pod in pods) / amount
         for name, amount in node.allocatable.items()
-        if amount and (name in ("cpu", "memory") or "/" in name)
+        if amount and (name in ("cpu", "memory") or "/" in name)  # a device: `nvidia.com/gpu`
     )
     return max(shares, default=0.0)
 
@@ -396,11 +413,14 @@ def _local_volumes(volumes: Iterable[PersistentVolume]) -> Iterator[tuple[str, s
 
 
 def _seconds_since_taint(taint: Taint, time: datetime | None) -> float:
-    """Return the taint's age at a time; negative before it was set. Its value is a Unix time."""
+    """Return the taint's age at `time`, which is negative if the taint was set later.
+
+    The taint's `value` is the Unix time at which it was set.
+    """
     tainted_s = int(taint.value) if taint.value.isdecimal() else 0
     time_s = time.timestamp() if time else 0
     return time_s - tainted_s
 
 
-def _title(pod: Pod) -> str:
+def _namespaced_name(pod: Pod) -> str:
     return f"{pod.metadata.namespace}/{pod.metadata.name}"

@@ -25,7 +25,11 @@ class UnschedulableCache:
         self._revisions: Hashable = None
 
     def check(self, nominations: Nominations) -> None:
-        """Clear the cache if nodes, pod counts, owners or nominations have changed."""
+        """Clear the cache if nodes, pod counts, owners or nominations have changed.
+
+        Call it before `get`. A nomination reserves room on a node for a pod that has preempted
+        others.
+        """
         counts = self._cluster.counts
         owners = self._cluster.owners
         revisions = counts.revision, owners.revision, nominations.revision
@@ -57,6 +61,7 @@ def _cache_key(pod: PodInfo, profile: Profile) -> Hashable:
         spec.preemption_policy,
         owners,
         sorted(pod.host_ports),
-        required_by(spec),
+        required_by(spec),  # the features that a node must declare
     )
+    # `pod.alike` holds the properties that other pods' affinity terms match against.
     return id(profile), pod.alike, pod.priority, _encode((pod.requests, placement, others))

@@ -1,9 +1,12 @@
 """Handles the calls that pass socket addresses, or the credentials of a socket's peer.
 
 The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
-call's result, a `Rewrite` of the call, or None to let it run. A `Rewrite` has new arguments by
-index, where bytes and lists are passed through a pointer. It may have a function that gets the
-kernel's result, and returns the program's, or None to repeat the original call.
+system call's result, a `Rewrite` of the call, or None to let it run.
+
+`Rewrite({1: address})` replaces argument 1. A value that is bytes or a list is put into the
+thread's memory, and passed as a pointer. An optional second argument, `on_return`, gets the
+kernel's result. It returns the result that the program sees, or None to repeat the original call;
+`thread.repetitions` counts those repeats.
 
 A program names a *given* address, and the kernel gets a *real* one. Calls that return an address
 translate it back. This file knows where each call keeps its address; `ip_addresses.py` and
@@ -46,6 +49,7 @@ CREDENTIALS_HEADER = CMSGHDR.pack(CMSGHDR.size + UCRED.size, SOL_SOCKET, SCM_CRE
 CREDENTIALS_MESSAGE = re.compile(
     re.escape(CREDENTIALS_HEADER) + rb"(?P<ucred>.{%d})" % UCRED.size, re.DOTALL
 )
+"""Finds an SCM_CREDENTIALS message among the control messages of a struct msghdr."""
 
 
 class _MessageHeader(NamedTuple):
@@ -126,6 +130,9 @@ class SocketCalls:
             return Rewrite({1: real_header})
 
         def report_one_message(result: int) -> int:
+            """Turn sendmsg's byte count into sendmmsg's result: store it, and report one
+            message.
+            """
             if result < 0:
                 return result
             thread.write(thread.arguments[1] + MSGHDR.size, LENGTH.pack(result))
@@ -148,7 +155,7 @@ class SocketCalls:
             given = _read_address(thread, header.address_pointer, header.address_size)
             real_address = self._prepare_destination(thread, given)
         return [
-            real_address or 0,
+            real_address or 0,  # 0 is a null pointer
             len(real_address),
             header.buffers_pointer,
             header.buffer_count,
@@ -157,6 +164,7 @@ class SocketCalls:
         ]
 
     def _prepare_destination(self, thread: Thread, given: bytes) -> bytes:
+        """Return the real address to connect or send to, in place of the given one."""
         family = sockaddr.family(given)
         if family == AF_UNIX:
             return self._unix.prepare_destination(thread, given)
@@ -167,9 +175,7 @@ class SocketCalls:
     def _receive_address(
         self, thread: Thread, *, address_index: int, is_peer: bool = True
     ) -> Action:
-        """Handle a call that returns an address: let it run, and then translate the address
-        back.
-        """
+        """Let a call that returns an address run, and then translate the address back."""
         pointer = thread.arguments[address_index]
         size_pointer = thread.arguments[address_index + 1]
         if not (pointer and size_pointer):
@@ -255,7 +261,10 @@ def _read_message_header(thread: Thread, pointer: int) -> _MessageHeader:
 
 
 def _with_real_credentials(message: re.Match[bytes]) -> bytes:
-    """Return a credentials message with the node's user, since the kernel refuses any other."""
+    """Return a credentials message with NODE_UID, the user that all traced threads really are.
+
+    The kernel refuses any other user.
+    """
     pid, _uid, _gid = UCRED.unpack(message["ucred"])
     return CREDENTIALS_HEADER + UCRED.pack(pid, NODE_UID, os.getegid())
 
@@ -282,7 +291,7 @@ def _get_peer_credentials(thread: Thread) -> Action:
 
 
 def _patch_peer_credentials(thread: Thread, pointer: int) -> None:
-    """Put the peer's user in the container into a struct ucred that the kernel has written."""
+    """In a struct ucred from the kernel, replace the peer's real user with its emulated one."""
     pid, real_uid, _gid = UCRED.unpack(thread.read(pointer, UCRED.size))
     if real_uid == NODE_UID:
         # The user of another tracer's process is unknown, and taken to be the caller's.

@@ -2,6 +2,8 @@
 
 The content's snapshot handle is the name of that PV. The PV has the annotation COPY_FROM until its
 node has copied the data, and the annotation SNAPSHOTS lists what can be restored from it.
+
+The functions here change nothing themselves. They yield `Action`s: the API writes to perform.
 """
 
 from collections.abc import Iterator
@@ -44,7 +46,7 @@ class ObservedVolume:
 
     volume: PersistentVolume
     snapshots: tuple[tuple[VolumeSnapshot, bool], ...]
-    """The VolumeSnapshots bound to its contents, and whether a PVC delays their deletion."""
+    """Each VolumeSnapshot that the PV stores, and whether a PVC still needs to restore from it."""
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
@@ -61,6 +63,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     elif volume is not None and stores_snapshot(volume):
         yield from _write_status(observed, volume)
     elif content.spec.source.snapshot_handle or content.status.snapshot_handle:
+        # The content names a snapshot that should exist already, so no new one is taken.
         yield from _mark_not_ready(
             observed, f'there is no snapshot in a PV named "{content.handle}"'
         )
@@ -122,6 +125,7 @@ def _snapshot_volume(content: VolumeSnapshotContent, source: PersistentVolume) -
 
 
 def _write_status(observed: Observed, volume: PersistentVolume) -> Iterator[Action]:
+    """Mark the content as ready once the node has copied the data, and until then as not ready."""
     content = observed.content
     annotations = volume.metadata.annotations
     if local_volumes.COPY_FROM in annotations:
@@ -139,8 +143,10 @@ def _write_status(observed: Observed, volume: PersistentVolume) -> Iterator[Acti
 
 
 def _mark_not_ready(observed: Observed, message: str) -> Iterator[Action]:
+    """Set readyToUse to false, with `message` as the error; "" means that there is no error."""
     status = observed.content.status
-    if status.ready_to_use is not False or message != (status.error or objects.Error()).message:
+    current_message = (status.error or objects.Error()).message
+    if status.ready_to_use is not False or message != current_message:
         error = {"message": message, "time": timestamps.format(observed.now)} if message else None
         change = {"status": {"readyToUse": False, "error": error}}
         yield Patch(observed.content, change, subresource="status")
@@ -152,7 +158,7 @@ def _delete(observed: Observed) -> Iterator[Action]:
     snapshot = observed.snapshot
     volume = observed.volume
     if volume is not None and not stores_snapshot(volume):
-        volume = None
+        volume = None  # the handle names an ordinary PV, which must not be deleted
     if snapshot is not None:
         is_restorable = volume is not None and snapshot.key in sources.snapshots_in(volume)
         if snapshot.metadata.deletion_timestamp is None or is_restorable:
