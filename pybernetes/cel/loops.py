@@ -1,8 +1,11 @@
 """Compiles CEL's comprehensions into closures: `all`, `exists`, `map`, `filter` and others.
 
-A closure takes a frame: `frame[0]` is the remaining cost budget, and each variable has a slot after
-it. Each step is charged the cost of the macro's expansion in cel-go: comparisons, list appends and
-so on.
+A compiled expression, a `Run`, is a closure that takes a *frame* and returns a value. A frame is a
+list: `frame[0]` is the remaining cost budget, and each variable has an index after it, its *slot*.
+
+In `items.map(x, x > 0, x * 2)`, `iterate` stores each item in the slot of `x`, `test` computes
+`x > 0`, and `step` computes `x * 2`. Each item is charged what the macro's expansion costs in
+cel-go: comparisons, list appends and so on.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -20,7 +23,10 @@ FAULTS: Final = (
     LookupError,
     ValueError,
 )
-"""The errors that `&&`, `||`, `all` and `exists` absorb. An unexpected null is a TypeError."""
+"""The errors that `&&`, `||`, `all` and `exists` ignore if another operand decides the result.
+
+Python's own errors are among them: an unexpected null, for example, raises TypeError.
+"""
 
 Iterate = Callable[[Frame], Iterator[None]]
 """Stores each item in the slots of a macro's variables in turn, and yields after each."""
@@ -41,8 +47,9 @@ def _require_collection(value: Any) -> Iterable[Any]:
 def steps(collection: Run, slots: tuple[int, ...], cost: int) -> Iterate:
     """Return the `Iterate` over the list or map that `collection` computes.
 
-    With one slot, that gets each item or key. With two, they get the index and item, or the key and
-    value. `cost` is charged before each step. The `for` statements assign directly to the frame.
+    A single slot gets each item of a list, or each key of a map. Two slots get the index and item,
+    or the key and value. `cost` is charged before each item. `for frame[slot] in ...` assigns
+    directly to the frame.
     """
     if len(slots) == 1:
         (slot,) = slots
@@ -100,7 +107,7 @@ def quantifier(iterate: Iterate, test: Run, *, stop_at: bool, exit_cost: int) ->
                         break
                     return stop_at
                 if outcome is not otherwise:
-                    require_bool(outcome)
+                    require_bool(outcome)  # raises, since it is neither true nor false
             except FAULTS as error:
                 first_error = first_error or error
         if first_error:
@@ -111,7 +118,7 @@ def quantifier(iterate: Iterate, test: Run, *, stop_at: bool, exit_cost: int) ->
 
 
 def exactly_one(iterate: Iterate, test: Run) -> Run:
-    """Compile `exists_one`, which absorbs no errors."""
+    """Compile `exists_one`. Unlike in `exists`, an error for any item is raised."""
 
     def run(frame: Frame) -> bool:
         count = 0
@@ -139,7 +146,11 @@ def listing(iterate: Iterate, test: Run | None, step: Run, cost: int) -> Run:
 
 
 def mapping(iterate: Iterate, test: Run | None, key_slot: int | None, step: Run, cost: int) -> Run:
-    """Compile `transformMap`, or `transformMapEntry` if there is no key slot."""
+    """Compile `transformMap`, or `transformMapEntry` if there is no key slot.
+
+    In the former, `step` computes the new value for the current key. In the latter, it computes a
+    map whose entries are all added.
+    """
 
     def run(frame: Frame) -> dict[Any, Any]:
         results: dict[Any, Any] = {}

@@ -113,7 +113,11 @@ def type_of(value: Any) -> CelType:
 
 
 def is_of(value: Any, expected: CelType) -> bool:
-    """Return whether a value matches a type; only the first item of a list is checked."""
+    """Return whether a value matches a type.
+
+    Only a list's first item or a map's first key counts.
+    """
+    # `dyn` and a type parameter, such as the T of `list(T)`, match every value.
     if expected.kind in ("dyn", "parameter"):
         return True
     actual = type_of(value)

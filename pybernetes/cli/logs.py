@@ -16,11 +16,15 @@ from .arguments import Commands, existing_cluster
 
 POLL_S = 0.1
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
+"""Matches the control characters, except tab and newline."""
 _LOGFMT_PREFIX = re.compile(
     r"timestamp=\S+ level=(\w+) (?:program=\S+ )?component=(\S+)"
     r' event=(?:"((?:[^"\\]|\\.)*)"|(\S+))'
 )
-"""The start of a log line. The groups: level, component, and the event with or without quotes."""
+"""Matches the start of a log line, such as `timestamp=... level=info component=dns event="a b"`.
+
+The four groups are the level, the component, the event if it is quoted, and the event if it is not.
+"""
 
 
 def add_command(commands: Commands) -> None:
@@ -67,6 +71,7 @@ def show(directory: Path, service: str, tail: int | None, *, follow: bool) -> No
         )
     width = max(map(len, names))
     is_terminal = sys.stdout.isatty()
+    # The first batch has the existing lines, and each later batch has the lines added since.
     with closing(logs.batches(directory, service, tail, follow=follow)) as batches:
         for lines in batches:
             for line in lines:

@@ -1,6 +1,8 @@
 """Decides a container's user, groups and HOME, from its spec and its image's accounts.
 
-A container on the host's files gets only the IDs in its spec, not the host's memberships.
+A container without an image has no `spec.layers`, and runs on the host's files. It gets only the
+IDs in its spec, not the host's group memberships.
+
 Source: containerd, pkg/oci (WithUser, WithAdditionalGIDs); runc, libcontainer (prepareEnv).
 """
 
@@ -16,11 +18,14 @@ GROUP = "/etc/group"
 def with_resolved_user(spec: Spec, locate: Callable[[str], str] = str) -> Spec:
     """Return a spec with its UID, GID and all of its groups as numbers. Raises StartError.
 
-    `locate` returns the path under which this process finds a file of the image.
+    `locate` returns the path under which this process finds a file of the image. The default
+    leaves the path unchanged. `spec.strict_groups` means that the memberships in the image's
+    /etc/group are not added.
     """
     is_resolved = spec.uid is not None and spec.gid is not None and spec.strict_groups
     if is_resolved or not spec.layers:
         return spec
+    # `spec.user` is written as in an image's config: `name`, `uid`, `uid:gid` or `name:group`.
     wanted = spec.user if spec.uid is None else str(spec.uid)
     user_name, _, group_name = wanted.partition(":")
     user = _find_user(user_name or "0", read_passwd(locate(PASSWD)))
@@ -38,7 +43,10 @@ def with_resolved_user(spec: Spec, locate: Callable[[str], str] = str) -> Spec:
 
 
 def with_home(spec: Spec) -> Spec:
-    """Inside a container, return a resolved spec with HOME, by default its user's directory."""
+    """Return the spec with HOME set to the user's home directory, unless it is set already.
+
+    Call this inside the container, with a result of `with_resolved_user`.
+    """
     if not spec.layers or spec.env.get("HOME"):
         return spec
     user = _find_user(str(spec.uid), read_passwd(PASSWD))

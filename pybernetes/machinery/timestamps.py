@@ -38,6 +38,7 @@ _ZONE: Final = ("Z07:00", re.compile("Z|[+-][0-9]{2}:[0-9]{2}"))
 
 _DATE_AND_TIME_LENGTH: Final = len("2006-01-02T15:04:05")
 SPAN_MAX_S: Final = 100 * 365 * 86_400
+"""The longest duration that `span` returns: 100 years."""
 
 
 def span(seconds: int) -> timedelta:
@@ -103,6 +104,7 @@ def _parse_by_elements(text: str, fraction: tuple[str, re.Pattern[str]]) -> date
         raise ValueError(f"parsing time {quoted(text)}{why}")
 
     def take(position: int, element: str, pattern: re.Pattern[str]) -> str:
+        """Return the text that matches at a position. `element` names it in the error message."""
         match = pattern.match(text, position)
         if match is None:
             rest = f"cannot parse {quoted(text[position:])} as {quoted(element)}"
@@ -131,6 +133,7 @@ def _parse_by_elements(text: str, fraction: tuple[str, re.Pattern[str]]) -> date
         refuse(f": extra text: {quoted(rest)}")
     year, month, day, hour, minute, second = numbers
     offset = timedelta(hours=hours, minutes=minutes)
+    # `decimals` starts with its separator: ".5" is 500000 microseconds.
     microsecond = int(decimals[1:7].ljust(6, "0"))
     try:
         timestamp = datetime(year, month, day, hour, minute, second, microsecond, UTC)

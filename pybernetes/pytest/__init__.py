@@ -50,7 +50,10 @@ _MODULES = {
     "Requests": "faults",
     "Snapshot": ".testbed.snapshot",
 }
-"""The module of each class, relative to this package; with a leading dot, to `pybernetes`."""
+"""The module of each class. `__getattr__` prepends a dot, and imports it from this package.
+
+So "clock" is `.clock`, and ".testbed.snapshot" is `..testbed.snapshot`.
+"""
 __all__ = [*_MODULES]
 
 

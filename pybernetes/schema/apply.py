@@ -3,9 +3,11 @@
 Each function walks a value together with its `Shape` (`shapes.py`), which is one of these:
 
 - ATOMIC: the value is owned and replaced as a whole.
-- A list whose items have an identity. `shape.items` is their shape.
-- An object or a map. `shape.child(name)` gives a member's step and shape, which `shape.children`
-  caches. `shape.names(name)` says whether the schema declares that member.
+- A list whose items have an identity. `shape.items` is their shape, and None for all other shapes.
+- An object, whose schema is `shape.type`, or a map, whose values have the shape `shape.members`.
+  `shape.at(name)` is a member's shape, and `shape.names(name)` says whether the schema declares
+  that member. `shape.child(name)` returns the member's step (see below) and shape; loops first try
+  its cache, `shape.children`, to save the call.
 - Open (`shape.is_open`): the schema does not say, so `resolved` derives the shape from the value.
 
 A field set (`fieldsets.py`) has the FieldsV1 form of managedFields. It is a tree of *steps*, which
@@ -13,6 +15,10 @@ are path elements such as `f:spec`. LEAF marks a field without children, and SEL
 the set along with its children. The fields of `{"ports": [{"port": 80}]}` are
 
     {"f:ports": {'k:{"port":80}': {SELF: LEAF, "f:port": LEAF}}}
+
+Three imported helpers appear throughout. `steps(shape, value)` pairs each item of a list with its
+step. `members(value)` returns an object as it is, and {} for null. `node(fields)` shortens
+`{SELF: LEAF}` to LEAF.
 
 No function modifies its input trees; results share the unchanged parts.
 
@@ -63,7 +69,8 @@ def fields_of(shape: Shape, value: Any) -> Fields:
             child_shape = resolved(child_shape, part)
         if child_shape is ATOMIC or part is None or part == {}:
             result[step] = LEAF
-        elif not shape.names(name):  # a map's key is a field itself, unlike a declared parent
+        elif not shape.names(name):
+            # A map's key is in the set itself. For a declared member, only its children are.
             result[step] = node({SELF: LEAF, **fields_of(child_shape, part)})
         elif child_fields := fields_of(child_shape, part):
             result[step] = child_fields
@@ -96,6 +103,7 @@ def compare(shape: Shape, old: Any, new: Any, *, nulls: bool = False) -> Differe
     before = _items_by_step(shape, old) if item_shape else members(old)
     after = _items_by_step(shape, new) if item_shape else members(new)
     if nulls and shape.type and (unset := own_nulls(shape.type)):
+        # `unset` maps each member that Go writes as null to None. Real values override it.
         before = before if old is None else unset | before
         after = after if new is None else unset | after
     names = {**before, **after}
@@ -110,8 +118,8 @@ def compare(shape: Shape, old: Any, new: Any, *, nulls: bool = False) -> Differe
         else:
             step, child_shape = children.get(name) or shape.child(name)
         if item_shape and _Duplicates in (type(old_value), type(new_value)):
-            # Duplicates are not compared in depth. A change to or from a single item also removes
-            # the old one.
+            # Items with equal keys are not compared in depth. If such a group replaces a single
+            # item, or the reverse, the old value also counts as removed.
             if old_value is not _MISSING and type(old_value) is not type(new_value):
                 removed[step] = _all_fields(child_shape, old_value, nulls)
             if new_value is not _MISSING:
@@ -163,7 +171,7 @@ def _all_fields(shape: Shape, value: Any, nulls: bool) -> Fields:
 
 
 def _items_by_step(shape: Shape, value: Any) -> dict[str, Any]:
-    """Return the items of a list by path element."""
+    """Return the items of a list by step. Items with the same step become one `_Duplicates`."""
     pairs = steps(shape, value)
     result = dict(pairs)
     if len(result) < len(pairs):
@@ -213,6 +221,7 @@ def _merge_lists(shape: Shape, live: list[Any], config: list[Any]) -> list[Any]:
     applied_pairs = steps(shape, config)
     live_items: dict[str, Any] = {}
     for step, item in live_pairs:
+        # None marks a duplicate: merging an applied item into None gives the applied item.
         live_items[step] = None if step in live_items else item
     applied_steps = {step for step, _ in applied_pairs}
     # Both lists are walked together. Each round first looks at the next live item, and then, unless
@@ -233,13 +242,12 @@ def _merge_lists(shape: Shape, live: list[Any], config: list[Any]) -> list[Any]:
                 result.append(item)
                 live_index += 1
                 continue
-            if (
-                step in added_steps or is_next_applied
-            ):  # its merged form is in the result, or is added below
-                live_index += 1
+            if step in added_steps or is_next_applied:
+                live_index += 1  # its merged form is in the result, or is added below
             elif next_shared not in (None, step):
                 live_index += 1  # it comes later in the applied list
                 continue
+            # Otherwise the live list waits here, while the applied items before this one are added.
         if applied_index < len(applied_pairs):
             step, item = applied_pairs[applied_index]
             if step in live_items:
@@ -279,7 +287,7 @@ def _remainder(shape: Shape, value: Any, fields: Fields | None) -> Any:
     """Return what remains of a member or an item; _MISSING if it is in the set itself."""
     if fields is None:
         return value
-    if is_member(fields):
+    if is_member(fields):  # the set has this field itself, and not just some of its children
         return _MISSING
     if shape.is_open:
         shape = resolved(shape, value)
@@ -289,7 +297,10 @@ def _remainder(shape: Shape, value: Any, fields: Fields | None) -> Any:
 
 
 def with_parents(shape: Shape, fields: Fields) -> Fields:
-    """Extend a field set with the schema-declared parents of its fields."""
+    """Extend a field set with the schema-declared parents of its fields.
+
+    For example, a set that has `spec.replicas` gains `spec` itself.
+    """
     result: Fields = {}
     for step, children in fields.items():
         if step == SELF or not children:

@@ -42,7 +42,7 @@ _SELECTORS: Final = (
     Parameter("fieldSelector", "Select only objects that match this field selector."),
     Parameter("labelSelector", "Select only objects that match this label selector."),
 )
-_VERSIONS: Final = (
+_LIST_OPTIONS: Final = (
     Parameter("limit", "Maximum objects per page. A continue token fetches the rest.", "integer"),
     Parameter("resourceVersion", "Required freshness of a list, or the starting point of a watch."),
     Parameter("resourceVersionMatch", "How to interpret resourceVersion: Exact or NotOlderThan."),
@@ -55,7 +55,7 @@ LISTING: Final = (
     Parameter("allowWatchBookmarks", "Send BOOKMARK events in a watch.", "boolean"),
     _CONTINUE,
     *_SELECTORS,
-    *_VERSIONS,
+    *_LIST_OPTIONS,
     Parameter("watch", "Stream change events instead of returning a list.", "boolean"),
 )
 CREATING: Final = (DRY_RUN, FIELD_MANAGER, FIELD_VALIDATION)
@@ -75,7 +75,7 @@ DELETING: Final = (
     ),
     Parameter("propagationPolicy", "How dependents are deleted: Orphan, Background or Foreground."),
 )
-DELETING_MANY: Final = (_CONTINUE, *_SELECTORS, *_VERSIONS, *DELETING)
+DELETING_MANY: Final = (_CONTINUE, *_SELECTORS, *_LIST_OPTIONS, *DELETING)
 
 _QUERY_TYPES: Final = {
     Scalar.STRING: "string",

@@ -1,6 +1,7 @@
 """Checks that an apply configuration has only the schema's fields, with the right types.
 
-Stricter than a create: no field is pruned, because the manager must own exactly what it sent.
+This is stricter than a create: an unknown field is an error and is not pruned, because the field
+manager must own exactly what it sent. The module `golang` prints values as Go's messages do.
 
 Source: structured-merge-diff typed/{validate,helpers}.go.
 """
@@ -20,7 +21,7 @@ _ANY: Final = ("raw", "schema_or_array", "schema_or_bool", "schema_or_strings")
 
 def faults(type_: Type, value: Any) -> list[str]:
     """Return a value's schema violations, each with its path."""
-    if type_.handling is not None:
+    if type_.handling is not None:  # a custom resource, which has a checker of its own
         return type_.handling.faults(value)
     return [f"{path}: {reason}" if path else reason for path, reason in _check_object(type_, value)]
 
@@ -51,6 +52,7 @@ def _expected(kind: str, value: Any) -> _Faults:
 
 
 def _check_object(type_: Type, value: Any) -> _Faults:
+    # `type_.json` names a special JSON form, such as "quantity". Ordinary objects have none.
     if value is None or type_.json in _ANY:
         return ()
     if type_.json == "strings":
@@ -92,7 +94,8 @@ def _check_list(field: Field, items: Any) -> _Faults:
     if not isinstance(items, list):
         return _expected("list", items)
     result: list[tuple[str, str]] = []
-    # A step identifies an item, as in managedFields. The items of an atomic list have none.
+    # A step identifies an item as in managedFields, such as `k:{"port":80}`. `path_text` formats it
+    # for messages. The items of an atomic list have no steps.
     to_step = shape_of(field).step
     seen: set[str] = set()
     for index, item in enumerate(items):

@@ -1,7 +1,8 @@
 r"""Kubernetes' protobuf encoding: messages, their envelope, and watch frames.
 
-A body is `k8s\0` and a runtime.Unknown: apiVersion and kind, which messages do not have, and the
-message. Items of lists have no envelope, so a list is its metadata and the joined messages.
+A *message* is one object in protobuf, without its apiVersion and kind. An HTTP *body* is `k8s\0`
+followed by an *envelope* (Go's runtime.Unknown), which holds the apiVersion, the kind and the
+message. The items of a list are messages without envelopes.
 
 The wrapping messages are written by hand. Each has two fields:
 
@@ -10,6 +11,9 @@ The wrapping messages are written by hand. Each has two fields:
     TypeMeta      apiVersion    kind
     a list        metadata      items
     WatchEvent    type          object, which has the body in its own field 1
+
+`FIELD_1 + delimited(data)` writes field 1: its one-byte tag, the length of `data`, and `data`.
+`parts(message)` does the reverse, and returns the fields by number.
 
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/runtime/serializer/protobuf/protobuf.go and
 pkg/runtime/types_proto.go.
@@ -99,13 +103,14 @@ def envelope_head(api_version: str, kind: str, size: int) -> bytes:
 
 @memoized
 def _head(api_version: str, kind: str) -> bytes:
+    """Return the start of a body, up to and including the tag of `raw`, whose length follows."""
     type_meta = FIELD_1 + delimited(api_version.encode()) + FIELD_2 + delimited(kind.encode())
     return PREFIX + FIELD_1 + delimited(type_meta) + FIELD_2
 
 
 def message_of(body: bytes) -> bytes:
-    """Return the message in an envelope that `wrap` made; for a client's, use `unwrap`."""
-    # Each length follows a tag of one byte.
+    """Return the message in a body that `wrap` made. For a body from a client, use `unwrap`."""
+    # Skip typeMeta, then read raw. Each `+ 1` skips the one-byte tag before a length.
     type_meta_size, offset = read_varint(body, len(PREFIX) + 1)
     size, offset = read_varint(body, offset + type_meta_size + 1)
     return body[offset : offset + size]

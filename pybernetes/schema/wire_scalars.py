@@ -65,6 +65,7 @@ def _read_int32(data: bytes, offset: int) -> tuple[int, int]:
     if value <= 0x7F:
         return value, offset + 1
     value, offset = read_varint(data, offset)
+    # Keep the low 32 bits, and read them as two's complement.
     value &= _INT32_MODULUS - 1
     is_negative = value >> 31
     return (value - _INT32_MODULUS if is_negative else value), offset
@@ -85,4 +86,4 @@ def _read_double(data: bytes, offset: int) -> tuple[float, int]:
     (value,) = _DOUBLE.unpack_from(data, offset)
     if not math.isfinite(value):
         raise WireError(f"json: unsupported value: {value}")
-    return value, offset + 8
+    return value, offset + 8  # a double has 8 bytes

@@ -94,6 +94,7 @@ class Config(ComponentOptions):
     def __post_init__(self) -> None:
         """Raise ValueError for out-of-range values and unknown controller names."""
         ComponentOptions.__post_init__(self)
+        # ACCOUNTS has a key for each controller: its name without `-controller`.
         for entry in self.controllers:
             if entry != "*" and _controller_of(entry) not in ACCOUNTS:
                 names = ", ".join(f"{name}-controller" for name in ACCOUNTS)

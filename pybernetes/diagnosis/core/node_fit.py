@@ -2,6 +2,10 @@
 
 The scheduler says only "Insufficient cpu". This module finds out how much is missing, which pods
 hold it, and which `pybernetes up` command would make room. Amounts of CPU are in millicores.
+
+An `Inquiry` is one diagnosis: it has a snapshot of the cluster's objects, and `inquiry.cached(key,
+compute)` computes each value only once. *Evidence* is a list of sentences for the user, and `Steps`
+are the alternative fixes to suggest. A *real* node is one that is not simulated.
 """
 
 import re
@@ -62,6 +66,7 @@ def explain_insufficient_resources(
             advice = f"No node is large enough, even when empty. Lower the pod's {resource} request"
             if resource == CPU and wanted.isdecimal():
                 advice += f" ({wanted} means whole CPUs; {wanted}m means thousandths)"
+        # All pods of one workload share this result.
         cache_key = ("roomiest", resource, inquiry.top_owner(pod))
         node = inquiry.cached(cache_key, partial(_node_with_most_room, inquiry, pod, resource))
         if node is None:
@@ -71,7 +76,7 @@ def explain_insufficient_resources(
         if not _can_enlarge(node, resource, largest):
             continue
         shortfall = request - _free_amount(inquiry, node, resource)
-        if request > 2 * largest:  # more likely a mistake than a size to grant
+        if request > 2 * largest:  # probably a typo, so mention the flag but suggest no size
             advice += f", or raise --node-{resource}"
         elif shortfall > 0:
             resize_flags.append(_resize_flag(node, resource, shortfall))
@@ -91,7 +96,8 @@ def explain_insufficient_resources(
 def _can_enlarge(node: Node, resource: str, largest: int) -> bool:
     """Return whether a flag of `up` can give a node more of a resource.
 
-    The flags set the size of all real nodes and must not shrink one, so it must be the largest.
+    The flags set the size of all real nodes at once. A size based on a smaller node could shrink
+    the others, so only the largest node qualifies.
     """
     is_largest = pod_resources.amounts(node.status.allocatable).get(resource) == largest
     is_real = node_labels.SIMULATED not in node.metadata.labels
@@ -213,6 +219,10 @@ def _largest_allocatable(inquiry: Inquiry, resource: str) -> int:
 
 
 def _format_amount(resource: str, amount: int) -> str:
+    """Format an amount as a quantity, such as `500m` or `2Gi`, in the shortest notation.
+
+    The second argument of `format_like` is an example of the notation to use.
+    """
     if resource == CPU:
         return quantity.format_like(Decimal(amount) / _MILLI, "1")
     binary = quantity.format_like(Decimal(amount), "1Ki")

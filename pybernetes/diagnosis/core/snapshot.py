@@ -85,7 +85,7 @@ class Lookup(NamedTuple):
     """The object to read. A reference without a name stands for all objects of its resource."""
     metadata_only: bool = False
     dependents_of: str = ""
-    """The UID of `ref`, to get the custom resources that it owns instead."""
+    """If set, this is the UID of `ref`, and the lookup reads the custom resources that it owns."""
 
 
 class RouteReport(NamedTuple):
@@ -143,18 +143,23 @@ class Snapshot:
         """Optional sync errors reported by the controllers."""
         self.webhook_failures: Sequence[WebhookFailure] = ()
         self.secrets: Mapping[tuple[str, str], SecretContent] = {}
-        """The Secrets of Ingresses that have been read."""
+        """The Secrets of Ingresses that have been read, by namespace and name."""
         self.unread_secrets: Collection[tuple[str, str]] = set()
         """The Secrets of Ingresses that could not be read."""
         self.unreadable: set[str] = set()
         """The resources that the caller may not list."""
         self.lookups: dict[Lookup, Mapping[Ref, Json] | None] = {}
-        """What the rules have asked for; None until the caller, if it chooses to, has read it."""
+        """The result of each lookup that a rule has asked for; None until the caller reads it."""
         self._read: set[tuple[type[Any], str]] = set()
         """The kinds that were read completely, each with the namespace, or with "" for all."""
         self._kinds = dict(BY_RESOURCE)
+        """The class of each resource name. Kinds outside KINDS are added as they appear."""
         self._indexes: dict[object, dict[Hashable, Any]] = {}
-        """For each index key (see `_indexes_of`), its objects by type, namespace and name."""
+        """For each index key, the objects that are listed under it, by type, namespace and name.
+
+        An object is listed under many keys, which `_indexes_of` computes. For example, a pod is
+        under `Pod`, `(Pod, "default")`, `("node", "node-1")` and, if unhealthy, `"suspect"`.
+        """
 
     def mark_read(self, kind: type[Any], namespace: str = "") -> None:
         """Record that all objects of a kind have been added: of one namespace, or of all.
@@ -205,7 +210,10 @@ class Snapshot:
         return self.get(kind, ref.namespace, ref.name) if kind else None
 
     def look_up(self, lookup: Lookup) -> Mapping[Ref, Json]:
-        """Return the result of a lookup. A new one is recorded, and is empty for now."""
+        """Return the result of a lookup, which is empty until the caller has read the objects.
+
+        A new lookup is recorded for the caller, unless there are LOOKUPS_MAX already.
+        """
         if len(self.lookups) < LOOKUPS_MAX:
             self.lookups.setdefault(lookup, None)
         return self.lookups.get(lookup) or {}
@@ -254,7 +262,7 @@ class Snapshot:
     def selected_by(self, namespace: str, selector: Mapping[str, str]) -> Iterator[Pod]:
         """Yield the pods that have all these labels; none if the selector is empty."""
         required = selector.items()
-        pods = self._smallest_group("label", namespace, selector)
+        pods = self._with_rarest_label("label", namespace, selector)
         return (pod for pod in pods if required <= pod.metadata.labels.items())
 
     def pods_behind(self, service: Service) -> Iterator[Pod]:
@@ -267,7 +275,7 @@ class Snapshot:
     def workloads_for(self, namespace: str, selector: Mapping[str, str]) -> Iterator[Any]:
         """Yield the workloads whose pod template has all these labels."""
         required = selector.items()
-        candidates = self._smallest_group("template", namespace, selector)
+        candidates = self._with_rarest_label("template", namespace, selector)
         return (
             workload
             for workload in candidates
@@ -308,12 +316,13 @@ class Snapshot:
         """Return the objects that have a deletion timestamp."""
         return self._members("terminating")
 
-    def _smallest_group(
+    def _with_rarest_label(
         self, index: str, namespace: str, selector: Mapping[str, str]
     ) -> Collection[Any]:
         """Return the objects that have the selector's rarest label.
 
-        All its matches are among them.
+        Every object that matches the whole selector is among them. `index` is "label" to search
+        pods, or "template" to search workloads.
         """
         groups = (self._members((index, namespace, *label)) for label in selector.items())
         return min(groups, key=len, default=())

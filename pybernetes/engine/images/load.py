@@ -20,7 +20,11 @@ PROGRAM: Final = (sys.executable, "-P", "-m", f"{__package__}.load")
 
 
 def load(directory: Path, archive: Path, name: str) -> list[str]:
-    """Load an archive into the store in `directory`; return the names. Raises ImageError."""
+    """Load an archive into the store in `directory`; return the images' names.
+
+    Raises ImageError.
+    Unless `name` is empty, it replaces the name that the image has in the archive.
+    """
     store = UnpackingStore(directory, detect_owner_keeping())
     store.open()
     try:
@@ -28,7 +32,7 @@ def load(directory: Path, archive: Path, name: str) -> list[str]:
     except ValueError as error:  # `name` is invalid
         raise ImageError(str(error)) from error
     store.flush()  # otherwise a reboot would discard an image that cannot be pulled again
-    store.tidy()
+    store.tidy()  # removes images that have lost their names, and unused layers
     return names
 
 

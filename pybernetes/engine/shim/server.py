@@ -2,7 +2,10 @@
 
 Most forks become a shim: the process that starts a container or a command in it, and watches it.
 
-It forks once for each request (`protocol.py`). The server exits with its client; its forks do not.
+The client is the container engine. For each request, it passes a new socket over the *control
+socket*, which is the server's standard input. The server forks, and the fork reads the request from
+the new socket: a length, and then JSON with a verb, a directory and the verb's own fields.
+The server exits with its client; its forks do not.
 """
 
 import ctypes
@@ -33,10 +36,10 @@ def serve() -> None:
     """Fork a child for each request, until the client closes the control socket."""
     control = socket.socket(fileno=os.dup(sys.stdin.fileno()))
     os.chdir("/")
-    inherited.forget_shell()
+    inherited.forget_shell()  # resets the signal settings and limits of the user's shell
     prctl.set_name("pybernetes-shim")
     # What all forks need is computed here, because a fork copies each page that it touches.
-    host_secrets.can_mask()  # the result is cached
+    host_secrets.can_mask()  # called only to cache its result for the forks
     arguments = _find_arguments()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel then reaps the children
     # A collection in a fork would write to the shared pages, and thereby copy them.
@@ -55,6 +58,7 @@ def serve() -> None:
 
 
 def _handle(client: socket.socket, arguments: memoryview) -> None:
+    """In a fork, serve one request. `arguments` is the writable memory of the command line."""
     _detach_from_server()
     try:
         request, descriptors = read_request(client)
@@ -71,9 +75,9 @@ def _handle(client: socket.socket, arguments: memoryview) -> None:
 def _perform(request: dict[str, Any], descriptors: list[int], client: socket.socket) -> None:
     directory = request["directory"]
     match request["verb"]:
-        case protocol.RUN:
+        case protocol.RUN:  # start a container
             run(directory, request["boot"], client)
-        case protocol.ENTER:
+        case protocol.ENTER:  # run a command in a container
             stdin, stdout, stderr = descriptors
             enter(directory, request["argv"], (stdin, stdout, stderr), client, tty=request["tty"])
         case protocol.PAUSE:
@@ -81,14 +85,14 @@ def _perform(request: dict[str, Any], descriptors: list[int], client: socket.soc
         case protocol.USERS:
             shared_namespaces.create_user_namespace(directory, first_user=request["first"])
             client.sendall(OK.encode())
-        case protocol.PROBE:
+        case protocol.PROBE:  # test whether this host lets us create namespaces
             client.sendall(b"%d" % probe(is_root=request["is_root"]))
-        case protocol.TRACE:
+        case protocol.TRACE:  # test for ptrace, which emulates containers without namespaces
             from .traced import tracer  # few hosts need it
 
             if tracer.is_allowed():
                 client.sendall(OK.encode())
-        case protocol.ASSEMBLE:
+        case protocol.ASSEMBLE:  # create the root directory of such an emulated container
             from .traced import layers
 
             layers.assemble(request["layers"], f"{directory}/scratch")
@@ -123,7 +127,10 @@ def _read_exactly(client: socket.socket, size: int) -> bytes:
 
 
 def _find_arguments() -> memoryview:
-    """Return the memory of this process's command line, from `serve` on."""
+    """Return the writable memory of this process's command line, from the argument "serve" on.
+
+    The arguments lie one after another in memory, each followed by a NUL byte.
+    """
     address = ctypes.c_size_t.in_dll(libc, "program_invocation_name").value  # of argv[0]
     size = sum(len(os.fsencode(argument)) + 1 for argument in sys.orig_argv)
     command_line = (ctypes.c_char * size).from_address(address)
@@ -132,7 +139,7 @@ def _find_arguments() -> memoryview:
 
 
 def _overwrite_arguments(arguments: memoryview, verb: str, directory: str) -> None:
-    """Put a request into the command line, so that `client.shims` can find this process."""
+    """Put a request into the command line, by which the engine later finds this process."""
     capacity = len(arguments)
     text = f"{verb}\0{directory}".encode()[: capacity - 1]
     arguments[:] = text.ljust(capacity, b"\0")

@@ -1,7 +1,10 @@
 """Lists the volumes and host ports that a cluster uses outside its data directory. Pure.
 
-An archive cannot contain them, and copies of the cluster would share them. So `save` and `up
---from` print these lists as warnings.
+A backup archive cannot contain them, and copies of the cluster would share them. So the commands
+`save` and `up --from` print these lists as warnings.
+
+`keys` are the etcd records of the cluster. `objects` decodes the records of one resource, and
+`name_of` returns an object's namespace and name. `spec.kind_nodes` are the nodes of a kind config.
 """
 
 from collections import defaultdict
@@ -55,13 +58,15 @@ def volumes(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[str]:
 
 def host_ports(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[str]:
     """Describe the fixed ports on which a cluster listens at an address of the host."""
+    # This maps each port to a description of what uses it.
     users = dict.fromkeys(ingress_ports.parse(spec.ingress).values(), "--ingress")
     for node in spec.kind_nodes:
         for _, host_port, *_ in node["port_mappings"]:
             users[host_port] = f"extraPortMapping of {node['name']}"
     for _, service in objects(keys, SERVICES):
         user = "Service {}/{}".format(*name_of(service))
-        if name_of(service) != ingress_ports.SERVICE:  # its ports on 127.0.0.1 are not fixed
+        # The ingress controller's own Service is skipped: its ports on 127.0.0.1 are not fixed.
+        if name_of(service) != ingress_ports.SERVICE:
             for port in service["spec"].get("ports", ()):
                 if node_port := port.get("nodePort"):
                     users[node_port] = f"NodePort of {user}"

@@ -2,8 +2,8 @@
 
 Docker publishes ports only when it creates a container, but Services and pods open theirs at any
 time. So the container publishes one port. A client sends `TOKEN PORT` and a newline to it, and is
-connected to that port of the container's loopback. For the port REPORTS it gets a line of JSON
-whenever the listening ports or FILES change.
+connected to that port of the container's loopback. A client that asks for port 0 (REPORTS) instead
+gets a line of JSON whenever the listening ports or FILES change.
 """
 
 import asyncio
@@ -34,7 +34,9 @@ async def join(client: Stream, server: Stream) -> None:
     _, server_writer = server
     with closing(client_writer), closing(server_writer):
         has_ended_cleanly = await relay(
-            StreamPipe(*client), StreamPipe(*server), lambda pipe: pipe.writer.write_eof()
+            StreamPipe(*client),
+            StreamPipe(*server),
+            half_close=lambda pipe: pipe.writer.write_eof(),
         )
         if not has_ended_cleanly:
             client_writer.transport.abort()

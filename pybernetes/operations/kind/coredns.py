@@ -1,4 +1,4 @@
-"""The ConfigMap `coredns`, which scripts read and extend. Pure."""
+"""Builds the ConfigMap `coredns`, which scripts written for kind expect to read and extend."""
 
 from typing import Any
 
@@ -8,7 +8,8 @@ NAMESPACE = "kube-system"
 def config_map(cluster_domain: str) -> dict[str, Any]:
     """Return a ConfigMap whose Corefile describes the defaults of cluster DNS.
 
-    Differs: kind's also has plugins that cluster DNS would ignore, such as `cache` and `health`.
+    Differs: the Corefile of a real kind cluster also has plugins that our DNS server would ignore,
+    such as `cache` and `health`.
     """
     corefile = f"""\
 .:53 {{

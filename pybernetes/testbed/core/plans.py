@@ -10,6 +10,12 @@ disturb it. Running the scenario with a plan gives an `Attempt`. The kinds of pl
 - downtime: the operator is down during some steps.
 - stale-view: the operator restarts, and its informer first lists outdated objects.
 - late-watch: the watch events of one resource are held back during a step.
+
+A `Fault` tells a proxy in front of the API server which requests to select, and what to do to them.
+Its `occurrence` picks the nth of those requests. A request's `target` is its resource as a fault
+names it, such as `deployments.apps/status`. A `Change` is one write to an object: it has no `old`
+if it creates the object, and no `new` if it removes it. VOLATILE_RESOURCES, such as events, are
+neither compared between runs nor disturbed.
 """
 
 from collections import Counter
@@ -41,7 +47,10 @@ KINDS = {
     "failed-read": "a get or a list that does not go through an informer's cache",
     "late-watch": "a watch of a resource that a step changes",
 }
-"""The kinds of plan, those that find the most bugs first, and what each needs."""
+"""The kinds of plan, each with what a run must contain for there to be such a plan.
+
+The kinds that find the most bugs come first.
+"""
 SPAN_STEPS_MAX = 3
 """The most consecutive steps that the operator misses in one plan."""
 READS_MAX = 2
@@ -77,6 +86,7 @@ class _FaultSite(NamedTuple):
 
     kind: str
     selector: Fault
+    """A fault that is used only to match the request; its action is a placeholder."""
     number: int
     """See `Plan.number`."""
 
@@ -106,6 +116,8 @@ class Activity:
     @property
     def terminating(self) -> dict[str, int]:
         """By resource, the first revision at which an object waited for its finalizers."""
+        # Later entries overwrite earlier ones, so reversing keeps the first revision. A deletion
+        # that leaves a `new` object is waiting for finalizers.
         latest_first = reversed(self.deletions)
         return {change.key.resource: change.revision for change in latest_first if change.new}
 
@@ -130,7 +142,10 @@ class Plan:
     """Whether a stale view is from the middle of a deletion in step `first`."""
 
     def has_hidden_steps(self, step: int) -> bool:
-        """Return whether, by the end of a step, the operator has missed the result of another."""
+        """Return whether this is a downtime of several steps that has ended by the end of `step`.
+
+        The operator has then never seen the states between those steps.
+        """
         return self.kind == "downtime" and self.first < self.last <= step
 
     def __str__(self) -> str:
@@ -212,6 +227,8 @@ def plans_of(
     ranks = {}
     for plan in (*_plans_for_requests(runs, stable), *_plans_for_steps(runs)):
         urgency = _urgency(plan, custom, has_deletions=bool(runs[0][plan.first].deletions))
+        # Plans are alike if their `likeness` is equal. A downtime has no fault, so its first step
+        # serves as its target.
         target = (plan.fault.verb, plan.fault.resource) if plan.fault else plan.first
         extra_steps = plan.last - plan.first
         likeness = (plan.kind, target, extra_steps, plan.is_terminating, urgency)
@@ -233,6 +250,7 @@ def _urgency(plan: Plan, custom: Collection[str], *, has_deletions: bool) -> int
     resource, _, _subresource = fault.resource.partition("/")
     if fault.is_on_requests:
         return _URGENT if resource in custom or has_deletions else _ORDINARY
+    # What remains are late watches and stale views.
     return _MOST_URGENT if resource in custom else _ORDINARY
 
 
@@ -280,7 +298,7 @@ def _kinds_for(request: Request) -> tuple[str, ...]:
     """Return the kinds of plan that can disturb a request."""
     if request.resource in ("", *VOLATILE_RESOURCES) or request.subresource in STREAMS:
         return ()
-    if request.changed:
+    if request.changed:  # a write that succeeded and was not a no-op
         kinds = ("kill", "fail", "lost-response")
         return (*kinds, "conflict") if request.is_conditional else kinds
     if request.verb in ("get", "list") and not request.allows_stale:
@@ -300,6 +318,7 @@ def _fault_sites(requests: Sequence[Request], stable: frozenset[str]) -> dict[_F
         if not (kinds := _kinds_for(request)):
             continue
         name = f"{request.generate_name}*" if request.generate_name else request.name
+        # `masked_name` replaces generated words, so that `web-x7k2p` becomes `web-*`.
         selector = Fault(
             "fail",  # the caller replaces the action
             verb=request.verb,
@@ -321,6 +340,7 @@ def _plans_for_steps(runs: Sequence[Sequence[Activity]]) -> Iterator[Plan]:
     requests = [request for activity in first_run for request in activity.requests]
     watched = {request.target for request in requests if request.verb == "watch"}
     listed = watched | {request.target for request in requests if request.verb == "list"}
+    # An informer's first list may return outdated objects, so these can get a stale view.
     cached = {request.target for request in requests if request.allows_stale}
     # For each step, the resources that it changes in every run.
     changed = [

@@ -15,7 +15,10 @@ from .. import manifests
 SUITE = "kuttl-test.yaml"
 GROUP = "kuttl.dev/"
 NAME = re.compile(r"((?P<index>[0-9]+)-)?(?P<word>[^-.]+)(-[^.]+)?((\.gotmpl)?\.yaml)?")
-"""Matches the name of a step's file or directory. `index` is the number of the step."""
+"""Matches the name of a step's file or directory.
+
+In `01-assert-pods.yaml`, `index` is `01`, the number of the step, and `word` is `assert`.
+"""
 
 
 def role_of(path: Path) -> str:
@@ -34,22 +37,23 @@ def has_group(path: Path, group: str) -> bool:
     """Return whether a manifest has an object of an API group, which is given with its slash."""
     if not path.is_file():
         return False
-    # This spares most files the parser. Without its NUL bytes, UTF-16 text matches too.
+    # A plain search avoids parsing most files. Removing NUL bytes lets it work for UTF-16 too.
     if group.encode() not in path.read_bytes().replace(b"\0", b""):
         return False
     try:
         return any(obj["apiVersion"].startswith(group) for obj in objects_in(path))
     except ValueError:
-        return True  # it is reported together with the other problems
+        return True  # the syntax error is reported later, when the file is loaded
 
 
 def is_case(directory: Path) -> bool:
     """Return whether a directory has an assert file, an errors file or an object of kuttl.dev."""
+    # These are files such as `00-assert.yaml`, and `00-install/app.yaml` in a step's directory.
     files = [*directory.glob("[0-9]*-*.yaml"), *directory.glob("[0-9]*-*/[!0-9]*.yaml")]
     step_of = {file: str(file.relative_to(directory)).split("-")[0] for file in files}
     files_per_step = Counter(step_of.values())
     for file in files:
-        # On its own, a file such as 2-errors-page.yaml is a plain step.
+        # If a file such as 2-errors-page.yaml is alone in its step, it is an ordinary manifest.
         is_plain_step = "errors-" in file.name and files_per_step[step_of[file]] == 1
         if role_of(file) != "apply" and not is_plain_step:
             return True

@@ -9,10 +9,12 @@ from ..writing.admission_chain import Attributes
 
 
 class EventRateLimit:
+    """Counts each write of an Event against token buckets, such as one per namespace or user."""
+
     name = "EventRateLimit"
 
     def __init__(self, configuration: Json, clock: Clock) -> None:
-        """Raises ValueError for an invalid configuration."""
+        """Read the limits from the plugin's configuration. Raises ValueError if it is invalid."""
         limits = configuration.get("limits") or ()
         if faults := event_limits.faults(limits):
             messages = ", ".join(f"{cause.field}: {cause.message}" for cause in faults)
@@ -41,4 +43,4 @@ class EventRateLimit:
             raise TooManyRequests(text, retry_after_s=1)
 
     def cache_key(self, _: Attributes) -> None:
-        """Not cacheable: every Event counts against the limits."""
+        """Return None, so that no verdict is reused: every Event must count against the limits."""

@@ -4,6 +4,9 @@ It has two halves. A listener on the watch cache copies each CRD into the *catal
 custom resources are served. A work queue then writes the status of a CRD whose names are not
 *settled*, that is, not yet accepted and established, and empties a CRD that is being deleted.
 
+A `Definition` is one parsed revision of a CRD. Its `accepted` names are empty until the status has
+some. `stored_by(definition)` describes the CRD's custom resource in its storage version.
+
 It runs inside the API server, so that CRDs are served without a controller manager. Several API
 servers may run it concurrently, because they make the same decisions.
 """
@@ -52,9 +55,13 @@ class Definitions:
         self._registry = registry
         self._caches = caches
         self._clock = clock
-        self._served = resources.find(DEFINITIONS.group, DEFINITIONS.version, DEFINITIONS.plural)
+        self._crd_type = resources.find(DEFINITIONS.group, DEFINITIONS.version, DEFINITIONS.plural)
+        """The resource type of CRDs themselves."""
         self._names = naming.NamesInUse()
+        """Counts the uses of each accepted name, and remembers which CRDs wait for a name."""
         self.queue: WorkQueue[str] = WorkQueue()
+        # The cache calls `refilled` and `changed`. These update the catalogue, which in turn calls
+        # `_on_crd_change`.
         self._catalogue.listeners.append(self._on_crd_change)
         caches.listen(DEFINITIONS, self)
 
@@ -67,7 +74,7 @@ class Definitions:
             self._put(entry.name, entry.raw, entry.revision)
 
     def changed(self, key: str, entry: Entry | None) -> None:
-        """Handle an added, updated or deleted CRD."""
+        """Handle an added, updated or deleted (None) CRD. The store's `key` ends in `/<name>`."""
         if entry is None:
             self._catalogue.remove(key.rpartition("/")[2])
         else:
@@ -110,6 +117,7 @@ class Definitions:
             self._names.change(after.group, after.accepted, by=1)
             self._use_versions(after)
             is_settled = naming.is_settled(after)
+            # Record whether the CRD still waits for its names.
             self._names.settle(after, is_refused=not is_settled)
             if after.is_deleted or not is_settled:
                 self.queue.add(after.name)
@@ -121,8 +129,8 @@ class Definitions:
                 self.queue.add(name)
         self._invalidate_objects(before, after)
         if after is None:  # forget the deleted CRD
-            self._names.settle(before, is_refused=False)
-            self._caches.leave(stored_by(before).resource)
+            self._names.settle(before, is_refused=False)  # it no longer waits for names
+            self._caches.leave(stored_by(before).resource)  # removes the listener of `_finalize`
             self._caches.forget_versions(stored_by(before).resource)
 
     def _invalidate_objects(self, before: Definition, after: Definition | None) -> None:
@@ -130,6 +138,7 @@ class Definitions:
         resource = stored_by(before).resource
         objects = self._caches.of(resource)
         has_spec_changed = after is None or after.changed_at != before.changed_at
+        # Encoded lists are always dropped; encoded single objects only if the spec has changed.
         objects.forget_encodings(of_objects=has_spec_changed)
         if has_spec_changed:
             objects.finish_all()  # ends its watches, which would keep using the old spec
@@ -166,7 +175,7 @@ class Definitions:
         # Reserve the names during the write, so that no other worker accepts them for its CRD.
         self._names.change(definition.group, reserved, by=1)
         try:
-            await self._write_status({**tree, "status": status})
+            await self._write_and_apply_status({**tree, "status": status})
         finally:
             self._names.change(definition.group, reserved, by=-1)
 
@@ -176,12 +185,14 @@ class Definitions:
         Kubernetes: `CRDFinalizer`.
         """
         stored = stored_by(definition)
+        # A CRD that has the name of a built-in resource must not delete that resource's objects.
         if self._resources.is_built_in(definition.group, definition.names.plural):
             return await self._remove_finalizer(definition, crd_finalizer.OVERLAPS)
         if not definition.is_true("Established"):
             return await self._remove_finalizer(definition, crd_finalizer.NEVER_ESTABLISHED)
         await self._caches.catch_up()
         objects = self._caches.of(stored.resource)
+        # Stored objects that cannot be decoded block the deletion of the CRD.
         unreadable = self._caches.unreadable.of(stored.resource)
         if not len(objects) and not unreadable:
             return await self._remove_finalizer(definition, crd_finalizer.DONE)
@@ -205,7 +216,7 @@ class Definitions:
         tree = definition.tree()
         status = crd_finalizer.with_terminating(tree["status"], condition, self._clock.now())
         if status != tree["status"]:
-            await self._write_status({**tree, "status": status})
+            await self._write_and_apply_status({**tree, "status": status})
 
     async def _remove_finalizer(
         self, definition: Definition, condition: crd_finalizer.ConditionText
@@ -216,16 +227,16 @@ class Definitions:
         )
         await self._update_status(tree)
 
-    async def _write_status(self, tree: Json) -> None:
+    async def _write_and_apply_status(self, tree: Json) -> None:
         """Write a status and apply it locally at once: the next decision may depend on it."""
         raw = await self._update_status(tree)
         revision = int(trees.text(orjson.loads(raw), "metadata.resourceVersion"))
-        if revision > self._caches.revision:
+        if revision > self._caches.revision:  # otherwise the cache has delivered this write
             self._put(trees.name_of(tree), raw, revision)
 
     async def _update_status(self, tree: Json) -> bytes:
         written = await self._registry.update(
-            self._served, "", trees.name_of(tree), tree, _OPTIONS, subresource="status"
+            self._crd_type, "", trees.name_of(tree), tree, _OPTIONS, subresource="status"
         )
         return written.raw
 

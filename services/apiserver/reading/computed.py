@@ -49,6 +49,7 @@ class Computed:
     ) -> Listed:
         """Return the selected objects."""
         entries = await self._compute(served.resource, selection)
+        # A list is returned in chunks, called segments. Unstored objects have no revision.
         return Listed(segments=tuple(cut([*entries])), revision=0)
 
     async def _compute(self, resource: Resource, selection: Selection) -> Sequence[Entry]:

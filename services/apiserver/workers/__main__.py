@@ -35,13 +35,16 @@ def main() -> int:
         sys.stderr.write("this worker has loaded another version of the package than the first\n")
         return 1
     setup: Setup = pickle.load(sys.stdin.buffer)
+    # Report a crash to the same places as the first worker does.
     crashes.links.extend(setup.crash_links)
     control = socket.socket(fileno=setup.control)
     control.setblocking(False)
     inboxes: dict[str, socket.socket] = {
-        address: sockets.Inbox(descriptor, address, setup.closed)
+        address: sockets.Inbox(descriptor, address, closed_eventfd=setup.closed)
         for address, descriptor in setup.inboxes.items()
     }
+    # As in systemd's socket activation, the server accepts from these sockets instead of binding
+    # its own, and sends its state to the first worker.
     activation.activate(activation.Activation(inboxes, partial(sockets.notify, control)))
     program = f"pybernetes-apiserver-worker-{setup.number}"
     return run_with(program, setup.config, partial(_start, setup.number, control))
@@ -54,9 +57,11 @@ async def _start(
     tasks: asyncio.TaskGroup,
     resources: AsyncExitStack,
 ) -> Service:
+    """Start the API server, which calls `join` to link its watch caches to the other workers."""
+
     def join(caches: Caches) -> CoordinatedWorker:
-        # The first worker answers once all the others have answered or timed out, so allow it twice
-        # their time.
+        # A question for all workers goes through the first worker, which waits up to ANSWER_S for
+        # the others. So this worker waits twice as long.
         ask_all = partial(sockets.ask, control, timeout_s=2 * sockets.ANSWER_S)
         worker = CoordinatedWorker(caches, number, ask_all)
         tasks.create_task(_answer(control, worker), name="answers")
@@ -67,7 +72,8 @@ async def _start(
 
 async def _answer(control: socket.socket, worker: CoordinatedWorker) -> None:
     """Answer the first worker's questions, and stop this process when that one exits."""
-    await sockets.listen(control, worker.answer, lambda _: None)
+    # Messages other than questions go to `note`, which ignores them.
+    await sockets.listen(control, worker.answer, note=lambda _: None)
     raise crashes.Fatal("the first worker has exited")
 
 

@@ -29,13 +29,17 @@ WARNING: Final = range(300, 400)
 REDIRECTS: Final = (301, 302, 303, 307, 308)
 REDIRECTS_MAX: Final = 10
 REDIRECT_CHARACTERS_MAX: Final = 16 << 10
-"""Differs: a redirect between longer URLs is not followed, since `urljoin` caches 128 URLs."""
+"""The limit on the length of a URL plus its redirect. Above it, the redirect is not followed.
+
+Differs from the kubelet: the limit bounds memory, since `urljoin` caches 128 URLs.
+"""
 INFORMATIONAL: Final = frozenset(range(100, 200)) - {101}
 """The statuses that precede the final response."""
 _STATUS_LINE: Final = re.compile(r"HTTP/(?P<version>[0-9]\.[0-9]) +(?P<status>[0-9]{3})(?: .*)?")
 _FIELD: Final = re.compile(
     r"(?P<name>[-!#$%&'*+.^_`|~0-9A-Za-z ]+):(?P<value>[^\x00-\x08\x0a-\x1f\x7f]*)"
 )
+"""Matches a header line, `Name: value`, whose value has no control characters except tabs."""
 DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 NOT_TLS_REASONS: Final = ("WRONG_VERSION_NUMBER", "HTTP_REQUEST", "RECORD_LAYER_FAILURE")
 """The OpenSSL error reasons for a non-TLS response."""
@@ -82,6 +86,8 @@ async def get(
 ) -> Response:
     """Send the request, following redirects to the same host. Raises ProbeError.
 
+    `socket_for` provides a socket that can reach the host. `agent` is the default User-Agent.
+
     Kubernetes: `DoHTTPProbe`, `RedirectChecker`.
     """
     first_url = url = url_of(action, ip, port)
@@ -112,7 +118,7 @@ async def get(
         HttpError,
         asyncio.LimitOverrunError,
     ) as error:
-        raise_if_exhausted(error)
+        raise_if_exhausted(error)  # our own lack of descriptors or memory is not the pod's fault
         raise ProbeError(f'Get "{url}": {_describe_error(error, url)}') from error
     raise ProbeError(f'Get "{url}": stopped after {REDIRECTS_MAX} redirects')
 
@@ -166,17 +172,18 @@ async def _read_response(stream: asyncio.StreamReader) -> Response:
         status, head = await _read_head(stream)
     if status < 200:  # 101 Switching Protocols has no body
         return Response(status)
-    reader = ResponseReader(head_bytes_max=len(head))
+    # The parser, which wraps llhttp, does no I/O: it consumes the bytes put into `pending`.
+    parser = ResponseReader(head_bytes_max=len(head))
     body = b""
-    reader.pending = head
-    reader.read_head(b"GET")
+    parser.pending = head
+    parser.read_head(b"GET")
     with suppress(OSError, HttpError):  # the status is already known
-        while not reader.is_complete and len(body) < BODY_BYTES_MAX:
-            reader.pending = await stream.read(BODY_BYTES_MAX)
-            if not reader.pending:
+        while not parser.is_complete and len(body) < BODY_BYTES_MAX:
+            parser.pending = await stream.read(BODY_BYTES_MAX)
+            if not parser.pending:
                 break
-            body += reader.read_body()
-    location = dict(reader.headers).get(b"location", b"").decode("latin-1")
+            body += parser.read_body()
+    location = dict(parser.headers).get(b"location", b"").decode("latin-1")
     return Response(status, location, body[:BODY_BYTES_MAX])
 
 

@@ -5,6 +5,9 @@ A plan is the list of steps, such as "create the sandbox" or "start this contain
 
 Each pod worker has a `StepRunner`. A failed start or resize does not stop the other steps. It is
 recorded with a time to retry, which the next plan takes into account.
+
+`PodActions` does the actual work. A *run* is one attempt of a container, from start to exit. Where
+a container's name is expected, the empty name (`SANDBOX`) stands for the pod and its sandbox.
 """
 
 from collections.abc import Callable
@@ -61,6 +64,7 @@ class StepRunner:
         self._clock = clock
         self._latest_pod = latest_pod
         self._counts = actions.prober.counts
+        """The metrics. OPERATIONS has the name under which each type of step is counted."""
 
     @property
     def _pod(self) -> Pod:
@@ -146,12 +150,13 @@ class StepRunner:
             after_failure = await self._actions.runtime.inspect(self._pod.metadata.uid)
             newest = after_failure.newest(step.name)
             if newest is None or newest.attempt != step.attempt:
-                return
+                return  # no run was created, so the recorded failure decides when to retry
             # The runtime has recorded the failed start as an exit, so the restart policy applies.
         finally:
             self.starting = None
         self.failures.pop(step.name, None)
         if previous_run is not None:
+            # The first restart begins with the initial back-off; `after` computes the next one.
             backoff = self.backoffs.get(step.name, self._actions.backoff)
             self.backoffs[step.name] = backoff.after(previous_run, container.image)
 
@@ -159,6 +164,8 @@ class StepRunner:
         """Convert an unexpected error of a step to a StartError, so that other steps continue."""
         convert = raise_as(partial(StartError, reason))
         expected = (StartError, Rejected, ApiError)
+        # Expected errors pass unchanged. Any other is logged, and its text goes to `convert`, which
+        # raises StartError(reason, text).
         return contain_errors("step", convert, passing=expected, pod=self._pod.metadata.name)
 
     def _record_failure(self, step: Step, name: str, error: StartError) -> None:
@@ -178,7 +185,7 @@ class StepRunner:
             reason = error.reason
             text = f"{SANDBOX_FAILED}{detail}" if reason == "FailedCreatePodSandBox" else detail
         else:
-            reason = error.event
+            reason = error.event  # the Event's reason, which differs from the waiting reason
             text = f"Error: {detail}" if reason == "Failed" else detail
         subject = "" if reason == "FailedMount" else name  # volumes belong to the pod
         self._actions.event(self._pod, subject, "Warning", reason, text)

@@ -10,7 +10,7 @@ the host's own outgoing connections, as VPN clients do; pods must not bypass it.
 firewalld lets no other program add rules, so there the pods' bridge is put into the zone `trusted`.
 That allows too much, so a table of our own, the *guard*, limits the bridge to the openings.
 
-Everything here blocks.
+A chain `denies` if it drops packets by default. All functions here do blocking I/O.
 """
 
 import os
@@ -40,6 +40,7 @@ INCOMPATIBLE: Final = re.compile("is incompatible|Parsing nftables rule failed")
 PROGRAM_TIMEOUT_S: Final = 60.0
 INTERFACE_NAME_BYTES: Final = 16
 BRIDGE_PREFIX: Final = ANY_BRIDGE.removesuffix("+")
+"""The start of every cluster's bridge name. ANY_BRIDGE is `pyb+`, where `+` is a wildcard."""
 
 log = get_logger("firewall")
 
@@ -48,6 +49,10 @@ class HostFirewall:
     """The rules of one cluster in the tables of other programs."""
 
     def __init__(self, pods: IPv4Network, bridge: str) -> None:
+        """Take the pod network and its bridge.
+
+        An empty `bridge` stands for any cluster's bridge.
+        """
         self._pods = pods
         self._bridge = bridge
         self._nftables = Nftables()
@@ -69,7 +74,7 @@ class HostFirewall:
             elif not table.startswith(FIREWALLD):
                 restrictions += self._apply_nftables([*group], desired)
         if not any(chain.table.startswith(FIREWALLD) for chain in other_chains):
-            self._set_guard(())
+            self._set_guard(())  # without firewalld, the guard is not needed
         return restrictions
 
     def remove(self) -> None:
@@ -87,8 +92,9 @@ class HostFirewall:
                 restrictions += self._apply_iptables(backend, _list_iptables(backend), desired)
             except OSError as error:
                 if INCOMPATIBLE.search(str(error)):
-                    # iptables cannot read its own table, so its chains are left for nftables.
-                    # Otherwise they never are, since rules written that way would break iptables.
+                    # iptables cannot read its own table, so keep its chains in the list, to be
+                    # changed through nftables. That is a last resort, because rules written that
+                    # way would break a working iptables.
                     continue
                 has_denying_chain = any(chain.is_iptables and chain.denies for chain in chains)
                 if desired and (backend == "legacy" or has_denying_chain):
@@ -127,6 +133,7 @@ class HostFirewall:
 
     def _kill_switch_restriction(self, backend: str, listing: Sequence[str]) -> Restriction | None:
         """Return the restriction if a kill switch leaves pods no way out."""
+        # For example, {"+": True, "wg0": False}: all interfaces are denied, except wg0.
         denied_by_interface = kill_switch.denied_interfaces(listing)
         denies_by_default = kill_switch.ANY_INTERFACE in denied_by_interface
         has_open_interface = not all(denied_by_interface.values())
@@ -185,7 +192,9 @@ class HostFirewall:
         The bridge is added as the pattern `NAME+`, which does not conflict with the zone that
         Docker gives its bridges. Without `desired` openings, it is removed again.
         """
-        # The zones are inferred by searching firewalld's encoded rules for these names.
+        # Infer the zones by searching firewalld's encoded rules. Our pattern `NAME+` is encoded as
+        # the bare name, while an exact interface name is padded with NULs. `mentions` returns one
+        # boolean for each byte string.
         name = (self._bridge or BRIDGE_PREFIX).encode()
         name_as_pattern = nft.encode({nfta.DATA_VALUE: name})
         exact_name = nft.encode({nfta.DATA_VALUE: name.ljust(INTERFACE_NAME_BYTES, b"\0")})

@@ -3,7 +3,10 @@
 A request goes to a port of a Service (`ServicePortRef`) or of an external host (`ExternalRef`).
 Each port that has had requests gets a `_ServicePort`, whose `Route` lists its endpoints. A
 Service's port follows its EndpointSlices, and is dropped with the last of them. An external host's
-follows DNS, and is dropped when it is no longer used.
+port follows DNS, and is dropped when it is no longer used.
+
+An endpoint has the type `Backend`. A `Balancer` chooses among them, with the help of `Load`, which
+counts their active connections, and `Outliers`, which *ejects* failing ones for a while.
 """
 
 import asyncio
@@ -50,9 +53,7 @@ log = get_logger("gateway")
 
 
 class _Preferring(NamedTuple):
-    """Chooses the endpoint that session affinity asks for, unless that is gone or has been
-    tried.
-    """
+    """Chooses the endpoint that session affinity prefers, unless it is gone or has been tried."""
 
     backend: Backend
     balancer: Balancer
@@ -113,6 +114,7 @@ class Endpoints:
         """Return an endpoint that is not in `tried`, and its pool. Raises HttpError."""
         port = self._ports.get(service) or self._create_port(service)
         chooser = port.balancer if preferred is None else _Preferring(preferred, port.balancer)
+        # The network limits the choice to endpoints that NetworkPolicies let the client reach.
         backend = self._network.pick(chooser, client_ip, now_s, tried, via_gateway=True)
         if backend is None:
             if tried:
@@ -152,7 +154,7 @@ class Endpoints:
             raise HttpError(502, f"cannot resolve {name.host}") from error
         ips = (str(socket_address[0]) for *_, socket_address in address_infos)
         backends = external_backends(name, ips)
-        route = Route(name.host, "", _NO_FRONT, backends)
+        route = Route(service=name.host, port_name="", front=_NO_FRONT, backends=backends)
         if name not in self._ports:
             self._ports[name] = self._create_port(name)
             self._ports[name].server_name = name.host
@@ -188,7 +190,8 @@ class Endpoints:
         key = f"{service.namespace}/{service.name}"
         route = self._route(key, service)
         port = _ServicePort(route, Balancer(route, self.load, self.outliers, self._rng))
-        if self._slices.by_index(_INDEX, key):  # otherwise the entry might never be removed
+        # Only a change of a slice removes a port, so a port without slices is not remembered.
+        if self._slices.by_index(_INDEX, key):
             self._ports[service] = port
             self._by_service.setdefault(key, []).append(service)
         return port
@@ -202,6 +205,7 @@ class Endpoints:
             return Route(key, service.port_name, _NO_FRONT, ())
 
     def _slice_changed(self, old: EndpointSlice | None, new: EndpointSlice | None) -> None:
+        """Update the ports of the slice's Service, and forget them if it has no slices left."""
         slices = (endpoint_slice for endpoint_slice in (old, new) if endpoint_slice is not None)
         keys = {key for endpoint_slice in slices for key in _service_of(endpoint_slice)}
         for key in keys:

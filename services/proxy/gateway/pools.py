@@ -1,7 +1,11 @@
 """The gateway's pools of backend connections, and the dialer that opens those.
 
 Each forwarded request, an *exchange*, first tries a pool's `take`. If that returns None, it calls
-`connect`, and is called back with the result.
+`connect`, which later calls the exchange's `connected` or `not_connected`. A timeout of 0 means
+that there is none.
+
+An exchange has the type `ResponseSink` here. What it gets is an `Upstream`: an HTTP/1.1 connection,
+or one stream of an HTTP/2 connection.
 """
 
 import asyncio
@@ -28,6 +32,7 @@ class Dialer:
         self, network: Network, limits: GatewayLimits, spawn: Spawn, connections_max: int
     ) -> None:
         self.connections: set[Connection] = set()
+        """The open connections of all pools. Each connection adds and removes itself."""
         self.own_addresses: Container[tuple[str, int]] = ()
         """The gateway's own addresses.
 
@@ -35,6 +40,7 @@ class Dialer:
         """
         self.idle_s = limits.backend_idle_s
         self.spawn = spawn
+        """Runs a coroutine function, with the given arguments, in a background task."""
         self._network = network
         self._connections_max = connections_max
         self._dialing = 0
@@ -81,6 +87,7 @@ class Http1Pool:
         self._backend = backend
         self._alpn = "http/1.1" if is_tls else ""
         self._idle = IdleConnections()
+        """The connections that await a request. Each adds itself after a complete response."""
 
     def take(self) -> Upstream | None:
         """Return a connection that is open already."""
@@ -111,7 +118,7 @@ class Http1Pool:
 
     def close(self) -> None:
         """Close idle connections now, and the others after their requests."""
-        self._idle.is_open = False
+        self._idle.is_open = False  # busy connections then close instead of returning here
         while self._idle:
             self._idle.pop().abort()
 
@@ -125,6 +132,7 @@ class Http2Pool:
         self._backend = backend
         self._is_tls = is_tls
         self._connections: list[Http2Backend] = []
+        """The usable connections. Each removes itself when it becomes unusable."""
         self._waiting: list[ResponseSink] = []
         """The exchanges that will share the connection being opened."""
         self._is_open = True
@@ -138,7 +146,8 @@ class Http2Pool:
 
     def connect(self, exchange: ResponseSink, timeout_s: float) -> None:
         """Wait for a new connection, and report the result to the exchange."""
-        # Up to STREAMS_MAX exchanges wait for one connection. Its task shares their list.
+        # Exchanges wait in batches of up to STREAMS_MAX, and each batch gets one connection. The
+        # task that opens it is given the batch's list, so it also sees exchanges appended later.
         if not self._waiting or len(self._waiting) >= STREAMS_MAX:
             self._waiting = []
             self._dialer.spawn(self._connect, self._waiting, timeout_s)
@@ -154,16 +163,16 @@ class Http2Pool:
         for exchange in self._detach(waiting):
             if connection.has_room:
                 exchange.connected(Http2Upstream(connection, is_reused=False))
-            else:
+            else:  # the connection has no stream left, so wait for another
                 self.connect(exchange, timeout_s)
         if self._is_open:
             self._connections.append(connection)
         else:
-            connection.leave()
+            connection.leave()  # closes it after its last request
 
     def _detach(self, waiting: list[ResponseSink]) -> list[ResponseSink]:
         """Return the exchanges of a finished attempt, and keep further ones from joining them."""
-        if waiting is self._waiting:
+        if waiting is self._waiting:  # otherwise it was full, and a newer batch has begun
             self._waiting = []
         return waiting
 
@@ -175,7 +184,7 @@ class Http2Pool:
         try:
             async with asyncio.timeout(timeout_s or None):
                 await dialer.dial(self._backend, lambda: connection, alpn, self._server_name)
-                await connection.settled.wait()
+                await connection.settled.wait()  # until it has become usable, or has failed
             if not connection.has_room:
                 raise ConnectionError(errno.EPROTO, "the backend accepts no HTTP/2 requests")
         except OSError:

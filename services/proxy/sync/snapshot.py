@@ -81,6 +81,7 @@ def load(directory: Path) -> Update | None:
     }
     slices = by_service(state.slices)
     entries = {key: Entry(key, services.get(key), slices.get(key, ())) for key in services | slices}
+    # What remains without Services and slices is the node state: nodes, host ports, addresses.
     nodes = msgspec.structs.replace(state, services=(), slices=(), boot_id="")
     with suppress(msgspec.MsgspecError):  # a crash can cut off the last line
         for line in lines:
@@ -95,7 +96,8 @@ class Writer:
 
     def __init__(self, directory: Path) -> None:
         self._path = directory / FILE_NAME
-        self._room_bytes = 0  # how much more may be appended; 0 during a write, in case it fails
+        self._room_bytes = 0
+        """How much more may be appended. It is 0 during a write, so a failure forces a rewrite."""
 
     @property
     def can_append(self) -> bool:

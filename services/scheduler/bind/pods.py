@@ -48,27 +48,30 @@ class Binder:
     async def bind(self, pod: Pod, node: str, *, has_devices: bool = True) -> tuple[Outcome, str]:
         """Bind a pod; return the outcome, and the message on failure.
 
+        The pod's devices are bound first. Then a scheduler extender may bind the pod; if none
+        does, a Binding is created.
+
         Kubernetes: `Scheduler.bind`, `RunBindPlugins`.
         """
         deadline_s = _now_s() + BIND_TIMEOUT_S
         attempt = 0
         while True:
-            prefix = DEVICES_FAILED  # names the step that is running, for its error message
+            error_prefix = DEVICES_FAILED  # names the step that is running, for its error message
             try:
                 if has_devices:
                     await self.devices.bind(pod, node)
-                prefix = ""
+                error_prefix = ""
                 if not await self._extenders.bind(pod, node):
-                    prefix = 'running Bind plugin "DefaultBinder": '
+                    error_prefix = 'running Bind plugin "DefaultBinder": '
                     await self._create(pod, node)
             except (errors.Unavailable, errors.Timeout) as error:
                 wait_s = delay_s(
                     attempt, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S, rng=self._rng
                 )
                 if _now_s() + wait_s > deadline_s:
-                    return Outcome.FAILED, prefix + error.message
+                    return Outcome.FAILED, error_prefix + error.message
             except errors.ApiError as error:  # an earlier attempt may have succeeded
-                return await self._read_outcome(pod, node), prefix + error.message
+                return await self._read_outcome(pod, node), error_prefix + error.message
             else:
                 return Outcome.BOUND, ""
             attempt += 1

@@ -10,6 +10,9 @@ built in two steps, because the host's paths are out of reach after pivot_root:
 
 With `spec.public_only`, the host's files are seen through one more overlay, which lets even the
 container's root read only what is world-readable.
+
+If the container has its own user namespace, the host's files are first mounted *ID-mapped*, so that
+they keep their owners in it. The private functions put such intermediate mounts in `scratch_dir`.
 """
 
 import os
@@ -45,11 +48,11 @@ class HostParts(NamedTuple):
     mounts: dict[str, int]
     """Clones of the host's other file systems, parents first."""
     shared: dict[str, int | Symlink]
-    """What stays visible inside the hidden directories."""
+    """What stays visible inside the hidden directories: a clone, or a symlink to re-create."""
 
 
 def mount_root(spec: Spec, host_mounts: Sequence[Mounted]) -> HostParts:
-    """Mount the host's root on `root` in the scratch directory, and clone the other parts."""
+    """Mount the host's root on `<spec.scratch>/root`, and clone the other parts."""
     overlays.move_scratch_to_memory(spec)
     if spec.mode.is_host_root:
         lower = overlays.mount_id_mapped("/", spec.scratch, spec)
@@ -88,21 +91,22 @@ def _hide(directory: str, spec: Spec) -> None:
     mounting.mount("tmpfs", directory, "tmpfs", MS.NOSUID | MS.NODEV, options)
 
 
-def _mount_private_copy(source: str, directory: str, spec: Spec, *, flags: int) -> str:
+def _mount_private_copy(source: str, scratch_dir: str, spec: Spec, *, flags: int) -> str:
     """Mount a writable overlay of the host's `source`; return its path. Raises OSError."""
     if spec.public_only:
-        # Overlays stack only two deep. If the host's files are on one, only masks protect them.
+        # Overlays stack only two deep, so this fails if the host's files are on an overlay
+        # themselves. Then only the masks protect them.
         with suppress(OSError):
-            public = host_secrets.mount_public(source, directory)
+            public = host_secrets.mount_public(source, scratch_dir)
             # A failed mount leaves its work directory unusable, so this attempt has its own.
             return overlays.mount_writable(
-                [public], directory, spec, flags=flags, work_name="public-work"
+                [public], scratch_dir, spec, flags=flags, work_name="public-work"
             )
-    return overlays.mount_writable([source], directory, spec, flags=flags)
+    return overlays.mount_writable([source], scratch_dir, spec, flags=flags)
 
 
 def _mount_top_directories(spec: Spec) -> None:
-    """Rootless, mount an overlay for each directory in the host's root.
+    """On a rootless node, mount a separate overlay for each directory in the host's root.
 
     An overlay would reveal what a mount covers, which only root may do. So a directory with mounts
     in it, like the root itself, cannot be a layer. It is shown read-only instead.
@@ -143,12 +147,12 @@ def _clone_host_mounts(spec: Spec, host_mounts: Sequence[Mounted]) -> dict[str, 
             continue
         source = path
         if os.path.isdir(path):
-            directory = f"{spec.scratch}/mounts/{number}"
-            source = _mount_id_mapped_if_possible(path, directory, spec)
+            scratch_dir = f"{spec.scratch}/mounts/{number}"
+            source = _mount_id_mapped_if_possible(path, scratch_dir, spec)
             # squashfs mounts are packages without secrets, and there are often many.
             if spec.public_only and types[path] != "squashfs":
                 with suppress(OSError):  # not every file system can be a layer; the masks remain
-                    source = host_secrets.mount_public(source, directory)
+                    source = host_secrets.mount_public(source, scratch_dir)
         elif spec.public_only and not os.stat(path).st_mode & stat.S_IROTH:
             continue
         clones[path] = copy_mount(source, MS.RDONLY, deep=False)
@@ -167,16 +171,16 @@ def _clone_shared_paths(spec: Spec) -> dict[str, int | Symlink]:
     return shared
 
 
-def _clone_shared_directory(path: str, directory: str, spec: Spec) -> int:
-    lower = _mount_id_mapped_if_possible(path, directory, spec)
+def _clone_shared_directory(path: str, scratch_dir: str, spec: Spec) -> int:
+    lower = _mount_id_mapped_if_possible(path, scratch_dir, spec)
     try:
-        return copy_mount(_mount_private_copy(lower, directory, spec, flags=MS.NODEV))
+        return copy_mount(_mount_private_copy(lower, scratch_dir, spec, flags=MS.NODEV))
     except OSError:  # rootless, a directory with mounts in it cannot be a layer
         return copy_mount(path, MS.RDONLY | MS.NODEV)
 
 
-def _mount_id_mapped_if_possible(path: str, directory: str, spec: Spec) -> str:
+def _mount_id_mapped_if_possible(path: str, scratch_dir: str, spec: Spec) -> str:
     try:
-        return overlays.mount_id_mapped(path, directory, spec)
+        return overlays.mount_id_mapped(path, scratch_dir, spec)
     except OSError:  # on such a file system, the container sees `nobody` as every owner
         return path

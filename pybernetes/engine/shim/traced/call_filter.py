@@ -2,7 +2,10 @@
 
 The tracer emulates a container with ptrace where the host forbids namespaces.
 
-The filter is classic BPF: it has one accumulator, and can only jump forward.
+The filter is classic BPF: it has one accumulator, and can only jump forward. A jump skips `skip_if`
+instructions if its comparison holds, and `skip_unless` otherwise. `CPU.numbers` maps the names of
+system calls to their numbers on this processor.
+
 Source: seccomp(2).
 """
 
@@ -42,9 +45,11 @@ def compile_filter(traced_numbers: Iterable[int]) -> bytes:
     """Return the BPF program that stops a thread at the calls with these numbers."""
     newest_known_call = max(CPU.numbers.values())
     program = [
+        # Fail the calls of another architecture, whose numbers differ.
         instruction(LOAD_WORD, ARCHITECTURE_OFFSET),
         instruction(JUMP_IF_EQUAL, CPU.audit_id, skip_if=1),
         FAIL,
+        # Fail calls that are newer than all that the tracer knows.
         instruction(LOAD_WORD, NUMBER_OFFSET),
         instruction(JUMP_IF_GREATER, newest_known_call, skip_unless=1),
         FAIL,
@@ -60,11 +65,12 @@ def compile_filter(traced_numbers: Iterable[int]) -> bytes:
 def _verdict(number: int) -> list[bytes]:
     """Return the instructions for a traced call. Some calls matter only with certain arguments."""
     if number in (CPU.numbers["sendto"], CPU.numbers["recvfrom"]):
-        # `send` and `recv` are these calls without the length of an address.
+        # Argument 5 is the length of the address. It is 0 for a plain `send` or `recv`, which has
+        # no address for the tracer to handle.
         return _compare_argument(index=5, value=0, if_equal=ALLOW, otherwise=TRACE)
-    if number == CPU.numbers["getsockopt"]:
+    if number == CPU.numbers["getsockopt"]:  # argument 2 is the option
         return _compare_argument(index=2, value=SO_PEERCRED, if_equal=TRACE, otherwise=ALLOW)
-    if number == CPU.numbers["socket"]:
+    if number == CPU.numbers["socket"]:  # argument 2 is the protocol
         return _compare_argument(index=2, value=NETLINK_AUDIT, if_equal=TRACE, otherwise=ALLOW)
     return [TRACE]
 

@@ -60,6 +60,7 @@ def read(status: int, content_type: str, body: bytes) -> Json:
 def _error_status(status: int, content_type: str, body: bytes) -> Json:
     """Return the Status in an error response, or build one from its body."""
     with suppress(ValueError):
+        # Keep only the fields of a Status. A field of the wrong type raises ValueError.
         document: Json = unmarshal(orjson.loads(body), STATUS)
         if document.get("kind") == "Status":
             return document

@@ -1,5 +1,8 @@
 """The audit policy: the first matching rule sets a request's audit level.
 
+A request is described by its user and an `Access`: a verb on a resource or, if `access.path` is
+set, on a non-resource URL such as /healthz.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/{audit/policy,apis/audit/validation}.
 """
 
@@ -60,7 +63,7 @@ class Detail:
 class GroupResources:
     """Resource patterns in a group: `pods`, `pods/log`, `pods/*`, `*/scale`, `*`.
 
-    Empty means all.
+    An empty `resources` matches all resources of the group, and an empty `names` all objects.
     """
 
     group: str
@@ -94,6 +97,7 @@ class Rule:
     resources: Sequence[GroupResources]
     namespaces: Sequence[str]
     paths: Sequence[str]
+    """The rule's nonResourceURLs."""
 
     def covers(self, user: Requester, access: Access) -> bool:
         """Return whether the rule matches a request."""
@@ -150,6 +154,10 @@ def check(tree: Json) -> Iterator[Cause]:
 
 
 def _parse_rule(tree: Json, omitted: Sequence[str], omits_managed_fields: bool) -> Rule:
+    """Parse one rule.
+
+    `omitted` (stages) and `omits_managed_fields` are the policy-wide settings.
+    """
     override = tree.get("omitManagedFields")
     detail = Detail(
         LEVELS.index(tree["level"]),
@@ -186,24 +194,24 @@ def _validate_urls(rule: Json, path: str) -> Iterator[Cause]:
     urls = trees.items(rule, "nonResourceURLs")
     for index, url in enumerate(urls):
         if url != "*" and not url.startswith("/"):
-            detail = "non-resource URL rules must begin with a '/' character"
-            yield checks.invalid(f"{field}[{index}]", url, detail)
+            message = "non-resource URL rules must begin with a '/' character"
+            yield checks.invalid(f"{field}[{index}]", url, message)
         if "*" in url[:-1]:
-            detail = "non-resource URL wildcards '*' must be the final character of the rule"
-            yield checks.invalid(f"{field}[{index}]", url, detail)
+            message = "non-resource URL wildcards '*' must be the final character of the rule"
+            yield checks.invalid(f"{field}[{index}]", url, message)
     if urls and (rule.get("resources") or rule.get("namespaces")):
-        detail = "rules cannot apply to both regular resources and non-resource URLs"
-        yield checks.invalid(field, urls, detail)
+        message = "rules cannot apply to both regular resources and non-resource URLs"
+        yield checks.invalid(field, urls, message)
 
 
 def _validate_resources(rule: Json, path: str) -> Iterator[Cause]:
     for entry in trees.items(rule, "resources"):
         group = trees.text(entry, "group")
-        if group not in ("", "*") and (errors := list(names.dns1123_subdomain(group))):
-            yield checks.invalid(f"{path}.resources.group", group, ",".join(errors))
+        if group not in ("", "*") and (messages := list(names.dns1123_subdomain(group))):
+            yield checks.invalid(f"{path}.resources.group", group, ",".join(messages))
         if (resource_names := entry.get("resourceNames")) and not entry.get("resources"):
-            detail = "using resourceNames requires at least one resource"
-            yield checks.invalid(f"{path}.resources.resourceNames", resource_names, detail)
+            message = "using resourceNames requires at least one resource"
+            yield checks.invalid(f"{path}.resources.resourceNames", resource_names, message)
 
 
 def _validate_stages(tree: Json, name: str, base: str = "") -> Iterator[Cause]:

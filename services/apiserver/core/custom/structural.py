@@ -3,6 +3,9 @@
 Every field must be declared outside of the "junctors" `anyOf`, `allOf`, `oneOf` and `not`. Those
 may only constrain values.
 
+The validators yield `Causes`, which are Kubernetes' field errors. Their parameter `field` is the
+path of `schema` within the CRD.
+
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema.
 """
 
@@ -67,6 +70,7 @@ def junctors(schema: Json) -> Iterator[tuple[str, Json]]:
 
 
 def _validate_invariants(field: str, schema: Json, level: _Level) -> Causes:
+    """Check the rules that hold for each schema outside of junctors, recursively."""
     type_ = schema.get("type") or ""
     items = schema.get("items")
     if type_ == "array" and items is None:
@@ -111,7 +115,10 @@ def _validate_type(field: str, schema: Json, level: _Level) -> Causes:
 
 
 def _validate_identity(field: str, schema: Json, *, is_root: bool) -> Causes:
-    """Check apiVersion, kind and metadata. At the root, only name and generateName may be set."""
+    """Check the schemas of apiVersion, kind and metadata.
+
+    At the root, the schema of metadata may constrain only name and generateName.
+    """
     properties = trees.members(schema, "properties")
     for name, expected in (("kind", "string"), ("apiVersion", "string"), ("metadata", "object")):
         property_schema = properties.get(name)
@@ -120,6 +127,7 @@ def _validate_identity(field: str, schema: Json, *, is_root: bool) -> Causes:
             yield checks.invalid(path, property_schema.get("type") or "", f"must be {expected}")
     metadata = properties.get("metadata")
     if metadata is not None and is_root:
+        # Remove everything that is allowed. Whatever remains is an error.
         specified = trees.without(metadata, "type", "default")
         if set(specified.get("properties") or ()) <= _NAMES:
             specified.pop("properties", None)
@@ -132,7 +140,11 @@ def _validate_identity(field: str, schema: Json, *, is_root: bool) -> Causes:
 
 
 def _validate_junctors(field: str, schema: Json) -> Causes:
-    """Check that the logical junctors contain only value validations."""
+    """Check that the junctors contain only value validations, and that the pattern is valid.
+
+    There is one exception: `anyOf: [{type: integer}, {type: string}]` may name types, either
+    directly in the schema or in the first item of its `allOf`.
+    """
     all_of = trees.items(schema, "allOf")
     for path, nested in junctors(schema):
         if path.startswith("anyOf") and schema.get("anyOf") == _INT_OR_STRING_TYPES:
@@ -167,6 +179,7 @@ def _validate_nested(field: str, schema: Json, *, allows_int_or_string: bool = F
     for name, child in properties.items():
         yield from _validate_nested(f"{field}.properties[{name}]", child)
     for key, detail in _FORBIDDEN_IN_JUNCTORS.items():
+        # These two keys are forbidden even with a false or empty value.
         if schema.get(key) or (key in ("additionalProperties", "default") and key in schema):
             yield checks.forbidden(f"{field}.{key}", detail)
     if "metadata" in properties:
@@ -180,7 +193,11 @@ def _validate_completeness(field: str, schema: Json) -> Causes:
 
 
 def _require_declared(field: str, schema: Any, path: str, nested: Json) -> Causes:
-    """Require every field that a junctor constrains to be declared outside of it too."""
+    """Require every field that a junctor constrains to be declared outside of it too.
+
+    `nested`, at `path`, is a schema inside a junctor. `schema`, at `field`, is its counterpart
+    outside, or None if that is missing.
+    """
     if not isinstance(schema, dict):
         yield checks.required(field, f"because it is defined in {path}")
         return

@@ -61,6 +61,7 @@ class Level(Generic[T]):
         self.borrowed_max = math.inf if borrowing is None else round(seats * borrowing / 100)
         queuing = trees.members(spec, "limitResponse.queuing")
         self.hand = trees.count(queuing, "handSize")
+        """The number of queues in a flow's hand; 0 if the level has no queues."""
         self.width_max = WIDTH_MAX
         """The most seats that one request takes; more would let one flow starve the others."""
         if self.hand:
@@ -81,7 +82,9 @@ class Level(Generic[T]):
         queue = min((self.queues[index] for index in self._deal_hand(flow)), key=_length)
         if len(queue.waiting) >= self.length_max:
             return False
-        if not queue.waiting:  # an idle queue earns no credit
+        if not queue.waiting:
+            # An idle queue has fallen behind in virtual time. Advance it, or it would go first
+            # until it had caught up.
             queue.served = max(queue.served, self._served)
         queue.waiting.append((request, width))
         self.waiting += 1
@@ -120,6 +123,7 @@ class Level(Generic[T]):
 
         Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/shufflesharding.
         """
+        # Deal as from a deck of cards: each division of the hash picks one remaining queue.
         number = int.from_bytes(blake2b(flow.encode(), digest_size=16).digest(), "little")
         remaining = list(range(len(self.queues)))
         hand = []

@@ -1,7 +1,9 @@
 """Strategies for ValidatingAdmissionPolicy, MutatingAdmissionPolicy and their bindings.
 
-This module validates the objects, which includes compiling their CEL expressions.
-`..admission.policies` applies them to requests.
+A *strategy* holds the API server's rules for one resource. These strategies validate the objects,
+which includes compiling their CEL expressions; a compiled expression's `fault` is its error
+message, if it has one. Validators yield `Causes`, which are Kubernetes' field errors.
+Applying the policies to requests is the job of `..admission.policies`.
 
 Source: Kubernetes pkg/registry/admissionregistration, pkg/apis/admissionregistration/validation.
 """
@@ -41,9 +43,9 @@ class ValidatingPolicies(Strategy):
     """admissionregistration.k8s.io/v1 ValidatingAdmissionPolicy."""
 
     allows_unqualified_finalizers = True
-    skips_schema_validation = True
+    skips_schema_validation = True  # `validate` covers the schema's checks
     has_status = True
-    status_preserves = OBJECT_METADATA
+    status_preserves = OBJECT_METADATA  # a status update cannot change labels and the like
     has_generation = True
     needs_resource_version = True
     columns = (
@@ -58,7 +60,7 @@ class ValidatingPolicies(Strategy):
     def validate(self, obj: Json) -> Causes:
         """Validate the match constraints, validations and audit annotations."""
         spec = trees.members(obj, "spec")
-        compiler = _new_compiler(spec, composes=bool(spec.get("variables")))
+        compiler = _new_compiler(spec, has_variables=bool(spec.get("variables")))
         yield from _validate_policy(obj, compiler)
         annotations = trees.items(spec, "auditAnnotations")
         if not spec.get("validations") and not annotations:
@@ -108,7 +110,7 @@ class MutatingPolicies(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Validate the match constraints, mutations and reinvocation policy."""
-        compiler = _new_compiler(trees.members(obj, "spec"), composes=True)
+        compiler = _new_compiler(trees.members(obj, "spec"), has_variables=True)
         yield from _validate_policy(obj, compiler, is_mutating=True)
         if not trees.items(obj, "spec.mutations"):
             yield checks.required("spec.mutations", "mutations must contain at least one item")
@@ -144,7 +146,10 @@ class MutatingBindings(Strategy):
 
 
 class ValidatingBindings(MutatingBindings):
-    """admissionregistration.k8s.io/v1 ValidatingAdmissionPolicyBinding."""
+    """admissionregistration.k8s.io/v1 ValidatingAdmissionPolicyBinding.
+
+    It inherits only the flags and columns, which are the same for both kinds of binding.
+    """
 
     def validate(self, obj: Json) -> Causes:
         """Validate the policy name, paramRef, matchResources and validationActions."""
@@ -167,10 +172,11 @@ class ValidatingBindings(MutatingBindings):
             yield checks.required(field, "at least one validation action is required")
 
 
-def _new_compiler(spec: Json, *, composes: bool) -> "Compiler":
+def _new_compiler(spec: Json, *, has_variables: bool) -> "Compiler":
+    """Return a policy's CEL compiler. With `has_variables`, expressions may read `variables`."""
     from ..rules.expressions import Compiler  # lazy: CEL is slow to import
 
-    return Compiler(params=spec.get("paramKind") is not None, composes=composes)
+    return Compiler(params=spec.get("paramKind") is not None, composes=has_variables)
 
 
 def _validate_policy(obj: Json, compiler: "Compiler", *, is_mutating: bool = False) -> Causes:
@@ -193,7 +199,7 @@ def _validate_policy(obj: Json, compiler: "Compiler", *, is_mutating: bool = Fal
     conditions = trees.items(spec, "matchConditions")
     params = spec.get("paramKind") is not None
     yield from admission_rules.conditions("spec.matchConditions", conditions, params=params)
-    for path, variable in trees.indexed(spec, "variables", "spec."):
+    for path, variable in trees.indexed(spec, "variables", base="spec."):
         name = variable.get("name") or ""
         if not name.strip():
             yield checks.required(f"{path}.name", "name is not specified")
@@ -244,7 +250,7 @@ def _validate_validation_rule(path: str, validation: Json, compiler: "Compiler")
     text = validation.get("expression") or ""
     if not text.strip():
         yield checks.required(f"{path}.expression", "expression is not specified")
-    elif fault := compiler.compile(text, (BOOL,)).fault:
+    elif fault := compiler.compile(text, expected_types=(BOOL,)).fault:
         yield checks.invalid(f"{path}.expression", text, fault)
     field = f"{path}.messageExpression"
     text = validation.get("messageExpression") or ""
@@ -284,19 +290,20 @@ def _validate_audit_annotation(
 
 def _validate_mutation(path: str, mutation: Json, compiler: "Compiler") -> Causes:
     """Require a valid expression in the field that the patchType names, and none in the other."""
-    kind = mutation.get("patchType")
-    yield from checks.required_one_of(f"{path}.patchType", kind, _PATCH_FIELDS)
-    if kind not in _PATCH_FIELDS:
+    chosen_type = mutation.get("patchType")
+    yield from checks.required_one_of(f"{path}.patchType", chosen_type, _PATCH_FIELDS)
+    if chosen_type not in _PATCH_FIELDS:
         return
     for patch_type, member in _PATCH_FIELDS.items():
         value = mutation.get(member)
         field = f"{path}.{member}"
-        if kind != patch_type:
+        if chosen_type != patch_type:
             if value is not None:
-                detail = f"must not be specified when patchType is {kind}"
+                detail = f"must not be specified when patchType is {chosen_type}"
+                # The error shows a placeholder, such as `{jsonPatch}`, instead of the value.
                 yield checks.invalid(field, f"{{{member}}}", detail)
         elif value is None:
-            yield checks.required(field, f"must be specified when patchType is {kind}")
+            yield checks.required(field, f"must be specified when patchType is {chosen_type}")
         elif text := (value.get("expression") or "").strip():
             if fault := compiler.mutation(text, is_patch=member == "jsonPatch").fault:
                 yield checks.invalid(f"{field}.expression", text, fault)

@@ -23,6 +23,7 @@ from .requirements import validate_container_resource_name
 TYPES: Final = ("ContainerResource", "External", "Object", "Pods", "Resource")
 
 _SOURCES = ("object", "external", "pods", "resource", "containerResource")
+"""The fields of a metric that can hold its source, one for each of TYPES."""
 _TARGETS = ("Utilization", "Value", "AverageValue")
 _SELECT_POLICIES = ("Disabled", "Max", "Min")
 _POLICY_TYPES = ("Percent", "Pods")
@@ -43,8 +44,10 @@ class HorizontalPodAutoscalers(Strategy):
         spec = trees.ensure(obj, "spec")
         spec.setdefault("minReplicas", 1)
         if _is_v1(obj):
+            # The round trip through v2 brings a v1 object into its canonical form.
             _write_back(obj, _as_v2(obj))
             return
+        # A v2 object has real fields for what v1 keeps in annotations, so drop those annotations.
         annotations = trees.annotations_of(obj)
         if not convert.ANNOTATIONS.isdisjoint(annotations):
             obj["metadata"]["annotations"] = trees.without(annotations, *convert.ANNOTATIONS)
@@ -58,6 +61,7 @@ class HorizontalPodAutoscalers(Strategy):
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         converted = _as_v2(obj)
         super().prepare_for_create(converted, ctx)
+        # `ctx.release` is the emulated Kubernetes version, which may lack this feature gate.
         if not ctx.release.disables("HPAGeneration"):
             converted["metadata"]["generation"] = 1
         _write_back(obj, converted)
@@ -71,7 +75,8 @@ class HorizontalPodAutoscalers(Strategy):
         if is_changed and not ctx.release.disables("HPAGeneration"):
             converted["metadata"]["generation"] = trees.count(old, "metadata.generation") + 1
         if ctx.subresource and trees.at(converted, "status.currentMetrics") == []:
-            del converted["status"]["currentMetrics"]  # later patches would seem to set it
+            # If the empty list were stored, later patches would seem to set this field.
+            del converted["status"]["currentMetrics"]
         _write_back(new, converted)
 
     def validate(self, obj: Json) -> Causes:
@@ -133,7 +138,8 @@ def _target_type(autoscaler: Json) -> tuple[str, str]:
 
 def _validate_target_group(autoscaler: Json) -> Causes:
     version, kind = _target_type(autoscaler)
-    if not version.rpartition("/")[0] and kind != "ReplicationController":
+    group, _, _ = version.rpartition("/")
+    if not group and kind != "ReplicationController":
         text = "apiVersion must specify API group"
         yield checks.invalid("spec.scaleTargetRef.apiVersion", version, text)
 
@@ -148,6 +154,7 @@ def _validate_reference(reference: Json, field: str) -> Causes:
 
 
 def _validate_metric(metric: Json, field: str) -> Causes:
+    """Validate a metric, which must have exactly one source: the one that its type names."""
     kind = metric.get("type") or ""
     if not kind:
         yield checks.required(f"{field}.type", "must specify a metric source type")
@@ -156,6 +163,7 @@ def _validate_metric(metric: Json, field: str) -> Causes:
     sources = [key for key in _SOURCES if metric.get(key) is not None]
     if sources:
         yield from _validate_source(sources[0], metric[sources[0]], f"{field}.{sources[0]}")
+    # For example, the type `ContainerResource` expects the field `containerResource`.
     expected = kind[:1].lower() + kind[1:] if kind in TYPES else ""
     if expected and expected not in sources:
         text = "must populate information for the given metric source"

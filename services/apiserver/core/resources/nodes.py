@@ -1,4 +1,10 @@
-"""v1 Node. Source: Kubernetes pkg/registry/core/node/strategy.go."""
+"""The API server's rules for Nodes: defaults, validation and the columns of `kubectl get`.
+
+Validators yield `Causes`, which are Kubernetes' field errors. Some have a path that is not the
+field's own, such as `metadata.taints`, because Kubernetes reports them so.
+
+Source: Kubernetes pkg/registry/core/node/strategy.go.
+"""
 
 import re
 from collections.abc import Mapping
@@ -101,7 +107,7 @@ class Nodes(Strategy):
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Keep the status, which a node reports when it registers."""
         obj.setdefault("status", {})
-        _drop_kubelet_config(obj, {})
+        _drop_kubelet_config(obj, old={})
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         super().prepare_for_update(new, old, ctx)
@@ -127,6 +133,7 @@ class Nodes(Strategy):
         if subresource == "status":
             yield from _validate_resources(new)
             field = "status.declaredFeatures"
+            # Only errors that the old object lacks count, so an invalid Node stays writable.
             yield from checks.newly_invalid(
                 _validate_features, trees.items(new, field), trees.items(old, field)
             )
@@ -225,6 +232,7 @@ def _validate_annotations(annotations: Mapping[str, str]) -> Causes:
     """
     field = "metadata.annotations"
     try:
+        # The annotation holds JSON in the form of the field `taints` of a NodeSpec.
         taints = annotated_list(
             annotations.get(_TAINTS_ANNOTATION, ""), "core.v1.NodeSpec", "taints"
         )
@@ -232,6 +240,7 @@ def _validate_annotations(annotations: Mapping[str, str]) -> Causes:
     except ValueError as error:
         yield checks.invalid(field, _TAINTS_ANNOTATION, str(error))
     try:
-        unmarshal(orjson.loads(annotations.get(well_known.AVOIDED_PODS) or "{}"), {})
+        # The result is not needed: this only checks that the annotation is a JSON object.
+        unmarshal(orjson.loads(annotations.get(well_known.AVOIDED_PODS) or "{}"), shape={})
     except ValueError as error:
         yield checks.invalid(f"{field}.AvoidPods", well_known.AVOIDED_PODS, str(error))

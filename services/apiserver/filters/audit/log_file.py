@@ -32,9 +32,10 @@ log = get_logger("audit")
 class LogFile:
     """Writes audit events synchronously, before the request continues.
 
-    The API server's workers share the file: each locks it to write or rotate it. A worker can hang
-    with the lock, and the first worker must keep running to replace it. So after `LOCK_WAIT_S` the
-    others append without the lock, and do not rotate, until it is free again.
+    The API server's worker processes share the file: each locks it to write or rotate it. If one
+    hangs while it holds the lock, the others must not hang too, because the first worker has to
+    replace it. So after `LOCK_WAIT_S` they append without the lock, and do not rotate, until the
+    lock is free again.
     """
 
     def __init__(
@@ -47,7 +48,7 @@ class LogFile:
         backups_max: int,
         compresses: bool,
     ) -> None:
-        """`-` means stdout. A limit of zero means unlimited. Raises OSError."""
+        """Open the file; the path `-` means stdout. A limit of 0 means none. Raises OSError."""
         self._path = Path(path)
         self._clock = clock
         self._bytes_max = bytes_max
@@ -57,7 +58,7 @@ class LogFile:
         self._file: IO[bytes] = sys.stdout.buffer if path == "-" else self._open()
         self._rotates = path != "-" and bytes_max > 0
         self._deadline_s: float | None = None
-        """When to stop waiting for the lock; kept until this worker gets it."""
+        """When to stop waiting for the lock. Only getting the lock resets it, so we wait once."""
 
     def write(self, events: Sequence[Json]) -> None:
         """Append events. On a disk error they are dropped and the error is logged."""
@@ -97,7 +98,9 @@ class LogFile:
                         self._rotate()
                     else:
                         self._append(data)
-                        if is_locked or self._is_current():  # else it may have missed a rotation
+                        # Without the lock, the file may have been rotated during the write. Then
+                        # the data is written again, to the new file.
+                        if is_locked or self._is_current():
                             return
             finally:
                 fcntl.flock(self._file, fcntl.LOCK_UN)

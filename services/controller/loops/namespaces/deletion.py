@@ -1,4 +1,8 @@
-"""The namespace controller, which empties terminating namespaces."""
+"""The namespace controller, which empties terminating namespaces.
+
+This module finds out what a namespace still contains. From that, the pure function
+`namespace.reconcile` decides what to delete.
+"""
 
 from collections.abc import Sequence
 
@@ -18,10 +22,13 @@ DEBOUNCE_S = 0.1
 """The debounce delay between a deletion in a terminating namespace and its reconcile."""
 
 LIVE_READ_COST = 5
-"""The cost of an object listed from the API server, relative to a cached one."""
+"""How many cached objects one object counts as, if it is listed from the API server.
+
+After a reconcile, a namespace rests for a time proportional to this count, its `size`.
+"""
 
 WORKERS_MIN = 32
-"""Minimum workers: concurrent requests share the store's reads and disk writes."""
+"""The fewest workers. Many are used, since concurrent requests share the store's disk writes."""
 
 _REQUIRED_VERBS = frozenset({"list", "deletecollection"})
 
@@ -37,13 +44,17 @@ def namespace_deletions(context: ControllerContext, _: Config) -> Loop:
         obj = caches.namespaces.get("", name)
         if obj is None or obj.metadata.deletion_timestamp is None:
             return None
-        # never from a cache: a missed object would not be deleted
+        # Ask the API server and not a cache, because a missed object would not be deleted.
         discovered = await context.client.preferred_resources(non_empty_in=name)
         contents, failures = await _list_contents(context.client, name, discovered)
+        # Also report the deletions that failed in the previous reconcile. `controller` is assigned
+        # below, before this function first runs.
         last_error = controller.queue.failure(name)
         if isinstance(last_error, ContentsRemain):
             failures += last_error.failures
-        aggregated = ExtensionObjects({}, ())
+        # Discovery includes APIServices if there is an aggregated API server, which may hold
+        # objects of this namespace too.
+        aggregated = ExtensionObjects(objects={}, undiscovered=())
         if any(entry.resource == API_SERVICES for entry in discovered):
             aggregated = await list_extension_objects(context.client, name)
         contents |= {
@@ -78,9 +89,9 @@ def namespace_deletions(context: ControllerContext, _: Config) -> Loop:
         if new is not None and new.metadata.deletion_timestamp is not None:
             controller.queue.add(new.metadata.name)
 
-    def object_removed_from(name: str) -> None:
-        if name and is_terminating(name):
-            controller.queue.add_after(name, DEBOUNCE_S)
+    def object_removed_from(namespace_name: str) -> None:
+        if namespace_name and is_terminating(namespace_name):
+            controller.queue.add_after(namespace_name, DEBOUNCE_S)
 
     caches.namespaces.add_handler(namespace_changed)
     context.removal_handlers.append(object_removed_from)
@@ -96,7 +107,8 @@ async def _list_contents(
     for entry in discovered:
         resource = entry.resource
         verbs = entry.verbs
-        if not resource.namespaced or "/" in resource.plural or not _REQUIRED_VERBS.issubset(verbs):
+        is_subresource = "/" in resource.plural
+        if not resource.namespaced or is_subresource or not _REQUIRED_VERBS.issubset(verbs):
             continue
         try:
             remaining = await client.list_raw(resource, name)

@@ -1,4 +1,8 @@
-"""Wires up the StatefulSet controller, whose decisions are in `core/workloads/statefulset.py`."""
+"""Wires up the StatefulSet controller, whose decisions are in `core/workloads/statefulset.py`.
+
+`observe` collects from the caches what one reconcile needs. A set's *candidates* are the objects
+that it controls, and the orphans that it might adopt.
+"""
 
 from collections.abc import Iterable, Iterator
 
@@ -23,10 +27,12 @@ def statefulsets(context: ControllerContext, config: Config) -> Loop:
     """
     caches = context.caches
     sets = caches.of(StatefulSet)
+    # `owners_of` uses this index to find the sets that might adopt an orphan.
     sets.add_index("selector", lambda owner: (selector_key(owner, owner.spec.selector),))
     revisions = caches.revisions
     release = config.release
     pvcs = caches.of(PersistentVolumeClaim)
+    # This wraps the reconcile function, to add rollbacks for the sets that opt in to them.
     rollbacks = Rollbacks(context, sets, statefulset.reconcile)
 
     async def observe(key: Key) -> statefulset.Observed | None:
@@ -39,6 +45,7 @@ def statefulsets(context: ControllerContext, config: Config) -> Loop:
             owner=owner,
             pods=tuple(pods.values()),
             revisions=candidates(revisions, owner, owner.spec.selector),
+            # The revision, if any, that already has the name that the current template would get.
             colliding_revision=revisions.get(namespace, history.name_of(owner)),
             claims={
                 name: pvc
@@ -103,7 +110,10 @@ def _pods_of(owner: StatefulSet, caches: Caches) -> dict[str, Pod]:
 
 
 def _possible_set_names(pvc: str) -> Iterator[str]:
-    """Yield the possible StatefulSet names in a PVC name: `<template>-<set>-<ordinal>`."""
+    """Yield the possible StatefulSet names in a PVC name: `<template>-<set>-<ordinal>`.
+
+    Both names may contain dashes, so `data-my-db-0` yields `my-db` and `db`.
+    """
     rest = pvc.rpartition("-")[0]
     while rest := rest.partition("-")[2]:
         yield rest

@@ -1,7 +1,8 @@
 """The events for a pod's back-offs and its exceeded deadline. Pure.
 
-They follow from the plan of a sync (`plan.py`). Steps such as starting a container emit their own
-events.
+Each sync of a pod computes a `Plan`. Its `waiting` has the reason and message of each container
+that cannot start, and its `ending` says why the node terminates the pod, if it does. The events
+here follow from those two. Steps such as starting a container emit their own events.
 """
 
 from collections.abc import Iterator

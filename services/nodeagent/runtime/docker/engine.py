@@ -41,7 +41,9 @@ class UnusableEngine(ConnectionError):
     def __init__(self, restriction: Restriction, *, answered: bool = False) -> None:
         super().__init__(str(restriction))
         self.why = restriction
+        """The cause and a fix, for the user."""
         self.answered = answered
+        """Whether an engine responded."""
 
 
 def api_version(engine: Mapping[str, Any]) -> str:
@@ -106,15 +108,16 @@ async def find(
 async def ensure_network(docker: Docker, config: Config, major_version: int) -> None:
     """Create the cluster's network if it does not exist.
 
-    Options cannot be changed, and deleting the network deletes the bridge. So a network that lacks
-    the gateway mode is replaced only while no node uses it, as after a reboot.
+    `major_version` is Docker's. A network's options cannot be changed, and deleting it deletes the
+    bridge. So a network that lacks the option UNPROTECTED is replaced only while no node uses it,
+    as after a reboot.
     """
-    mode = UNPROTECTED if major_version >= UNPROTECTED_SINCE else {}
+    gateway_option = UNPROTECTED if major_version >= UNPROTECTED_SINCE else {}
 
     def can_keep(network: Mapping[str, Any] | None) -> bool:
         if network is None or _subnets(network) != [config.cluster_cidr]:
             return False
-        has_mode = mode.items() <= (network["Options"] or {}).items()
+        has_mode = gateway_option.items() <= (network["Options"] or {}).items()
         return has_mode or _has_nodes(config.bridge)
 
     network = await _find_network(docker, config.bridge)
@@ -128,7 +131,7 @@ async def ensure_network(docker: Docker, config: Config, major_version: int) -> 
             "com.docker.network.bridge.name": config.bridge,
             # the proxy handles masquerading
             "com.docker.network.bridge.enable_ip_masquerade": "false",
-            **mode,
+            **gateway_option,
         },
     }
     try:
@@ -147,6 +150,7 @@ async def ensure_network(docker: Docker, config: Config, major_version: int) -> 
 
 async def remove_network(docker: Docker, config: Config) -> None:
     """Remove the cluster's network, unless pods of other nodes run in it."""
+    # The label CLUSTER marks this cluster's containers with the name of its bridge.
     if any(entry["State"] == "running" for entry in await find(docker, {CLUSTER: config.bridge})):
         return
     with suppress(DockerError):  # already removed

@@ -10,7 +10,8 @@ Such a container runs on the host's file system, with three kinds of exceptions,
 - *Masked* paths are never visible: clusters' data directories and the user's credentials.
 
 A *closed* directory is one that other users cannot enter. A *barrier* is a hidden directory, a home
-or a closed directory on the way to a path. A *private* one has a cluster's or a node's data.
+or a closed directory on the way to a path. A *private* directory holds a cluster's or a node's
+data, and is never shared.
 
 What is shared is normally the entry just below the innermost barrier. For a command that names
 
@@ -89,14 +90,19 @@ AGENT_ROOTS_S: Final = 5.0
 
 
 def with_host_view(spec: Spec, node: Config, config: ContainerConfig) -> Spec:
-    """Add the hidden, shared and masked paths to a spec."""
+    """Return the engine's spec of a container, with the hidden, shared and masked paths added.
+
+    `node` has the node agent's settings, and `config` the container's command and environment.
+    """
     is_privileged = config.security.privileged
+    # Without namespaces of its own, a container sees all of the host except the masked paths.
     if not spec.mode.has_namespaces:
         return spec if is_privileged else spec._replace(masked=_outermost(_masked_paths(node)))
     hidden = [*TEMPORARY, RUN]
     if not is_privileged:
         hidden += [HOMES, ROOT_HOME, *_own_homes()]
     masked = [node.data_dir.resolve()] if is_privileged else _masked_paths(node)
+    # This number changes every AGENT_ROOTS_S, which expires the cache of `_agent_roots`.
     cache_period = time.monotonic() // AGENT_ROOTS_S
     roots = set(_agent_roots(tuple(hidden), cache_period))
     for path in _named_paths(config, spec.env["PATH"]):
@@ -105,7 +111,7 @@ def with_host_view(spec: Spec, node: Config, config: ContainerConfig) -> Spec:
     public_only = spec.mode.is_host_root and not is_privileged
     if public_only:
         roots = set(filter(_is_public, roots))
-    else:  # file modes protect nothing here
+    else:  # file modes do not keep this container out, so private directories need a mask
         masked += [path for root in roots for path in _children(root) if is_private(path)]
     return spec._replace(
         hidden=sorted({str(path) for path in hidden}),
@@ -116,6 +122,7 @@ def with_host_view(spec: Spec, node: Config, config: ContainerConfig) -> Spec:
 
 
 def _masked_paths(node: Config) -> list[Path]:
+    """Return the data directories of this and other clusters, and the user's credentials."""
     credentials = [home / name for home in _own_homes() for name in CREDENTIALS]
     credential_dirs = [path.resolve() for path in credentials if os.path.isdir(path)]
     return [
@@ -158,13 +165,16 @@ def _named_paths(config: ContainerConfig, search_path: str) -> Iterator[Path]:
     """Yield the host paths that a container mentions, and the interpreters of its virtualenvs."""
     words = (*config.command, config.working_dir, *config.args, *config.env.values())
     program = shutil.which(config.command[0], path=search_path) or ""
+    # A path may be a whole word, or a part of one. The dictionaries serve as ordered sets.
     arguments = dict.fromkeys([program, *words[:NAMED_MAX]])
     embedded_paths = (match[0] for word in words for match in PATH_IN_TEXT.finditer(word))
     candidates = arguments | dict.fromkeys(islice(embedded_paths, NAMED_MAX))  # without duplicates
     for candidate in candidates:
         for variant in _path_variants(candidate):
+            # Of the entries directly in /tmp or /var/tmp, only possible programs are shared.
             if variant.parent not in TEMPORARY or _may_be_program(variant):
                 yield variant
+            # A virtualenv's bin/python links to an interpreter elsewhere, which is needed too.
             if variant.parent.name == "bin":
                 yield from _path_variants(str(variant.parent / "python"))
 
@@ -191,7 +201,7 @@ def _roots_to_share(path: Path, hidden: Sequence[Path], *, is_trusted: bool) -> 
     """
     chain = [*reversed(path.parents), path]  # from / down to the path
     if link := next((step for step in chain if os.path.islink(step)), None):
-        # The link's target is handled as another variant of the path.
+        # Stop at the first symlink. Callers also pass the resolved path (`_path_variants`).
         chain = chain[: chain.index(link) + 1]
     barriers = [step for step in chain if step in hidden or _is_home(step) or _is_closed(step)]
     if not barriers:
@@ -214,7 +224,8 @@ def _roots_below_barrier(
     is_home = _is_home(innermost)
     is_only_closed = innermost not in hidden and not is_home
     if innermost == target:
-        # Naming /tmp or a home itself shares nothing.
+        # The path is the barrier itself. Naming /tmp or a home shares nothing, but naming any other
+        # closed directory shares its entries.
         if is_only_closed:
             yield from _shareable_entries(innermost)
         return
@@ -232,9 +243,10 @@ def _may_share(barrier: Path, path: Path) -> bool:
     if _is_home(barrier):
         is_dotted = path != barrier and path.relative_to(barrier).parts[0].startswith(".")
         return not is_dotted or _toolchain(barrier, path) is not None
+    # /tmp, /home and the directories above the user's home only lead to projects.
     if barrier in (*TEMPORARY, HOMES) or any(barrier in home.parents for home in _own_homes()):
         return True
-    # `mktemp -d` creates directories that other users cannot enter
+    # Any other barrier must be the user's own temporary directory, as from `mktemp -d`.
     owners = (str(os.geteuid()), os.environ.get("SUDO_UID"))
     return _is_below(barrier, TEMPORARY) and str(_stat(barrier).st_uid) in owners
 
@@ -268,7 +280,7 @@ def _children(directory: Path) -> list[Path]:
     try:
         return list(directory.iterdir())
     except OSError as error:  # a file, removed, or not readable
-        raise_if_exhausted(error)
+        raise_if_exhausted(error)  # a lack of descriptors or memory must not look like "empty"
         return []
 
 

@@ -2,6 +2,9 @@
 
 The agent cannot create networks itself. It asks the *holder*, the process that owns the cluster's
 namespaces (`network_holder.py`). Without a holder, pods share the host's network.
+
+`PodFiles` has the paths in a pod's directory. A *traced* container is emulated with ptrace, on a
+host that forbids namespaces.
 """
 
 import os
@@ -29,7 +32,7 @@ SHARED: Final = (
 
 
 def add_node(holder: RootlessNetwork, node: Config) -> None:
-    """Give the bridge this node's address. Raises OSError."""
+    """Give the bridge this node's IP, with the cluster network's prefix length. Raises OSError."""
     holder.call("add_node", address=str(with_prefix_of(node.node_ip, node.cluster_cidr)))
 
 
@@ -61,7 +64,8 @@ def socket_inside(holder: RootlessNetwork, namespace: Path, family: int) -> sock
 def limitations(
     mode: Mode, sandbox: SandboxRecord, config: ContainerConfig
 ) -> Iterator[tuple[str, str]]:
-    """Yield an event for each setting that a rootless or traced container gets only in part."""
+    """Yield an event's reason and message for each setting that a container gets only in part."""
+    # Sharing needs a pause process, which holds the pod's PID namespace.
     if mode.is_rootless and sandbox.get("share_processes") and not sandbox.get("pause"):
         text = f"Without root, shareProcessNamespace needs --full: {USE_FULL}"
         yield "ProcessNamespaceNotShared", text

@@ -37,7 +37,7 @@ def parse_request(block: Block) -> Request:
         headers,
         None if length is None else _length(length),
     )
-    read_options(request, consumed)
+    read_options(request, consumed)  # applies the Expect and TE headers to the request
     return request
 
 
@@ -57,7 +57,7 @@ def parse_response(block: Block) -> Response:
 def _length(value: bytes) -> int:
     try:
         return int(value)
-    except ValueError:  # libnghttp2 allows any number of leading zeros
+    except ValueError:  # too many digits for `int`: libnghttp2 allows any number of leading zeros
         raise HttpError(400, "malformed Content-Length") from None
 
 
@@ -85,6 +85,7 @@ def format_request(request: Request, scheme: bytes) -> Fields:
 def format_response(response: Response) -> Fields:
     """Return the header block of a response."""
     block = [(b":status", b"%d" % response.status), *format_fields(response.headers)]
+    # HTTP forbids a Content-Length in 1xx and 204 responses.
     if response.length is not None and response.status >= 200 and response.status != 204:
         block.append((b"content-length", b"%d" % response.length))
     return block

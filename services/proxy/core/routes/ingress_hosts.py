@@ -3,8 +3,13 @@
 `ingress.merge` calls `combine` with Ingresses that were compiled one by one. The terms are:
 
 - An *owner* is an Ingress's name in messages, such as `Ingress default/shop`.
-- An *entry* is one path of one host, with its rules. If two are equal, the older Ingress wins.
-- A *location* is a path as ingress-nginx would match it (see `ingress_locations`).
+- An *entry* is one path of one host, with a rule for HTTP and one for HTTPS. The former may be just
+  a redirect, so the code inspects `over_https`. If two entries are equal, the older Ingress wins.
+  An entry is *implied* if its Ingress does not name that host and path; losing is then no conflict.
+- A *rule* forwards to its `targets`, redirects, or responds with a fixed `status`. It `is_default`
+  if it comes from a default backend.
+- A *tier* is a kind of entry, such as exact paths or default backends. Tiers are tried in order.
+- A *location* is a path as ingress-nginx would match it: one `location` block of nginx.
 - A *canary* Ingress takes a share of the requests for a path of another, its *main* Ingress.
 - A host is *protected* if one of its Ingresses restricts access. The gateway then checks its
   locations too, and passes none of its requests on to another host. Only its oldest Ingress
@@ -57,7 +62,7 @@ class Compiled:
     """The rules, certificates and problems of one Ingress."""
 
     owner: str
-    nginx_view: NginxView
+    nginx_view: NginxView  # its age and locations
     hosts: tuple[str, ...]
     entries: tuple[Entry, ...]
     problems: tuple[Problem, ...] = ()
@@ -73,11 +78,11 @@ class Compiled:
     closes_hosts: str = ""
     """The key of an unsupported annotation that restricts all paths of the hosts, or ""."""
     closes_tls_backends: str = ""
-    """The key of one that restricts only their paths with an HTTPS backend, or ""."""
+    """Like `closes_hosts`, for an annotation that restricts only paths with an HTTPS backend."""
 
     @property
     def age(self) -> Age:
-        return self.nginx_view.age
+        return self.nginx_view.age  # a sort key: creation time, namespace and name
 
 
 class ServedHost(NamedTuple):
@@ -129,7 +134,7 @@ def combine(
 
 
 class _HostInputs(NamedTuple):
-    """What the Ingresses contribute, sorted by host name."""
+    """What the Ingresses contribute, grouped by host name."""
 
     ingresses_by_host: dict[str, list[Compiled]]
     entries_by_host_and_owner: dict[tuple[str, str], list[Entry]]
@@ -202,6 +207,7 @@ def _entries_for_unknown_hosts(
     safe_entries = []
     for entry in entries:
         if entry.over_https.is_default and not ingress.is_canary:
+            # Look for a protected Ingress on the same hosts, or in any namespace involved.
             namespaces = [ingress.age.namespace]
             for target in entry.over_https.targets:
                 if isinstance(target.service, ServicePortRef):
@@ -226,6 +232,7 @@ def _assign_aliases(served_hosts: dict[str, "Host"], report: Report) -> dict[str
     }
     for name, aliases in requested.items():
         for alias, owner in aliases.items():
+            # An alias that was not assigned is a host's own name, so it belongs to that host.
             if host_by_alias.get(alias, alias) != name:
                 report(owner, "Conflict", f"the server-alias {alias} belongs to another host")
     return host_by_alias
@@ -243,7 +250,7 @@ class Host:
     ) -> None:
         """Derive the host's settings from its Ingresses, which are in ingress-nginx's order."""
         self.name = name
-        self.inputs = ingresses, locations
+        self.inputs = ingresses, locations  # the host is reused while these stay equal
         self.problems: list[tuple[str, str, str]] = []
         """The arguments for `Report`. They are kept because a cached host reports them again."""
         self.served: ServedHost | None = None
@@ -373,7 +380,7 @@ class Host:
                 hostname=self.name,
                 rules=tuple(http for http, _ in rules),
                 locations=tuple(http for http, _ in locations),
-                is_one_label=True,
+                is_one_label=True,  # a `*` in the name matches exactly one DNS label
             ),
             over_https=VirtualHost(
                 hostname=self.name,
@@ -399,7 +406,7 @@ class Host:
     def _location_rules(self, ranked: list[Entry]) -> Iterator[_RulePair]:
         """Yield the rules of a protected host in the order in which nginx would try them."""
         for entry in ranked:
-            if entry.rank.tier == Tier.APP_ROOT:
+            if entry.rank.tier == Tier.APP_ROOT:  # the app-root redirect precedes all locations
                 yield self._apply_host_settings(entry)
         canary_owners = {ingress.owner for ingress in self.ingresses if ingress.is_canary}
         earlier: list[tuple[Location, Match]] = []
@@ -416,7 +423,7 @@ class Host:
                 self._report_if_shadowed(location.entry, _first_match(earlier, location.path))
             earlier.append((location, match))
             yield self._apply_host_settings(entry)
-        if not earlier:  # the gateway recognises a protected host by its having a location
+        if not earlier:  # the gateway treats a host as protected only if it has a location
             yield Rule(owner=""), Rule(owner="")
 
     def _apply_host_settings(self, entry: Entry) -> _RulePair:
@@ -431,7 +438,7 @@ class Host:
         canary = self._canaries.get(_path_key(entry)) if self._canaries else None
         if canary and https.targets:
             https = replace(https, policy=replace(https.policy or Policy(), canary=canary))
-            if http.targets:
+            if http.targets:  # HTTP is forwarded too, so it gets the same canary
                 http = https
         is_named_tls_host = self._has_tls and self.name != DEFAULT_HOST
         if is_named_tls_host and entry.redirects_with_tls and not https.status:
@@ -443,7 +450,7 @@ class Host:
 
     def _report_entries_with_equal_locations(self, entries: list[Entry]) -> None:
         """Report each entry whose path is also a protected location of another Ingress."""
-        first_locations = {
+        first_locations = {  # reversed, so that the first location of each path wins
             (location.path, location.is_exact): location for location in reversed(self._locations)
         }
         for entry in entries:
