@@ -1,7 +1,8 @@
 """Compiles a type-checked AST into a Python function that reads its variables from a frame.
 
-Each node becomes a closure that takes the frame. A frame is a list: `frame[0]` is the remaining
-cost budget, and each variable has a slot after it.
+Each node becomes a closure that takes the frame, a `Run`. A frame is a list: `frame[0]` is the
+remaining cost budget, and each variable has a slot after it. Operators are calls of functions with
+CEL's names for them, such as `_==_`, `_[_]` and `@in`.
 
 For example, `self.replicas > 1` becomes roughly `lambda frame: frame[1]["replicas"] > 1`.
 
@@ -10,8 +11,10 @@ Variables hold JSON trees, in which a timestamp, for example, is still a string.
 list or map is used as a whole (`compile_value`).
 
 Unconditional costs are summed at compile time and charged up front; costs that depend on values or
-branches are charged at run time. Source: cel-go interpreter/runtimecost.go and decorators.go, with
-the options of Kubernetes.
+branches are charged at run time. The small numbers that are added to costs reproduce what cel-go
+charges for the same expression.
+
+Source: cel-go interpreter/runtimecost.go and decorators.go, with the options of Kubernetes.
 """
 
 from typing import Any, Final, NamedTuple
@@ -97,7 +100,9 @@ class _Compiler:
         self.locals: dict[str, int] = {}
         """The frame slots of the loop and `cel.bind` variables that are in scope."""
         self.size = 1
+        """The number of frame slots so far, including slot 0 for the budget."""
         self.shares = False
+        """Whether a constant list or map was built, which all evaluations share."""
 
     def allocate_slot(self) -> int:
         self.size += 1
@@ -135,7 +140,7 @@ class _Compiler:
         code = self.compile(node)
         if not code.path or node.type.kind not in ("list", "map"):
             return code
-        convert = access.reader(node.type)
+        convert = access.reader(node.type)  # None if the JSON form is already the CEL value
         if convert is None:
             return code
         run = code.run
@@ -148,11 +153,12 @@ class _Compiler:
                 return _constant(value)
             if (slot := self.slots.get(node.name)) is None:
                 slot = self.slots[node.name] = self.allocate_slot()
-        return Code(access.variable(slot, node.type), 1, path=True)
+        return Code(access.variable(slot, node.type), cost=1, path=True)
 
     def compile_select(self, node: Select) -> Code:
         """Compile `a.b`, `a.?b` or `has(a.b)`."""
-        if not node.field and isinstance(node.operand, Name):  # a qualified name
+        # Without a field, the whole of `a.b` is one dotted name, and the operand holds that name.
+        if not node.field and isinstance(node.operand, Name):
             return self.compile_name(node.operand)
         operand = self.compile(node.operand)
         operand_type = node.operand.type
@@ -161,7 +167,7 @@ class _Compiler:
             operand_type.parameters[0] if operand_type.kind == "optional" else operand_type
         )
         run = operand.run
-        if node.test:
+        if node.test:  # has(a.b)
             of_object = unwrapped_type.kind == "object"
             return Code(
                 lambda frame: access.has(run(frame), key, of_object=of_object), operand.cost
@@ -172,7 +178,7 @@ class _Compiler:
                 _optional_field(run, key, unwrapped_type, node.type.parameters[0]), cost, path=True
             )
         if operand_type.kind == "object":
-            slot = None
+            slot = None  # if the operand is a variable, reading its slot directly saves a call
             if isinstance(node.operand, Name):
                 slot = self.locals.get(node.operand.name, self.slots.get(node.operand.name))
             read = access.field(run, key, slot)
@@ -207,6 +213,7 @@ class _Compiler:
             run, call_cost = call(node, [code.run for code in codes])
         is_conversion = node.function in NAMES
         if is_conversion and codes and all(code.constant for code in codes):
+            # Evaluate a call such as `int("1")` now, in a frame that holds only a budget.
             return _constant(run([_FOLDING_BUDGET]))
         return Code(run, cost + call_cost)
 
@@ -267,7 +274,7 @@ class _Compiler:
             return Code(lambda frame: _build_list(frame, runs, optional), cost)
         if all(code.constant for code in codes):
             self.shares = True
-            return _constant([run([0]) for run in runs])
+            return _constant([run([0]) for run in runs])  # constants ignore the frame, here `[0]`
         if len(runs) == 1:
             (only,) = runs
             return Code(lambda frame: [only(frame)], cost)
@@ -318,7 +325,11 @@ class _Compiler:
         return code
 
     def compile_loop(self, node: Loop) -> Code:
-        """Compile a macro such as `all` or `map`, with the costs of its expansion in cel-go."""
+        """Compile a macro such as `all` or `map`, with the costs of its expansion in cel-go.
+
+        In `items.map(x, x > 0, x * 2)`, the node's `range` is `items`, its `names` are `x`, its
+        `test` is `x > 0`, and its `step` is `x * 2`.
+        """
         collection = self.compile(node.range)
         slots = {name: self.allocate_slot() for name in node.names}
         variable_slots = tuple(slots.values())
@@ -395,22 +406,22 @@ def _is_plain(node: Call) -> bool:
     return all(access.reader(argument.type) is None for argument in node.arguments)
 
 
-def _with_conversion(run: Run, kind: CelType) -> Run:
+def _with_conversion(run: Run, cel_type: CelType) -> Run:
     """Wrap a closure to convert its JSON result to the CEL type."""
-    convert = access.READ.get(kind.kind)
+    convert = access.READ.get(cel_type.kind)
     if convert is None:
         return run
     return lambda frame: convert(run(frame))
 
 
-def _with_optional_conversion(run: Run, kind: CelType) -> Run:
+def _with_optional_conversion(run: Run, cel_type: CelType) -> Run:
     """Wrap a closure that reads an optional value. If it is absent, the last step is free."""
-    read = access.READ.get(kind.parameters[0].kind) if kind.kind == "optional" else None
+    read = access.READ.get(cel_type.parameters[0].kind) if cel_type.kind == "optional" else None
 
     def converted(frame: Frame) -> Optional:
         option: Optional = run(frame)
         if not option.present:
-            frame[0] += 1
+            frame[0] += 1  # refund the step, which was charged up front
         elif read:
             return Optional(read(option.value))
         return option
@@ -431,18 +442,18 @@ def _entry_reader(run: Run, key: str) -> Run:
     return read
 
 
-def _optional_field(run: Run, key: str, operand_type: CelType, kind: CelType) -> Run:
+def _optional_field(run: Run, key: str, operand_type: CelType, field_type: CelType) -> Run:
     """Return the closure for `a.?key`. An object's field that is null counts as absent."""
     if operand_type.kind != "object":
         return _with_optional_conversion(
-            lambda frame: access.optional_item(run(frame), key), optional_of(kind)
+            lambda frame: access.optional_item(run(frame), key), optional_of(field_type)
         )
 
     def read(frame: Frame) -> Optional:
         option = access.optional_item(run(frame), key)
         return NONE if option.value is None else option
 
-    return _with_optional_conversion(read, optional_of(kind))
+    return _with_optional_conversion(read, optional_of(field_type))
 
 
 def _fallback(first: Run, other: Code, *, bare: bool) -> Run:

@@ -25,7 +25,10 @@ _BASIC: Final = {
 
 
 class Functions:
-    """The declarations of a list of libraries, shared by environments with the same list."""
+    """The functions, constants, types and macros that a list of CEL libraries declares.
+
+    All environments with the same libraries share one instance.
+    """
 
     def __init__(self, libraries: Iterable[Library]) -> None:
         self.overloads: dict[str, tuple[Overload, ...]] = {}
@@ -65,7 +68,7 @@ class Scope:
         return types.type_of(object_type) if object_type else None
 
     def constant(self, name: str) -> tuple[CelType, Any] | None:
-        """Return the type and the value of a constant, or None if the name is a variable's."""
+        """Return a constant's type and value; None if the name is unknown or is a variable."""
         if name in self.variables:
             return None
         if constant := self.functions.constants.get(name):

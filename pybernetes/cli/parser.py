@@ -17,6 +17,7 @@ SYNONYMS = {
 
 _COLOUR_CODE = r"\x1b\[[\d;]*m"
 _FLAG_COLUMN = r"(?m)^  (-.*?)(?:  |$)"
+"""Captures the left column of a line of help, such as `-n, --name NAME`."""
 _INVALID_COMMAND = (
     r"argument COMMAND: invalid choice: (?P<quoted_word>.*?)(?:, maybe .*)?"
     r" \(choose from (?P<choices>.*)\)"
@@ -62,7 +63,7 @@ class Parser(argparse.ArgumentParser):
 
 
 def did_you_mean(word: str, choices: Iterable[str]) -> str:
-    """Return the end of an error message, which names the closest choice; empty if none is."""
+    """Return "; did you mean X?" for the choice closest to `word`, or "" if none is close."""
     from difflib import get_close_matches
 
     by_name = {choice.lstrip("-"): choice for choice in choices}

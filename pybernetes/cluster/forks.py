@@ -1,7 +1,8 @@
 """Forked processes that run one function and exit.
 
-On macOS, system libraries may crash in a fork, as when it resolves a name. Source: the
-documentation of `os.fork`. So there a service continues in a new interpreter: see `run_as`.
+On macOS, system libraries may crash in a forked child, for example when it resolves a host name
+(see the documentation of `os.fork`). On macOS, `run_as` therefore replaces the child with a new
+interpreter, which runs this module as `__main__`.
 """
 
 import os
@@ -56,9 +57,9 @@ def wait(pid: int) -> int:
 
 
 def check_in_fork(check: Callable[[], None]) -> None:
-    """Run a check that may start grpcio's threads, so that this process can still fork services.
+    """Run `check` in a forked child, and raise its ClusterError here.
 
-    Raises the check's ClusterError.
+    A check may start grpcio's threads, after which this process could no longer fork services.
     """
     if not IS_LINUX:  # services start in new interpreters
         check()
@@ -111,7 +112,7 @@ def _inherited(descriptor: int) -> Descriptor:
 def run_as(title: str, main: Callable[[], int]) -> int:
     """In a fork, call `main`; on macOS, in a new interpreter whose command line ends with `title`.
 
-    It must be possible to pickle `main`, except for its sockets.
+    `main` must be picklable. It may hold sockets, which are passed as inherited descriptors.
     """
     if IS_LINUX:
         return main()
@@ -123,6 +124,7 @@ def run_as(title: str, main: Callable[[], int]) -> int:
         return socket.socket, (sock.family, sock.type, 0, Descriptor(sock.fileno()))
 
     copyreg.pickle(socket.socket, reduce_socket)
+    # `crashes.links` are the paths to which crash reports go; the new interpreter needs them too.
     state = pickle.dumps((crashes.links, main)).hex()
     os.execve(
         sys.executable, (*own_process.command(__name__), title), os.environ | {VARIABLE: state}

@@ -6,15 +6,16 @@ from pathlib import Path
 from typing import Any
 
 SIZE_BYTES_MAX = 10 * 2**20
-"""A larger NAME.log becomes NAME.log.1 and replaces the previous one."""
+"""At this size, NAME.log is renamed to NAME.log.1, which replaces any earlier NAME.log.1."""
 FULL_BYTES = 64 * 2**10
 """A disk with less free space counts as full, since a failed write may have released some space."""
 
 
 class LogFile(io.RawIOBase):
-    """Appends to a file through descriptors 1 and 2, which C libraries write to as well.
+    """A log file that takes over stdout and stderr (descriptors 1 and 2).
 
-    A write never raises. Lost bytes are counted, and reported by the next write.
+    The output of C libraries therefore goes to the log too. A write never raises. Lost bytes are
+    counted, and reported by the next write.
     """
 
     def __init__(self, path: Path, size_bytes_max: int = SIZE_BYTES_MAX) -> None:
@@ -22,7 +23,7 @@ class LogFile(io.RawIOBase):
         self._size_bytes_max = size_bytes_max
         self._is_open = False
         self._lost_bytes = 0
-        self._cause = ""
+        self._loss_reason = ""
         self.write(b"")  # opens the file
 
     def writable(self) -> bool:
@@ -38,13 +39,15 @@ class LogFile(io.RawIOBase):
         try:
             self._open_or_rotate()
             if self._lost_bytes:
-                os.write(2, f"\n{self._lost_bytes} bytes of log lost: {self._cause}\n".encode())
+                os.write(
+                    2, f"\n{self._lost_bytes} bytes of log lost: {self._loss_reason}\n".encode()
+                )
                 self._lost_bytes = 0
             while written < len(data):
                 written += os.write(2, data[written:])
         except OSError as error:
             self._lost_bytes += len(data) - written
-            self._cause = error.strerror or ""
+            self._loss_reason = error.strerror or ""
         return len(data)
 
     def _open_or_rotate(self) -> None:
@@ -65,7 +68,10 @@ class LogFile(io.RawIOBase):
 
 
 def last_line(log: Path) -> str:
-    """Return the last line of a log, or that its disk is full; empty if there is none."""
+    """Return the last line of a log, or "" if the log is empty.
+
+    If the disk is full or the log cannot be read, return a message that says so instead.
+    """
     try:
         disk = os.statvfs(log.parent)
         if disk.f_bfree * disk.f_frsize < FULL_BYTES:

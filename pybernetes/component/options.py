@@ -31,7 +31,10 @@ class ComponentOptions:
 
     @property
     def release(self) -> releases.Release:
-        """The emulated release. Raises ConfigError."""
+        """The Kubernetes version and feature gates that the cluster emulates.
+
+        Raises ConfigError.
+        """
         try:
             return releases.parse(self.emulated_version, self.feature_gates)
         except ValueError as error:

@@ -26,14 +26,17 @@ class Timer(Protocol):
 
 
 class MovableClock(SystemClock):
-    """The system clock plus an offset. Monotonic time stays real, as when a clock is set."""
+    """The system clock plus an offset, which `advance` increases.
+
+    The offset applies to `now`, `time` and `call_at`. The inherited monotonic time ignores it.
+    """
 
     def __init__(self, offset: timedelta = timedelta()) -> None:
         self._moved_at: list[datetime] = []
         self._offsets = [offset]
         """The initial offset, then the offset after each system time in `_moved_at`."""
         self._timers: dict[_MovableTimer, None] = {}
-        """The pending timers, as an ordered set."""
+        """The pending timers, as an ordered set. Each timer adds and removes itself."""
 
     @property
     def offset(self) -> timedelta:
@@ -59,7 +62,7 @@ class MovableClock(SystemClock):
         return asyncio.get_running_loop().time() + self.offset.total_seconds()
 
     def call_at(self, when: float, callback: Callable[..., object], *args: Any) -> Timer:
-        """Like the event loop's `call_at`, for a value of `time`."""
+        """Like the event loop's `call_at`, but `when` is on the scale of `self.time()`."""
         return _MovableTimer(self, self._timers, when, partial(callback, *args))
 
 
@@ -82,6 +85,7 @@ class _MovableTimer:
         self.schedule()
 
     def schedule(self) -> None:
+        """Start or restart the event loop's timer, with the delay that remains until `due_s`."""
         self.cancel()
         self._pending[self] = None
         delay_s = max(0.0, self.due_s - self._clock.time())

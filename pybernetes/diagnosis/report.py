@@ -1,7 +1,15 @@
 """Runs a complete diagnosis, for `pybernetes why` and a failed `pyb.wait`.
 
-It reads a snapshot of the objects and the components' own reports, runs the rules of `core` on it,
-and adds container logs to their findings. A gap is something that could not be read.
+The steps are:
+
+1. A `Reader` lists the objects into a snapshot.
+2. The controllers' errors and the proxy's routes are added. `Addresses` has the `host:port` of
+   these components.
+3. `Lookups.diagnose` runs the diagnostic rules. If they ask for more objects, it fetches those and
+   runs the rules again.
+4. Container logs are added to the findings.
+
+A *gap* is something that could not be read.
 """
 
 import textwrap
@@ -59,7 +67,7 @@ async def of_cluster(
         await reader.read_namespace(namespace)
     else:
         await reader.read_cluster(access.namespace)
-    reader.require_any()
+    reader.require_any()  # raises if no namespaced resource could be listed
     snapshot = reader.snapshot
     snapshot.can_resize_nodes = can_resize_nodes
     if namespace and snapshot.get(Namespace, "", namespace) is None:
@@ -68,11 +76,11 @@ async def of_cluster(
     gaps = reader.gaps() + await evidence.read_reports(snapshot, access, addresses, namespace)
     snapshot.webhook_failures = await read_failures(connection.client)
     lookups = Lookups(connection.client, snapshot)
-    findings = await lookups.diagnose(
+    results = await lookups.diagnose(
         lambda: diagnose.everything(snapshot, cluster_clock().now(), namespace)
     )
     checked = reader.resources() | lookups.listed
-    return await _with_evidence(connection, findings, gaps + sorted(lookups.gaps), checked)
+    return await _with_evidence(connection, results, gaps + sorted(lookups.gaps), checked)
 
 
 async def of_object(
@@ -97,8 +105,8 @@ async def of_objects(
     for ref, tree in objects.items():  # the caller may be allowed to get them, but not to list them
         if kind := BY_RESOURCE.get(ref.resource):
             snapshot.put(msgspec.convert(tree, kind))
-    # The objects of one namespace have the same surroundings, which are read only once. Each
-    # cluster-scoped object has its own.
+    # `read_around` reads the objects that may explain a problem. For a namespaced object, that is
+    # its whole namespace, so one call is enough. Each cluster-scoped object needs its own call.
     one_per_namespace = {ref.namespace or ref: ref for ref in objects}
     for ref in one_per_namespace.values():
         await reader.read_around(ref)
@@ -110,21 +118,22 @@ async def of_objects(
     snapshot.webhook_failures = await read_failures(connection.client)
     lookups = Lookups(connection.client, snapshot)
     now = cluster_clock().now()
-    findings = await lookups.diagnose(lambda: diagnose.explain_all(snapshot, objects, now))
+    results = await lookups.diagnose(lambda: diagnose.explain_all(snapshot, objects, now))
     checked = diagnose.examined_resources(snapshot, objects, now)
     if any(ref.resource == "namespaces" for ref in objects):
         checked |= reader.resources()
     elif all(gap.what != "events" for gap in gaps):
         checked.add("events")
-    return await _with_evidence(connection, findings, gaps + sorted(lookups.gaps), checked)
+    return await _with_evidence(connection, results, gaps + sorted(lookups.gaps), checked)
 
 
 async def _with_evidence(
-    connection: Connection, findings: list[Finding], gaps: list[Gap], checked: Collection[str]
+    connection: Connection, results: list[Finding], gaps: list[Gap], checked: Collection[str]
 ) -> Report:
-    findings = await with_namesakes(connection.client, findings)
-    findings, unread_logs = await evidence.with_logs(connection.rest, findings)
-    return Report(findings, gaps + unread_logs, sorted(checked))
+    """Build the report, adding logs, and any other namespaces that have a missing object's name."""
+    results = await with_namesakes(connection.client, results)
+    results, unread_logs = await evidence.with_logs(connection.rest, results)
+    return Report(results, gaps + unread_logs, sorted(checked))
 
 
 def no_findings(report: Report, subject: str) -> str:

@@ -36,7 +36,10 @@ _THIS_THREAD = 0
 _WORD_BITS = 32
 _Header = ctypes.c_uint32 * 2
 _Words = ctypes.c_uint32 * 6
-"""The low word of each of the `_Sets`, and then their high words."""
+"""The data of capget and capset: the low 32 bits of the three sets, then their high 32 bits.
+
+The sets are in the order effective, permitted, inheritable.
+"""
 
 
 class _Sets(NamedTuple):
@@ -65,7 +68,7 @@ def keep_now(allowed: Iterable[int]) -> None:
 
 
 def keep_after_exec(allowed: Container[int]) -> None:
-    """Drop the other capabilities from the bounding set, so that no program can regain them."""
+    """Drop all but `allowed` from the bounding set, so that no exec can regain the others."""
     for number in bounding_set():
         if number not in allowed:
             prctl(CAPBSET_DROP, number)

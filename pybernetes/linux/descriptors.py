@@ -5,7 +5,7 @@ import resource
 import sys
 
 USUAL_LIMIT = 1_024
-"""The default on Linux. That of macOS, 256, is too low for a few clusters in one process."""
+"""The default soft limit on Linux. The macOS default, 256, is too low to run a few clusters."""
 OPEN_MAX = 10_240
 """The limit that every macOS allows, although it reports no hard one. Source: its setrlimit(2)."""
 
@@ -16,7 +16,7 @@ def raise_descriptor_limit(desired: int = sys.maxsize) -> int:
     limit = max(soft, desired if hard == resource.RLIM_INFINITY else min(hard, desired))
     try:
         resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
-    except ValueError:
+    except ValueError:  # macOS refuses a high limit, even if it reports no hard limit
         if desired <= OPEN_MAX:
             raise
         return raise_descriptor_limit(OPEN_MAX)

@@ -1,6 +1,7 @@
 """Warns about pods that cannot start after a cluster changes to `--images always`.
 
-Without images, a container's command runs a program of the host. From then on it needs its image.
+The process runtime can run a container without its image, by running the command as a program of
+the host. With `--images always` it no longer does, so such a container needs its image.
 """
 
 import asyncio
@@ -66,5 +67,5 @@ def _describe_missing_images(pods: Iterable[Pod], store: Store) -> Iterator[str]
 def _has_image(store: Store, image: str) -> bool:
     try:
         return store.find(str(parse(image))) is not None
-    except ValueError:  # without images, any text was accepted
+    except ValueError:  # an invalid image name, which did no harm while images were not used
         return False

@@ -14,6 +14,7 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.testbed.accounts import FIELD_MANAGER
 
 READ_S = 300.0
+"""The timeout of `Access.read`, in seconds."""
 EXEC_PROTOCOL = "v5.channel.k8s.io"
 DISCOVERY = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 
@@ -22,7 +23,7 @@ STDIN = 0
 STDOUT = 1
 STDERR = 2
 STATUS = 3
-CLOSE = 255
+CLOSE = 255  # closes the channel whose number follows
 
 
 @dataclass(frozen=True, slots=True)

@@ -64,6 +64,7 @@ def default_class(classes: Iterable[tuple[str, float, Mapping[str, str]]]) -> st
 
     Each class is a tuple of name, creation time and annotations.
     """
+    # With the time negated, `min` finds the newest class, and breaks ties by name.
     defaults = [
         (-created, name) for name, created, annotations in classes if is_default(annotations)
     ]
@@ -104,7 +105,7 @@ def is_local_copy(claim: Any, storage_class: Any) -> bool:
 def waits_for_consumer(claim: Any, storage_class: Any) -> bool:
     """Whether a PVC is bound only after the scheduler has selected a node for its first pod.
 
-    Differs: a local copy does not wait, because it can only be on the node of its source.
+    Unlike in Kubernetes, a local copy does not wait: it can only be on the node of its source.
     """
     return (
         storage_class is not None
@@ -147,13 +148,16 @@ def best_match(
     by_size: bool = False,
     is_reachable: Callable[[V], bool] = lambda _volume: True,
 ) -> V | None:
-    """Return the best PV for a PVC: one pre-bound to it, or the smallest that fits.
+    """Return the best PV for a PVC: one pre-bound to it, or else the best free one that fits.
 
-    With `only_reserved`, only a pre-bound PV is returned. PVs with fewer access modes come first,
-    unless `by_size`. Ties are ordered differently for each PVC, so that concurrent PVCs do not all
-    choose the same PV.
+    Free PVs are ranked by fewest access modes, then by smallest size; with `by_size`, by size
+    alone. Ties are ordered differently for each PVC, so that concurrent PVCs do not all choose the
+    same PV.
 
-    Differs: Kubernetes' binder prefers a free PV to a pre-bound one that has more access modes.
+    With `only_reserved`, free PVs are not considered. `is_reachable` tells whether the pod's node
+    can use a PV. If the pre-bound PV is unreachable, the result is None.
+
+    Kubernetes' binder differs: it prefers a free PV to a pre-bound one that has more access modes.
     """
     selector = claim.spec.selector
     label_selector = labels.EVERYTHING if selector is None else labels.from_label_selector(selector)
@@ -175,9 +179,9 @@ def best_match(
             and label_selector.matches(pv.metadata.labels)
             and is_reachable(volume)
         ):
-            order = crc32(f"{claim.metadata.uid}/{pv.metadata.name}".encode())
-            modes = 0 if by_size else len(pv.spec.access_modes)
-            rank = (modes, capacity(pv), order)
+            tie_breaker = crc32(f"{claim.metadata.uid}/{pv.metadata.name}".encode())
+            mode_count = 0 if by_size else len(pv.spec.access_modes)
+            rank = (mode_count, capacity(pv), tie_breaker)
             candidates.append((rank, volume))
     if not candidates:
         return None

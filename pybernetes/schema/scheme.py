@@ -1,4 +1,11 @@
-"""The scheme: the registry that finds each kind's type and resource, with its names and scope."""
+"""The scheme: the registry that finds each kind's type and resource, with its names and scope.
+
+A `Type` describes one protobuf message of the API, such as Pod or PodSpec, and `Types` holds all of
+them. They are read from `kube.fds`, a compiled FileDescriptorSet.
+
+`Type.kind` is not a name: it holds the plural, scope and verbs of a kind, and is None for a nested
+message such as PodSpec. The name of the kind is `Type.short_name`.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cache
@@ -41,7 +48,7 @@ class Scheme:
             if type_.kind is None:
                 continue
             self._kinds[type_.group, type_.version, type_.short_name] = type_
-            if type_.kind.plural:
+            if type_.kind.plural:  # a kind such as Scale has no resource of its own
                 resource_type = _resource_type(type_)
                 self._by_plural[type_.group, type_.version, type_.kind.plural] = resource_type
                 self._by_kind[type_.group, type_.version, type_.short_name] = resource_type
@@ -103,7 +110,10 @@ def load() -> Scheme:
 
 @cache
 def without(fields: frozenset[str]) -> Scheme:
-    """The scheme of an older release, which lacks these fields."""
+    """Return the scheme of an older release, which lacks these fields.
+
+    A field is named like `core.v1.PodSpec.resources`.
+    """
     return Scheme(Types((PROTOS / "kube.fds").read_bytes(), fields)) if fields else load()
 
 

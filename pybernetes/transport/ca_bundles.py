@@ -30,11 +30,15 @@ class CaBundle:
         self._pollers: dict[asyncio.AbstractEventLoop, _Poller] = {}
 
     def newest(self) -> bytes:
-        """Return the certificates (PEM). A file that is missing or damaged is ignored."""
+        """Reload the file if it has changed, and return the certificates (PEM).
+
+        If the file is missing or damaged, return its last valid content.
+        """
         stamp = self._stamp_now()
         if stamp != self._stamp:
             try:
                 pem = self._file.read_bytes()
+                # Validate the certificates by loading them into a throwaway context.
                 trust(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), pem)
             except (ssl.SSLError, FileNotFoundError) as error:
                 log.warning("keeping the previous CAs", file=str(self._file), error=str(error))
@@ -48,8 +52,8 @@ class CaBundle:
         return self._pem
 
     def removals(self) -> int:
-        """Return how many times a CA was removed from the file."""
-        self.newest()
+        """Return how many reloads have removed a CA. Callers use it to detect withdrawn trust."""
+        self.newest()  # reloads the file, which updates the count
         return self._removals
 
     def follow(self, on_change: Callable[[], None]) -> Callable[[], None]:
@@ -67,6 +71,7 @@ class CaBundle:
                 self._pollers.pop(loop).timer.cancel()
 
     def _version(self) -> object:
+        """Return a value that changes whenever the trusted certificates do."""
         return self.newest(), self._removals
 
     def _stamp_now(self) -> object:
@@ -88,6 +93,7 @@ class _Poller:
         self.timer = self._schedule()
 
     def _schedule(self) -> asyncio.TimerHandle:
+        # Waking at whole multiples of CHECK_S lets periodic tasks share one wake-up.
         return asyncio.get_running_loop().call_later(until_tick_s(CHECK_S), self._check)
 
     def _check(self) -> None:
@@ -102,6 +108,7 @@ class _Poller:
 
 def ca_bundle(file: Path) -> CaBundle:
     """Return the bundle that the process shares for a file. Raises OSError."""
+    # Only the directory is resolved, so a file that is a symlink can get a new target.
     return _shared(file.parent.resolve() / file.name)
 
 
@@ -117,5 +124,6 @@ def distinct(pem: bytes) -> set[bytes]:
 
 def trust(context: ssl.SSLContext, pem: bytes) -> None:
     """Add CAs to a context. Raises OSError, including ssl.SSLError."""
-    with path_to(pem) as path:  # `cadata` refuses comments that are not ASCII
+    # Pass a temporary file, because the `cadata` argument refuses comments that are not ASCII.
+    with path_to(pem) as path:
         context.load_verify_locations(path)

@@ -67,6 +67,7 @@ class Config:
 
     def __post_init__(self) -> None:
         """Reject invalid limits, and an initial cluster that omits this member."""
+        # These two are called only because they raise ValueError for an invalid flag.
         self.compaction()
         self.progress_s()
         if not 0 < self.max_request_bytes <= REQUEST_BYTES_CEILING:

@@ -4,8 +4,10 @@ They report a missing class, Service, port, Secret or address, and the problems 
 Ingress controller has with an Ingress. That controller "closes" an Ingress, and answers all its
 requests with 403, if an annotation that it does not support may restrict access.
 
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. Harmless
-states are reported only if the user asked about that object (`wants_details`).
+An `Inquiry` is one run of the command, and its `snapshot` holds the objects that could be read.
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault, and
+`report_after` ends its grace period. `steps` builds the advice, with a kubectl command to run.
+Harmless states are reported only if the user asked about that object (`wants_details`).
 """
 
 from collections.abc import Iterator
@@ -64,7 +66,8 @@ def check(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
     """Yield the faults of an Ingress itself. Its Services are examined separately."""
     snapshot = inquiry.snapshot
     ref = Ref.of(ingress)
-    report_after = creation_time(ingress) + APPLY_GRACE  # what it needs may be applied after it
+    # The grace period allows for a Service or Secret that is applied just after the Ingress.
+    report_after = creation_time(ingress) + APPLY_GRACE
     yield from _check_class(inquiry, ingress, report_after)
     is_builtin = ingress_problems.is_builtin(snapshot, ingress)
     causes = [
@@ -173,7 +176,10 @@ def _check_controller_problems(inquiry: Inquiry, ingress: Ingress) -> Iterator[C
 
 
 def _check_source_ranges(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
-    """Yield a source range that refuses localhost: a fault if all hosts are under `.localhost`."""
+    """Yield a warning if a source-range annotation refuses requests from localhost.
+
+    Unless the user asked for details, this is checked only if all hosts are under `.localhost`.
+    """
     ref = Ref.of(ingress)
     hosts = [rule.host for rule in ingress.spec.rules]
     is_local = hosts and all(host.split(".")[-1] == "localhost" for host in hosts)
@@ -187,7 +193,8 @@ def _check_source_ranges(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
         except ValueError:  # this is reported as one of the controller's problems
             return
         is_listed = any(_LOCALHOST in network for network in networks)
-        if networks and is_listed != admits:
+        is_refused = not is_listed if admits else is_listed
+        if networks and is_refused:
             summary = f"{ref.title} responds with 403 to requests from {_LOCALHOST}."
             next_steps = steps.kubectl("Change the ranges, unless that is intended", "edit", ref)
             yield Cause(
@@ -201,7 +208,7 @@ def _check_source_ranges(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
 
 
 def _check_unread_secrets(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
-    """Yield the controller's event about a Secret that the caller may not read."""
+    """For Secrets that the user may not read, report the controller's InvalidSecret event."""
     snapshot = inquiry.snapshot
     ref = Ref.of(ingress)
     names = [tls.secret_name for tls in ingress.spec.tls]
@@ -238,7 +245,7 @@ def _check_backend(
     service_ref = Ref.to(Service.resource, ref.namespace, backend.name)
     service = inquiry.snapshot.get(Service, ref.namespace, backend.name)
     if service is None:
-        if inquiry.snapshot.is_absent(service_ref):
+        if inquiry.snapshot.is_absent(service_ref):  # known to be missing, not merely unread
             advice = "Create the Service, or correct the Ingress's backend"
             next_steps = steps.kubectl_get(advice, ref.namespace, "services")
             yield Cause(
@@ -253,7 +260,9 @@ def _check_backend(
     backend_port = backend.port.name or backend.port.number
     for port in service.spec.ports:
         if backend_port in (port.port, port.name) and port.protocol in ("", "TCP"):
-            if is_builtin:  # another controller's pods are clients like any other
+            # Check NetworkPolicies only for the built-in controller. The pods of any other
+            # controller are ordinary clients of the Service.
+            if is_builtin:
                 for cause in network_policies.check_ingress_backend(inquiry, service, port):
                     yield cause.affecting(ref)
             return

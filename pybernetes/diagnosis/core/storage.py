@@ -1,8 +1,10 @@
 """The rules of `pybernetes why` for PVCs that are missing, unbound or lost.
 
-The events whose messages they parse are worded as in Kubernetes.
+Some rules parse the messages of events, and rely on Kubernetes' wording of them.
 
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault.
+An `Inquiry` is one run of the command, and its `snapshot` holds the objects that could be read.
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault, and
+`report_after` ends its grace period. `steps` builds the advice for the user.
 """
 
 import json
@@ -109,6 +111,7 @@ def _check_unbound(inquiry: Inquiry, pvc: PersistentVolumeClaim) -> Iterator[Cau
 
 
 def _advise_recreating(pvc: Ref, how: str) -> Steps:
+    """Return the advice "Recreate the PVC ...", completed by `how`, with a warning of its harm."""
     harm = "means deleting it and the pods that use it"
     return steps.advise(f"Recreate the PVC {how}", target=pvc, harm=harm)
 
@@ -146,6 +149,8 @@ def _check_pending(
     may_wait_for_consumer = storage_class is None or volumes.waits_for_consumer(pvc, storage_class)
     if class_name and may_wait_for_consumer and not pvc.spec.volume_name:
         users = inquiry.snapshot.pods_using(ref.namespace, ref.name)
+        # Binding has begun if the scheduler selected a node, or if it failed for a PVC that pods
+        # use. Until then, Pending is normal.
         has_consumer = volumes.SELECTED_NODE in pvc.metadata.annotations or (failures and users)
         if not has_consumer:
             return

@@ -1,4 +1,8 @@
-"""Finds the IDs that --chown names, or for WORKDIR those of USER. Source: Dockerfile reference."""
+"""Resolves the owner of the files that a Dockerfile step creates to a UID and a GID.
+
+For COPY and ADD, the owner comes from --chown. WORKDIR is represented as a `Copy` step too, whose
+owner is the current USER. Source: Dockerfile reference.
+"""
 
 from collections.abc import Callable
 from typing import TypeVar
@@ -28,7 +32,7 @@ def resolve_owner(step: Copy, image: FileTree) -> Ids | None:
 def _resolve_user(user: str, step: Copy, image: FileTree) -> Ids:
     """Return the IDs of a user.
 
-    A name implies the user's group, and a UID the same number as GID.
+    A user name gets its primary group from /etc/passwd. A numeric UID is also used as the GID.
     """
     if user.isdigit():
         uid = parse_id(user)
@@ -57,9 +61,10 @@ def _find_account(
                 return account
     if step.is_workdir:
         return None  # the Dockerfile may add the user later
-    # Differs: BuildKit takes a misspelt name for root.
+    # BuildKit differs: it silently treats an unknown name as root.
     raise ValueError(f"{name} is not in the image's {path}")
 
 
 def _require_in_range(number: int) -> int:
+    """Return the ID unchanged. Raises ValueError if it is not a valid UID or GID."""
     return parse_id(str(number))

@@ -5,6 +5,7 @@ from typing import Final
 
 from pybernetes.formats.platforms import normalise
 
+# The names that images use: `x86_64` becomes ("amd64", "").
 ARCHITECTURE, VARIANT = normalise(platform.machine())
 PLATFORM = f"linux/{ARCHITECTURE}/{VARIANT}".rstrip("/")
 PLATFORM_ARGS: Final = {
@@ -21,7 +22,10 @@ PLATFORM_ARGS: Final = {
 
 
 def check_platform(text: str) -> None:
-    """Raise ValueError unless the value of FROM's --platform is empty or means this machine."""
+    """Raise ValueError unless the value of FROM's --platform is empty or means this machine.
+
+    The value has a form such as `amd64`, `linux`, `linux/amd64` or `linux/arm/v7`.
+    """
     if not text or _is_our_architecture(text):
         return
     system, _, rest = text.lower().partition("/")

@@ -1,4 +1,4 @@
-"""Seals: digests of the names, modes, sizes and modification times of a layer's files.
+"""Seals: digests of the names, modes, sizes and modification times of an image layer's files.
 
 They reveal files that were deleted, added, truncated or rewritten, without reading any content.
 A seal is the same for every user who can compute it, inside or outside a user namespace.
@@ -19,7 +19,7 @@ from pybernetes.linux.files import DIRECTORY_FLAGS, NS_PER_S
 from pybernetes.linux.xattrs import TRUSTED_OVERLAY, USER_OVERLAY, xattr_names
 
 USER_OPAQUE_XATTR = f"{USER_OVERLAY}opaque"
-"""If a copy of the store loses this xattr, files that the image has deleted come back."""
+"""The mark of an opaque directory. If copying the layer loses it, deleted files come back."""
 LISTABLE = stat.S_IRUSR | stat.S_IXUSR
 
 
@@ -31,7 +31,10 @@ class Seal(NamedTuple):
     is_mirrored: bool
     """Whether the opaque directories and whiteouts are marked for root and for other users."""
     opaque: int
-    """The number of directories with USER_OPAQUE_XATTR. Mirroring adds some; fewer mean damage."""
+    """The number of directories with USER_OPAQUE_XATTR.
+
+    Mirroring can raise this number after sealing, so only a lower number indicates damage.
+    """
 
     def matches(self, current: "Seal") -> bool:
         """Return whether a layer is still as it was sealed."""
@@ -60,7 +63,7 @@ def compute(layer: int, *, mirror: bool = False) -> Seal:
         except OSError as error:
             if error.errno != errno.ENAMETOOLONG:
                 raise
-            continue
+            continue  # the seal leaves out the contents of a directory whose path is too long
         try:
             children = [item + child for child in _scan_directory(directory, mirror=mirror)]
             pending += sorted(children, reverse=True)
@@ -76,7 +79,9 @@ def compute(layer: int, *, mirror: bool = False) -> Seal:
 def _scan_directory(directory: int, *, mirror: bool) -> Iterator[str]:
     """Yield each entry's description, and `NAME/` for a subdirectory that its owner can list."""
     has_xattr_whiteouts = False
-    if mirror:  # with the value "x", overlayfs looks for whiteouts among the regular files
+    if mirror:
+        # The value "x" does not make a directory opaque. It tells overlayfs that some regular files
+        # in the directory are whiteouts, marked by an xattr.
         has_xattr_whiteouts = _mirror(directory, "opaque") == b"x"
     with os.scandir(directory) as entries:
         for entry in entries:
@@ -89,7 +94,9 @@ def _scan_directory(directory: int, *, mirror: bool) -> Iterator[str]:
 
 
 def _describe(name: str, info: os.stat_result) -> str:
-    # Ignore this bit: a runtime that emulates containers with ptrace sets it after sealing.
+    """Return the text that is hashed for one directory entry."""
+    # Always count the owner's read bit as set, because the runtime that emulates containers with
+    # ptrace sets it after sealing.
     mode = info.st_mode | stat.S_IRUSR
     size_and_time = ""
     if stat.S_ISREG(info.st_mode) and info.st_size:
@@ -98,7 +105,10 @@ def _describe(name: str, info: os.stat_result) -> str:
 
 
 def _mirror(file: int | str, name: str) -> bytes:
-    """Give a file both variants of an overlay xattr if it has one; return the value."""
+    """If a file has the `trusted` or the `user` variant of an overlay xattr, set the other too.
+
+    Return the value of the xattr, or b"" if the file has neither variant.
+    """
     present = xattr_names(file)
     trusted = TRUSTED_OVERLAY + name
     user = USER_OVERLAY + name

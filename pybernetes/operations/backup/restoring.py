@@ -3,9 +3,13 @@
 Three specs appear throughout: `original` is the one in the backup, `old` belongs to the stopped
 cluster in the data directory, if there is one, and `spec` is the result.
 
-`Shared` has the control plane's keys, files and environment variables. A *drill* (`--copy`)
-restores into an independent cluster, and leaves the original alone. Each restore starts a new
-*epoch*, by which the other machines can tell that their control planes were replaced.
+`Shared` holds the control plane's private keys, configuration files and environment variables.
+`Backup.keys` are different: they are the etcd keys and values, that is, the objects. `Machines`
+lists the hosts of a multi-machine cluster.
+
+A *drill* (`--copy`) restores into an independent cluster, and leaves the original alone. Each
+restore starts a new *epoch*, a timestamp by which the other machines can tell that their control
+planes were replaced.
 """
 
 import asyncio
@@ -80,6 +84,7 @@ class Request:
     given: Mapping[str, Any]
     """The ClusterSpec fields that were set by flags."""
     etcd_files: Mapping[str, Path]
+    """The TLS files for an external etcd that were named by flags."""
     replaces: bool
     """--replace: take the place of control-plane machines that still respond."""
     is_drill: bool
@@ -95,10 +100,12 @@ def restore(directory: Path, request: Request) -> ClusterSpec:
     original, shared, machines = control_plane.decode(backup.control_plane, directory)
     spec = takeover.restored_spec(replace(original, name=request.name), old, request.given)
     if request.is_drill:
-        spec = replace(spec, backup_to="", cluster_id=spec.cluster_id and local.new_cluster_id())
+        cluster_id = local.new_cluster_id() if spec.cluster_id else spec.cluster_id
+        spec = replace(spec, backup_to="", cluster_id=cluster_id)
     if spec.machine:  # only a multi-machine cluster names its machines
         spec = _as_machine(spec, original, old, machines, request)
-    spec = takeover.new_epoch(spec, (original, old or original), SystemClock().now().timestamp())
+    earlier_specs = (original, old or original)  # the new epoch must be higher than theirs
+    spec = takeover.new_epoch(spec, earlier_specs, now_s=SystemClock().now().timestamp())
     spec = _check_and_choose_ports(replace(spec, store_member=spec.machine))
     shared = _files_to_install(shared, spec, original, request)
     other_servers = peers.servers(spec, machines, roster.saved_copy(old) if old else {})
@@ -111,7 +118,7 @@ def restore(directory: Path, request: Request) -> ClusterSpec:
     with replacing.exclusive(directory):
         if old is not None:
             _refuse_running(old)  # it may have been started since the first check
-        systemd.stop(directory)  # until `up` has given it the backup's settings
+        systemd.stop(directory)  # the unit stays stopped until `up` gives it the restored settings
         spec = _write(spec, old, shared, backup, request)
     if request.is_drill:
         print("This cluster is a drill: it has new CAs and keys, and knows no other machine.")
@@ -156,12 +163,13 @@ def _as_machine(
 ) -> ClusterSpec:
     """Choose the address, name and subnet of a multi-machine cluster's restored machine."""
     old_machine = old if old is not None and old.machine else None
-    if old_machine is None:
+    if old_machine is None:  # this data directory was not part of a multi-machine cluster
         spec = replace(spec, ports={})
         if "api_address" not in request.given and not _has_local_address(spec):
             spec = replace(spec, api_address=networks.default_address())
     name = request.given.get("machine", old_machine.machine if old_machine else "")
     subnet = old_machine.first_subnet if old_machine else 0
+    # If the backup lists no machines, the only known one is the machine that wrote it.
     machines = machines or {"": takeover.only_machine(original)}
     spec = takeover.as_machine(spec, machines, name, local.default_name(), subnet)
     is_same = (spec.machine, spec.api_address) == (original.machine, original.api_address)
@@ -201,7 +209,7 @@ def _check_and_choose_ports(spec: ClusterSpec) -> ClusterSpec:
     validate(spec)
     if spec.privileged and not preflight.is_privileged():
         raise ClusterError("the backup is of a cluster that needs root; restore it as root")
-    for name in networks.FLAGS:
+    for name in networks.FLAGS:  # pod_cidr and service_cidr; reserving one tests that it is free
         try:
             networks.reserve(name, getattr(spec, name)).close()
         except ClusterError:
@@ -210,6 +218,7 @@ def _check_and_choose_ports(spec: ClusterSpec) -> ClusterSpec:
                 " `pybernetes list`): stop that cluster, or restore on another machine"
             ) from None
     spec = replace(spec, ports=ports.choose(spec))
+    # The simulated nodes' configuration file is not installed yet, so it cannot be checked.
     preflight.check(replace(spec, simulated_config=""))
     return spec
 
@@ -219,7 +228,7 @@ def _files_to_install(
 ) -> Shared:
     """Return the files and variables to install: those that fit this machine and its store."""
     shared = for_machine(shared, spec, original, dropped="pki/" if request.is_drill else ETCD_PKI)
-    content = external_etcd.check(spec, spec, request.etcd_files)
+    content = external_etcd.check(spec, saved=spec, files=request.etcd_files)  # reads the files
     if spec.etcd_servers.startswith("https:"):
         for name in external_etcd.FLAGS:
             shared.files[ETCD_PKI + name] = content.get(name) or (spec.etcd_pki / name).read_bytes()
@@ -229,7 +238,10 @@ def _files_to_install(
 def for_machine(
     shared: Shared, spec: ClusterSpec, original: ClusterSpec, dropped: str = ETCD_PKI
 ) -> Shared:
-    """Return the variables that fit this machine, and the files without the prefix `dropped`."""
+    """Return `shared` without the files whose names start with `dropped`.
+
+    If another machine wrote the backup, the variables that configure its nodes are left out too.
+    """
     files = {name: data for name, data in shared.files.items() if not name.startswith(dropped)}
     variables = shared.environment
     if original.machine not in ("", spec.machine):
@@ -245,7 +257,8 @@ def _write(
     spec: ClusterSpec, old: ClusterSpec | None, shared: Shared, backup: Backup, request: Request
 ) -> ClusterSpec:
     """Put the backup in place. Until that is complete, a marker file keeps the cluster down."""
-    # An interrupted restore has left its marker, whose ID this one takes over.
+    # If an earlier restore was interrupted, reuse the ID in its marker file. An external etcd must
+    # be empty, unless its keys were written under the same ID.
     earlier = progress.read(spec.data_dir) or Progress(secrets.token_hex(16), request.location)
     if spec.etcd_servers:
         asyncio.run(_load_etcd(spec, shared, backup, earlier))
@@ -259,7 +272,7 @@ def _write(
 
 
 def install(spec: ClusterSpec, shared: Shared, backup: Backup) -> ClusterSpec:
-    """Write the keys, the settings and the store, and allow the cluster to start."""
+    """Write the files of `shared`, the spec and the store, and allow the cluster to start."""
     spec.pki.mkdir(exist_ok=True, mode=0o700)  # otherwise `up` would treat the cluster as new
     spec = control_plane_files.install(spec, shared)
     has_file = control_plane.SIMULATED_CONFIG in shared.files

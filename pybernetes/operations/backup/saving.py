@@ -1,11 +1,16 @@
 """Writes a cluster to an archive, for `pybernetes backup` and `pybernetes save`.
 
-`save` writes a backup, with the objects, CAs and settings. `save_whole` adds volumes and images,
-for `pybernetes save`. It pauses the containers that use a PV, so that objects and volumes agree.
+There are two entry points:
+
+- `save`, for `pybernetes backup`, writes the objects, CAs and settings.
+- `save_whole`, for `pybernetes save`, adds volumes and images. It pauses the containers that use a
+  PV, so that objects and volumes agree.
 
 The objects are the keys of the store, our etcd. They come from the running store, or, as a `State`,
 from the directory of a stopped member (`read_offline`). Volumes and images are "parts": byte
 streams that child processes deliver in compressed "frames".
+
+`activity.doing` sets the progress text that the user sees.
 """
 
 import asyncio
@@ -44,6 +49,7 @@ from .relocation import ENCRYPTED
 
 PAGE_BYTES = 4 << 20
 ENCRYPTION = "PYBERNETES_APISERVER_ENCRYPTION_PROVIDER_CONFIG"
+"""The environment variable that holds the path of the API server's EncryptionConfiguration."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +63,7 @@ class Saved:
     """The number of containers that were paused."""
     paused_s: float = 0.0
     unsaved: Sequence[str] = ()
-    """The volumes whose data it lacks."""
+    """Descriptions of the volumes whose data is not in the archive, such as external PVs."""
 
 
 def name_prefix(spec: ClusterSpec) -> str:
@@ -80,8 +86,8 @@ def save(spec: ClusterSpec, target: Destination, name: str, state: State | None 
 def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bool) -> Saved:
     """Write an archive that also has the volumes and images. Raises ClusterError or OSError.
 
-    Images are saved after the containers have resumed: an image does not change, and those that
-    the objects name were there before.
+    Images are saved after the containers have resumed. This is safe because an image never changes.
+    `is_down` says that the cluster is stopped, so that nothing needs to be paused.
     """
     if spec.machine:
         raise ClusterError("a multi-machine cluster cannot be saved; use `pybernetes backup`")
@@ -90,6 +96,7 @@ def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bo
             "the cluster's services were killed, and its pods may still write to their volumes;"
             " run `pybernetes up` or `pybernetes down` first"
         )
+    # With "auto", the node agent has chosen a container runtime and recorded its choice.
     choice = recorded_runtime(spec.image_store) if spec.runtime == "auto" else None
     runtime = choice.runtime if choice else spec.runtime
     if runtime == "process":
@@ -100,13 +107,13 @@ def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bo
         """Save the objects and volumes; return how many containers paused, and for how long."""
         activity.doing("pausing the pods that have a PVC")
         async with nullcontext(0) if is_down else freeze_volumes(spec) as paused:
-            started_s = time.monotonic()  # it may have waited for another save
+            started_s = time.monotonic()  # excludes any wait for another save's freeze
             await _copy_keys(spec, content, state)
             _require_directories(spec, content.kept_records)
             with closing(parts.pack("volumes", spec.data_dir)) as frames:
                 # Read in a thread, so that the event loop keeps the Freeze calls alive.
-                while frame := await in_thread(next, frames, None):
-                    content.add_frame("volumes", *frame)
+                while part_and_frame := await in_thread(next, frames, None):
+                    content.add_frame("volumes", *part_and_frame)
         return paused, time.monotonic() - started_s
 
     with (
@@ -126,13 +133,15 @@ def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bo
 
 
 def _require_directories(spec: ClusterSpec, keys: Iterable[KeyValue]) -> None:
-    """Raise ClusterError if a PV has lost its directory, since a copy would start it empty."""
-    live = {record.key for record in keys if b'"deletionTimestamp"' not in record.value}
+    """Raise ClusterError if a PV has lost its directory; it would be restored as an empty
+    volume.
+    """
+    live_keys = {record.key for record in keys if b'"deletionTimestamp"' not in record.value}
     # A node keeps a marker, named after the PV, for each PV whose directory has been used.
     for marker in spec.data_dir.glob(f"nodes/*/{provisioned.USED}/*"):
         node_directory = marker.parents[1]
         path = provisioned.root_of(node_directory) / marker.name
-        if f"/registry/persistentvolumes/{path.name}".encode() in live and not path.exists():
+        if f"/registry/persistentvolumes/{path.name}".encode() in live_keys and not path.exists():
             raise ClusterError(f"the PV directory {path} is missing; restore it, or delete its PVC")
 
 
@@ -149,7 +158,10 @@ def _was_killed(spec: ClusterSpec) -> bool:
 
 
 def check_replaceable(target: Destination, name: str) -> str:
-    """Return a note on what saving to `name` replaces. Raises ClusterError if it is no backup."""
+    """Return a note for the user about the file that saving to `name` would replace.
+
+    Return "" if there is no such file. Raises ClusterError if the file is not a backup.
+    """
     head = target.head(name, archive.HEAD_BYTES)
     if head is None:
         return "An earlier file of that name could not be read; if there was one, it was replaced."
@@ -164,7 +176,10 @@ def check_replaceable(target: Destination, name: str) -> str:
 
 
 def read_offline(spec: ClusterSpec, *, warns: bool = True) -> Replayed:
-    """Return the state of this machine's member with the most recent log. Raises ClusterError."""
+    """Read this machine's stopped store members, and return the one with the newest Raft log.
+
+    Raises ClusterError if no member can be read.
+    """
     replicas = []
     problems = []
     for member in stores.members(spec):
@@ -181,23 +196,24 @@ def read_offline(spec: ClusterSpec, *, warns: bool = True) -> Replayed:
 
 
 class _Content:
-    """An archive that is being written."""
+    """An archive that is being written. Call `begin`, then the `add` methods, then `finish`."""
 
     def __init__(self, spec: ClusterSpec, file: IO[bytes], format: int) -> None:
         self._spec = spec
         self._file = file
         self._format = format
-        self._shared = control_plane.collect(spec)
+        self._control_plane = control_plane.collect(spec)
         self._cleanup = ExitStack()
         self._key_count = 0
         self.leases: set[int] = set()
+        """The IDs of the etcd leases that the added keys are attached to."""
         self.kept_records: list[KeyValue] = []
-        """For `save_whole`: the records of pods, Services and PVs, which `outside` reads."""
+        """For `save_whole`: the records of pods, Services and PVs, to check their volumes."""
         self.images: set[str] = set()
-        """For a saved cluster, the images that its objects name."""
+        """For `save_whole`: the images that the added objects refer to."""
 
     def begin(self, revision: int) -> None:
-        """Start the archive of a revision."""
+        """Create `self.writer`, for an archive of the store at this revision."""
         self._manifest = Manifest(
             format=self._format,
             version=pybernetes.__version__,
@@ -205,13 +221,13 @@ class _Content:
             machine=self._spec.machine,
             revision=revision,
         )
-        settings = control_plane.encode(self._spec, self._shared)
+        settings = control_plane.encode(self._spec, self._control_plane)
         self.writer = archive.Writer(self._file, self._manifest, settings)
         self._cleanup.callback(self.writer.close)
 
     def add(self, keys: Sequence[KeyValue]) -> None:
         """Add a page of keys."""
-        has_config = self._shared.environment.get(ENCRYPTION) in self._shared.files
+        has_config = self._control_plane.environment.get(ENCRYPTION) in self._control_plane.files
         if not has_config and any(record.value.startswith(ENCRYPTED) for record in keys):
             raise ClusterError(
                 "the store has encrypted objects, which a backup could not restore without the"
@@ -227,7 +243,10 @@ class _Content:
             self.images.update(*(engine_images.named_in(record.value) for record in keys))
 
     def add_frame(self, subject: str, part: str, frame: bytes) -> None:
-        """Add the next frame of a part, and report it."""
+        """Add the next frame of a part.
+
+        `subject`, such as "images", goes into the progress text.
+        """
         self.writer.add_frame(part, frame)
         activity.doing(f"saving the {subject}: {self._file.tell() / 1e6:.0f} MB written")
 
@@ -257,6 +276,7 @@ async def _copy_keys(spec: ClusterSpec, content: _Content, state: State | None) 
         return _copy_state(state, content)
     async with etcd.connect(stores.servers(spec)) as store:
         content.begin(store.revision)
+        # From an external etcd, copy only Kubernetes' own keys.
         async for page in store.pages(etcd.REGISTRY if spec.etcd_servers else etcd.ALL_KEYS):
             content.add(page)
         content.writer.add_leases(await store.time_to_live(sorted(content.leases)))
@@ -309,9 +329,9 @@ async def _freeze_node(spec: ClusterSpec, number: int) -> AsyncIterator[int]:
     async with dial(plan.node_process(spec, number).health, administrator) as channel:
         call: Any = pb_grpc.NodeAgentStub(channel).Freeze()
         try:
-            yield (await call.read()).containers
-            await call.done_writing()
-            await call.read()
+            yield (await call.read()).containers  # the node replies once they are paused
+            await call.done_writing()  # ends the freeze
+            await call.read()  # raises if the call has failed meanwhile
         except grpc.RpcError as error:
             cause = error.details()
             if error.code() == grpc.StatusCode.UNIMPLEMENTED:

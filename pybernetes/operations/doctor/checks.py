@@ -20,7 +20,11 @@ class Check(NamedTuple):
 
 
 def check(name: str, restriction: Restriction | None, otherwise: str, status: str = ERROR) -> Check:
-    """Return a check with `status` for a restriction; without one, it passes with `otherwise`."""
+    """Return the result of a check that looked for a restriction of the host.
+
+    If one was found, the result has `status`, with the restriction's cause and fix. If not, the
+    result is OK, and `otherwise` is its message.
+    """
     if restriction:
         return Check(name, status, restriction.cause, restriction.fix)
     return Check(name, OK, otherwise)

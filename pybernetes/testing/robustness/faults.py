@@ -2,6 +2,9 @@
 
 Each fault is a coroutine that breaks something, waits for a random time, and undoes the damage. Its
 name is the one that `--faults` accepts.
+
+`target.injecting` only counts and logs a fault. `target.network` does the same, and also repairs
+the network when the last network fault ends.
 """
 
 import asyncio
@@ -35,6 +38,7 @@ async def kill(target: FaultTarget) -> None:
     """Kill members simultaneously, then restart them."""
     members = await target.pick_members()
     async with target.injecting("kill", _names(members)):
+        # Signal all members first, because `member.kill` waits for the process to exit.
         for member in members:
             if member.process is not None and not member.is_stopping:
                 member.process.send_signal(signal.SIGKILL)
@@ -106,6 +110,7 @@ async def full(target: FaultTarget) -> None:
     members = await target.pick_members()
     left_bytes = target.rng.choice((0, 4096, 100_000))
     async with target.injecting("full", f"{_names(members)} {left_bytes} bytes left"):
+        # These are counters because faults can overlap. `keep_alive` restarts a member that exits.
         for member in members:
             member.expected_exit_faults += 1
             member.disk_full_faults += 1
@@ -114,7 +119,7 @@ async def full(target: FaultTarget) -> None:
         for member in members:
             member.disk_full_faults -= 1
             if member.disk_full_faults == 0:
-                member.empty()
+                member.empty()  # frees the space that `fill` took
         await asyncio.sleep(GIVE_UP_S)
         for member in members:
             member.expected_exit_faults -= 1
@@ -123,6 +128,7 @@ async def full(target: FaultTarget) -> None:
 async def clock(target: FaultTarget) -> None:
     """Make a member's wall clock jump or change its rate."""
     member = await target.pick_member()
+    # In libfaketime's syntax: "+2h" is two hours ahead, and "+0 x3" runs three times as fast.
     text = target.rng.choice(("+2h", "-2h", "+40d", "-40d", "+0 x3", "+0 x0.3"))
     async with target.injecting("clock", f"{member.name} {text}"):
         member.set_clock(text)
@@ -175,7 +181,7 @@ async def keep_alive(target: FaultTarget) -> None:
         await asyncio.sleep(WATCH_S)
         for member in target.members:
             is_expected = member.expected_exit_faults > 0
-            if not member.reap():
+            if not member.reap():  # if it has exited, `reap` appends a line to `member.exits`
                 continue
             if is_expected:  # it is taken off `exits`, where it would count as a violation
                 target.note(f"{member.exits.pop()}, as it may")
@@ -187,7 +193,7 @@ async def keep_alive(target: FaultTarget) -> None:
 
 async def repair_all(target: FaultTarget) -> None:
     """Undo all faults and start all members."""
-    if target.wires is not None:
+    if target.wires is not None:  # the members' private network
         await asyncio.to_thread(target.wires.heal)
     for member in target.members:
         member.resume()

@@ -1,8 +1,10 @@
 """One end of a SPDY/3.1 connection: a state machine that is fed bytes and returns events.
 
-Differs: flow-control windows are not enforced. Kubernetes' SPDY clients never update them, so a
-compliant peer would send 64 KiB per stream and then stall forever. The transport applies
-backpressure by not reading.
+It does no I/O. Outgoing frames are buffered until the caller collects them with `take`.
+
+Contrary to the specification, flow-control windows are not enforced. Kubernetes' SPDY clients never
+update them, so a compliant peer would send 64 KiB per stream and then stall forever. The transport
+applies backpressure by not reading.
 """
 
 from collections.abc import Mapping
@@ -16,6 +18,7 @@ from .frames import Control, Data, FrameReader, HeaderReader, HeaderWriter, Spdy
 STREAMS_MAX: Final = 1_000
 """Maximum concurrent streams; further ones are refused."""
 ID_MASK: Final = frames.ID_MAX
+"""Clears the reserved top bit of a 32-bit stream ID."""
 _ID_BYTES: Final = 4
 _SYN_STREAM_FIXED_BYTES: Final = 10
 """What precedes the headers: the stream's ID, an associated stream's ID, a priority and a slot."""
@@ -85,9 +88,9 @@ class Connection:
         self._streams: dict[int, _Stream] = {}
         self._streams_max = streams_max
         self._next_id = 2 if is_server else 1
-        self._last_id = 0
+        self._last_peer_id = 0
         self._peer_parity = 1 if is_server else 0
-        """The remainder of the peer's IDs, divided by two: clients use the odd ones."""
+        """`id % 2` for the peer's streams and pings: clients use odd IDs, and servers even ones."""
         self._has_sent_goaway = False
 
     @property
@@ -161,7 +164,7 @@ class Connection:
         """Send GOAWAY and refuse new streams."""
         if not self._has_sent_goaway:
             self._has_sent_goaway = True
-            self._out.append(frames.control(frames.GOAWAY, frames.pair(self._last_id, status)))
+            self._out.append(frames.control(frames.GOAWAY, frames.pair(self._last_peer_id, status)))
 
     # --- receiving ---
 
@@ -179,6 +182,7 @@ class Connection:
         return DataReceived(frame.stream, frame.data, frame.ends)
 
     def _on_control(self, frame: Control) -> Event | None:
+        """Handle a control frame. `frames.numbers` reads the first 32-bit integers of a payload."""
         payload = frame.payload
         match frame.kind:
             case frames.SYN_STREAM:
@@ -214,7 +218,7 @@ class Connection:
         headers = self._headers_in.read(frame.payload[_SYN_STREAM_FIXED_BYTES:])
         if not self._is_new(stream):
             raise SpdyError(f"stream {stream} cannot be opened")
-        self._last_id = stream
+        self._last_peer_id = stream
         if len(self._streams) >= self._streams_max or self._has_sent_goaway:
             self._send_reset(stream, frames.REFUSED_STREAM)
             return None
@@ -237,7 +241,7 @@ class Connection:
 
     def _is_new(self, stream: int) -> bool:
         """Return whether the peer may open a stream of this number now."""
-        return stream % 2 == self._peer_parity and stream > self._last_id
+        return stream % 2 == self._peer_parity and stream > self._last_peer_id
 
     def _send_reset(self, stream: int, status: int) -> None:
         self._out.append(frames.control(frames.RST_STREAM, frames.pair(stream, status)))

@@ -27,7 +27,8 @@ def of(
 ) -> Json:
     """Return the Table of these objects.
 
-    `include` is the request's includeObject. A watch sends the columns with its first event only.
+    `strategy` defines the columns of their kind. `include` is the request's includeObject.
+    `with_columns` is false for all but the first event of a watch.
     """
     return {
         "kind": "Table",
@@ -55,7 +56,7 @@ def definitions(strategy: Strategy) -> list[Json]:
             "priority": column.priority,
         }
         for column in strategy.columns
-        if column.name
+        if column.name  # a nameless column has cells but no definition, as for IPAddress's age
     ]
 
 

@@ -4,8 +4,8 @@ When a request body is seen for the second time, the object that it produces is 
 Later requests fill in a name, a UID and timestamps, and skip defaulting, validation and admission.
 A template's key includes everything else that those steps depend on.
 
-`Operations` calls `key` and then `create`. If that returns None, it uses the registry, and passes
-the result to `keep`.
+The handler of a create request calls `key` and then `create`. If `create` returns None, the handler
+takes the *full path*, with all those steps, and passes the result to `keep`.
 """
 
 import orjson
@@ -42,9 +42,10 @@ class TemplateCache:
         resource = served.resource
         if not strategies.of(served).is_templated:
             return None
-        if body.repeated:  # it may have duplicate fields, which the full path reports
+        if body.repeated:  # the JSON may have duplicate fields, which only the full path reports
             return None
         text = object_templates.without_name(body.text, trees.name_of(body.tree))
+        # `is_repeated` records the body, and says whether an earlier request had the same one.
         if text is None or not self._templates.is_repeated(text):
             return None
         attributes = create_attributes(body.tree, resource, namespace, options)
@@ -77,9 +78,10 @@ class TemplateCache:
                 return None
         resource = served.resource
         time = timestamps.format(self._clock.now())
-        store = Store(
-            {"metadata": {"name": name}}, template.instantiate(name, self._ids.uid(), time)
-        )
+        encoded = template.instantiate(name, self._ids.uid(), time)
+        # `Store` is the decision to store an object. Given the encoded value, it needs only
+        # the metadata in `tree`.
+        store = Store(tree={"metadata": {"name": name}}, value=encoded)
         try:
             outcome = await self._transactor.write(
                 resource,
@@ -90,6 +92,7 @@ class TemplateCache:
             )
         except AlreadyExists:
             if given_name:
+                # The error response carries the same warnings as on the full path.
                 for warning in template.warnings:
                     request_notes.warn(warning)
                 raise

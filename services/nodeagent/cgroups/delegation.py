@@ -1,9 +1,10 @@
 """Where a node may create cgroups: anywhere as root, or rootless in a delegated systemd scope.
 
 A scope is a cgroup that systemd manages for a group of processes. If it is delegated, its user may
-create cgroups below it. `pybernetes up` creates that scope (`pybernetes.operations.systemd.scope`)
-first of all, so this module must be quick to import. A `Restriction` tells the user what the host
-forbids, and how to lift that. Source: systemd's CGROUP_DELEGATION.md.
+create cgroups below it. A `Restriction` tells the user what the host forbids, and how to allow it.
+
+This module must be quick to import, because creating the scope is the first step of
+`pybernetes up`. Source: systemd's CGROUP_DELEGATION.md.
 """
 
 import os
@@ -24,6 +25,7 @@ LEAF: Final = "init"
 Only a cgroup without processes of its own can pass controllers on to its children.
 """
 _SCOPE: Final = re.compile(rf"(?P<scope>.*/pybernetes-[0-9a-f]+-\d+\.scope)(/{LEAF})?")
+"""Matches a cluster's scope, such as `.../pybernetes-3fa9-1234.scope`, or its LEAF child."""
 
 
 def own_cgroup() -> str:
@@ -32,7 +34,7 @@ def own_cgroup() -> str:
         text = Path("/proc/self/cgroup").read_text()
     except FileNotFoundError:
         return ""
-    _, _, path = f"\n{text}".partition("\n0::")  # the line of cgroup v2 comes last
+    _, _, path = f"\n{text}".partition("\n0::")  # cgroup v2 has the last line, `0::PATH`
     return path.strip()
 
 
@@ -63,7 +65,7 @@ def is_lingering() -> bool:
 
 def scope_restriction() -> Restriction | None:
     """Return why a rootless cluster that this process starts gets no scope; None if it gets one."""
-    if host_ids().uid == 0:
+    if host_ids().uid == 0:  # root without privileges, as in a container
         return host_restrictions.CGROUPS_READ_ONLY
     if not (os.path.isdir("/run/systemd/system") and (MOUNT / "cgroup.controllers").exists()):
         return host_restrictions.NO_DELEGATION
@@ -81,7 +83,7 @@ def missing_controllers(directory: Path) -> set[str]:
 
 
 def restriction(*, is_privileged: bool) -> Restriction | None:
-    """Return why a cluster that this process starts could not enforce all limits."""
+    """Return why a cluster started from here could not enforce CPU and memory limits, or None."""
     if is_gvisor():
         return host_restrictions.SANDBOX
     if not is_privileged:

@@ -6,7 +6,8 @@ expressions, which are joined with `+`. So `ip saddr NETWORK accept` is:
 
     source() + within(network) + verdict(ACCEPT)
 
-`firewall/nftables.py` sends the messages to the kernel.
+The `nfta` module has the kernel's NFTA_* attribute numbers. In their names, SREG is the source
+register and DREG the destination register. `firewall/nftables.py` sends the messages to the kernel.
 
 Source: linux/netfilter/nf_tables.h, nfnetlink.h.
 """
@@ -75,15 +76,18 @@ META_L4PROTO = 16
 NETWORK_HEADER = 1
 TRANSPORT_HEADER = 2
 
-# Keys of `conntrack`, and their values.
+# Keys of `conntrack`.
 CT_STATE = 0
 CT_DIRECTION = 1
 CT_STATUS = 2
+
+# Bits of CT_STATE.
 CT_INVALID = 1
 CT_ESTABLISHED = 2
 CT_RELATED = 4
-CT_REPLY = b"\1"
-STATUS_DNAT = 0x20
+
+CT_REPLY = b"\1"  # a value of CT_DIRECTION
+STATUS_DNAT = 0x20  # a bit of CT_STATUS
 
 # Keys of `socket_is`.
 SOCKET_TRANSPARENT = 0
@@ -132,7 +136,8 @@ def decode(data: bytes) -> Iterator[tuple[int, bytes]]:
     while data:
         size, kind = _ATTRIBUTE.unpack_from(data)
         yield kind & ~NESTED, data[_ATTRIBUTE.size : size]
-        data = data[size + -size % 4 :]
+        padding = -size % 4
+        data = data[size + padding :]
 
 
 def expression(name: str, data: Attributes) -> bytes:
@@ -255,7 +260,10 @@ def _payload(header: int, offset: int, length: int, register: int) -> bytes:
 
 
 def priority_as_address() -> bytes:
-    """Load the packet's priority (SO_PRIORITY) in network byte order."""
+    """Load the packet's priority (SO_PRIORITY) in network byte order, as an IPv4 address.
+
+    The proxy passes a client's address to its SNAT rule in this field.
+    """
     swap: Attributes = {
         nfta.BYTEORDER_SREG: REGISTER,
         nfta.BYTEORDER_DREG: REGISTER,

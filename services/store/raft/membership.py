@@ -1,5 +1,8 @@
 """Tracks which members form the Raft group, and defines the payloads of log entries.
 
+The *engine* runs the Raft algorithm, on top of the pysyncobj library, and the *journal* is its log.
+An entry is first *stored* in the log, and *applied* to the state once it is committed.
+
 The members *in effect* are those that the engine counts for a quorum. They change in two ways:
 
 - A change entry is applied. Only then does the leader accept the next change.
@@ -70,11 +73,13 @@ class Membership:
     """Keeps the engine and the peer connections in sync with the membership."""
 
     def __init__(self, engine: Engine, applied: Callable[[], tuple[Member, ...]]) -> None:
+        """`applied` returns the members according to the entries that have been applied so far."""
         self._engine = engine
         self._applied_members = applied
         self._in_effect: tuple[Member, ...] = ()
         self._changes: list[_UnappliedChange] = []
         self.on_members: Callable[[tuple[Member, ...]], None] = lambda members: None
+        """Called when the members in effect change. The store's replica sets this callback."""
 
     @property
     def in_effect(self) -> tuple[Member, ...]:
@@ -95,6 +100,7 @@ class Membership:
         appended more entries, B's log could be the shorter one, and A would refuse that vote.
         """
         engine = self._engine
+        # `has_applied_own` means that the leader has applied an entry of its own term.
         has_inherited_change = bool(self._changes) and not engine.has_applied_own
         return engine.is_leader and engine.transferee is None and not has_inherited_change
 
@@ -147,8 +153,8 @@ class Membership:
             return
         self._in_effect = members
         self._engine.configure(
-            _names(member for member in members if not member.is_learner),
-            _names(member for member in members if member.is_learner),
+            voters=_names(member for member in members if not member.is_learner),
+            learners=_names(member for member in members if member.is_learner),
         )
         self.on_members(members)
 

@@ -1,4 +1,9 @@
-"""The messages between members, and their framing: a length prefix, then MessagePack."""
+"""The Raft messages between store members, and their framing: a length, then MessagePack.
+
+ReadIndex is Raft's protocol for consistent reads: the leader first confirms with a numbered *round*
+of heartbeats that it still leads. A `sequence` is the number that a sender gives its request, and
+the response repeats it.
+"""
 
 from collections.abc import Callable
 from struct import Struct
@@ -65,7 +70,8 @@ class Ack(_Message, frozen=True, tag=5):
     """The response to AppendEntries.
 
     On success, the entries before `next_index` are durable. On failure, the leader should retry
-    from `next_index`, unless that is 0.
+    from `next_index`. A `next_index` of 0 says nothing about the log, as when a message from an
+    earlier term is rejected.
     """
 
     term: int

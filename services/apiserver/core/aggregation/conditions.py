@@ -38,7 +38,11 @@ def discovery_failed(message: str) -> Condition:
 def check_service(
     reference: Json, service: Json | None, slices: Sequence[Json]
 ) -> Condition | None:
-    """Check the APIService's Service and endpoints. Return the failure condition, or None."""
+    """Check the APIService's Service and endpoints. Return the failure condition, or None.
+
+    `reference` is the APIService's `spec.service`, and `slices` are that Service's EndpointSlices.
+    Ports and endpoints are checked only for a Service of type ClusterIP.
+    """
     name = reference["name"]
     namespace = reference["namespace"]
     description = f'service/{name} in "{namespace}"'

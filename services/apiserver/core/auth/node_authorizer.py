@@ -4,9 +4,12 @@
 request, and otherwise the reason for the refusal, which may be empty. The NodeRestriction admission
 plugin further limits the writes that are allowed here.
 
-Source: Kubernetes plugin/pkg/auth/authorizer/node/node_authorizer.go. Differs: a node may watch the
-local PVs whose directories it hosts, and remove their finalizer; and it may read the
-ConfigMaps with the rules for fake pods.
+An `Access` holds the attributes of a request. The `NodeGraph` knows which objects are *related* to
+a node, such as its pods and the Secrets that they use.
+
+Source: Kubernetes plugin/pkg/auth/authorizer/node/node_authorizer.go. Unlike in Kubernetes, a node
+may also watch the local PVs whose directories it hosts, and remove their finalizer. It may also
+read the ConfigMaps that describe how fake pods behave.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -32,6 +35,7 @@ def authorize(
     node: str, access: Access, graph: NodeGraph, rules: Sequence[Grant], release: Release = DEFAULT
 ) -> Verdict:
     """Authorize a node's request; `rules` are the static rules that apply to every node."""
+    # Only a non-resource request, such as one for /healthz, has a `path`.
     rule = _RULES.get((access.group, access.resource)) if not access.path else None
     # Only this rule depends on a feature gate. While that is off, the static rules decide.
     if rule is _authorize_pod_certificate and release.disables("PodCertificateRequest"):
@@ -86,6 +90,7 @@ def _authorize_pvc(node: str, access: Access, graph: NodeGraph) -> str | None:
 
 def _authorize_pv(node: str, access: Access, graph: NodeGraph) -> str | None:
     if access.verb in ("list", "watch"):
+        # Allow it if the label selector limits the request to this node's local PVs.
         for term in access.labels.requirements:
             if (term.key, term.values) == (local_volumes.NODE, (node,)) and term.operator == "=":
                 return None

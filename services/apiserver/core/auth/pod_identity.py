@@ -14,33 +14,37 @@ from .node_restriction import NodeWrite
 def violation(write: NodeWrite, account: Json | None) -> str | None:
     """Return why a node may not request a certificate for this pod and ServiceAccount, or None.
 
-    Raises Unexplained if an object is missing or was recreated, so that a kubelet retries.
+    `write.new` is the request. `write.uid` is the UID of the requesting Node, and empty if that
+    Node is missing. `write.pod` and `account` are the objects that the request names, if found.
+
+    If an object is missing or was recreated, this raises Unexplained, an API error without a
+    `reason`, so that the kubelet retries.
     """
     spec = trees.members(write.new, "spec")
     node = write.node
-    pod = f'pod "{write.namespace}/{spec["podName"]}"'
-    request = f"PodCertificateRequest for {pod}"
+    pod_text = f'pod "{write.namespace}/{spec["podName"]}"'
+    request_text = f"PodCertificateRequest for {pod_text}"
     if not write.uid:
         raise _not_found_error(f'node "{node}"', f'node "{node}"')
     if spec["nodeUID"] != write.uid:
         detail = f'inconsistent with the running node ("{write.uid}")'
-        raise Unexplained(f'{request} names node UID "{spec["nodeUID"]}", {detail}')
+        raise Unexplained(f'{request_text} names node UID "{spec["nodeUID"]}", {detail}')
     if write.pod is None:
-        raise _not_found_error(pod, f'pod "{spec["podName"]}"')
+        raise _not_found_error(pod_text, f'pod "{spec["podName"]}"')
     pod_uid = trees.text(write.pod, "metadata.uid")
     if spec["podUID"] != pod_uid:
         detail = f'which differs from running pod "{pod_uid}"'
-        raise Unexplained(f'{request} contains pod UID ("{spec["podUID"]}") {detail}')
+        raise Unexplained(f'{request_text} contains pod UID ("{spec["podUID"]}") {detail}')
     if trees.text(write.pod, "spec.nodeName") != node:
-        return f'{pod} is not running on node "{node}" named in the PodCertificateRequest'
+        return f'{pod_text} is not running on node "{node}" named in the PodCertificateRequest'
     if well_known.MIRROR_POD in trees.annotations_of(write.pod):
-        return f"{pod} is a mirror pod"
+        return f"{pod_text} is a mirror pod"
     name = spec["serviceAccountName"]
     named_uid = spec["serviceAccountUID"]
     pod_account = trees.text(write.pod, "spec.serviceAccountName")
     if name != pod_account:
         detail = f'that differs from running pod ("{pod_account}")'
-        return f'{request} contains serviceAccountName ("{name}") {detail}'
+        return f'{request_text} contains serviceAccountName ("{name}") {detail}'
     if account is None:
         raise _not_found_error(
             f'service account "{write.namespace}/{name}"', f'serviceaccount "{name}"'
@@ -48,7 +52,7 @@ def violation(write: NodeWrite, account: Json | None) -> str | None:
     account_uid = trees.text(account, "metadata.uid")
     if named_uid != account_uid:
         detail = f'which differs from the running service account ("{account_uid}")'
-        raise Unexplained(f'{request} names service account UID "{named_uid}", {detail}')
+        raise Unexplained(f'{request_text} names service account UID "{named_uid}", {detail}')
     return None
 
 

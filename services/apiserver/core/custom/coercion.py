@@ -3,9 +3,9 @@
 Kubernetes calls this coercion. Unknown fields are pruned and reported, and nulls in non-nullable
 fields are dropped. The metadata of embedded resources is normalized, then defaults are applied.
 
-For speed, each schema that needs work is compiled to a closure on first use. Other schemas have
-none, so a plain value costs one dict lookup. Field paths are built only for violations, while the
-recursion unwinds.
+For speed, a schema is compiled on first use to a closure, its *handler*. If values of a schema need
+no work, as with strings and numbers, the handler is None. Field paths are built only for
+violations, while the recursion unwinds.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/{pruning,
 defaulting,objectmeta}.
@@ -30,7 +30,7 @@ IDENTITY: Final = frozenset({"apiVersion", "kind", "metadata"})
 
 _SCALARS: Final = frozenset({"string", "integer", "number", "boolean"})
 _UNKNOWN: Final = object()
-"""Stands for the handler of a field that is not in `properties`."""
+"""The result of looking up the handler of a field that is not in `properties`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,7 +142,7 @@ def _compile_object(schema: Json, mode: Mode, *, preserves_unknown: bool, is_roo
                 if handle is _UNKNOWN:
                     is_identity = has_identity and key in IDENTITY
                     is_kept = is_identity or coerce_additional(tree, key, value, violations)
-                else:
+                else:  # a null stays if it is allowed, or if a default can replace it below
                     is_kept = key in nullable or key in factories
                 if is_kept:
                     continue
@@ -180,7 +180,9 @@ def _compile_additional_fields(
             return preserves_unknown
 
         return unknown
-    if not isinstance(additional, dict):  # any value, but Kubernetes prunes all fields of objects
+    if not isinstance(additional, dict):
+        # `additionalProperties: true` allows any value. That value has no schema, so Kubernetes
+        # prunes all fields of the objects in it.
 
         def any_value(tree: Json, key: str, value: Any, violations: list[Violation]) -> bool:
             if not preserves_unknown:
@@ -210,6 +212,7 @@ def _compile_additional_fields(
 
 
 def _prune_all(value: Any, violations: list[Violation]) -> None:
+    """Empty an object, or all objects in a list, and report each removed field as unknown."""
     if value.__class__ is dict:
         violations += [Violation(key) for key in value]
         value.clear()
@@ -221,7 +224,7 @@ def _prune_all(value: Any, violations: list[Violation]) -> None:
 
 
 def _compile_list(items: Json | None, mode: Mode, *, preserves_unknown: bool) -> Coerce | None:
-    if items is not None and preserves_unknown:  # a list's marker applies to its items
+    if items is not None and preserves_unknown:  # the items inherit PRESERVE from their list
         items = {**items, PRESERVE: True}
     handle = compile_schema(items, mode) if items is not None else None
     factory = None
@@ -257,7 +260,7 @@ def _default_factory(schema: Json, mode: Mode) -> Factory | None:
         return None
     if default.__class__ not in (dict, list):
         return lambda: default
-    raw: bytes | None = None
+    raw: bytes | None = None  # the coerced default as JSON; parsing it gives a fresh copy
 
     def make() -> Any:
         nonlocal raw
@@ -286,7 +289,7 @@ def _coerce_identity(tree: Json, violations: list[Violation], mode: Mode) -> Non
     if metadata is None:
         tree["metadata"] = {}
         return
-    original = orjson.loads(orjson.dumps(metadata))
+    original = orjson.loads(orjson.dumps(metadata))  # a copy, since `normalise` works in place
     if mode.is_lenient and metadata.__class__ is not dict:
         return
     for problem in normalise(scheme.load().types["meta.v1.ObjectMeta"], metadata):

@@ -1,7 +1,8 @@
 """Builds the ConversionReview for a CRD conversion webhook, and validates the response.
 
-The webhook may change anything except an object's identity: of the metadata, only labels and
-annotations.
+The webhook must keep an object's kind, name, namespace and UID. In the metadata it may change only
+labels and annotations; other changes there are undone. Failures are raised as `Unexplained`, an API
+error that has a message but no `reason`.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/conversion/
 webhook_converter.go.

@@ -1,5 +1,10 @@
 """networking.k8s.io/v1: NetworkPolicy, IPAddress, ServiceCIDR.
 
+Each `Strategy` holds the defaults, validation and `kubectl get` columns of one resource. Validators
+yield `Causes`, which are field errors. They cover the structure too, hence
+`skips_schema_validation`. `trees` reads JSON by dotted path; `trees.indexed` returns each item of a
+list with its field path, such as `spec.ingress[0]`.
+
 Source: Kubernetes pkg/registry/networking, pkg/apis/networking/validation.
 """
 
@@ -17,6 +22,7 @@ from ..rules import checks, ips
 from ..rules.checks import Causes
 
 _DIRECTIONS: Final = (("ingress", "from"), ("egress", "to"))
+"""Each list of rules in a NetworkPolicy, with the key under which a rule lists its peers."""
 _PROTOCOLS: Final = ("TCP", "UDP", "SCTP")
 _STATUS_WIPING: Final = "ServiceCIDRStatusFieldWiping"
 """The feature gate without which clients can write a ServiceCIDR's status with its spec."""
@@ -123,6 +129,7 @@ def _validate_ip_block(field: str, block: Json) -> Causes:
 
 
 def _parent_cell(address: Json) -> str:
+    """Return the ParentRef cell of an IPAddress, such as `services/default/web`."""
     parent_ref = trees.at(address, "spec.parentRef")
     if not parent_ref:
         return cols.NONE
@@ -184,7 +191,7 @@ class ServiceCidrs(Strategy):
 
     skips_schema_validation = True
     has_status = True
-    status_preserves = OBJECT_METADATA
+    status_preserves = OBJECT_METADATA  # a status update cannot change labels and the like
     columns = (
         cols.NAME,
         cols.computed(
@@ -196,10 +203,12 @@ class ServiceCidrs(Strategy):
     )
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
+        """Discard the status that the client sent, unless the feature gate is off."""
         if not ctx.release.disables(_STATUS_WIPING):
             super().prepare_for_create(obj, ctx)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
+        """Keep spec and status writes apart. With the gate off, a spec write may change both."""
         if ctx.subresource or not ctx.release.disables(_STATUS_WIPING):
             super().prepare_for_update(new, old, ctx)
 
@@ -215,6 +224,7 @@ class ServiceCidrs(Strategy):
             return
         for index, cidr in enumerate(cidrs):
             yield from ips.cidr(f"{field}[{index}]", cidr, canonical=True)
+        # `ips.family` is empty if the first address is invalid, which was reported above.
         if len(cidrs) == 2 and not ips.are_dual(cidrs) and ips.family(cidrs[0].partition("/")[0]):
             yield checks.invalid(
                 field,

@@ -143,7 +143,7 @@ def _exceeds(amount: str, limit: str) -> bool:
 
 
 def _validate_steps(field: str, minimum: str, step: str, values: list[str], total: str) -> Causes:
-    """Require room for one step, and `values` that are whole steps above the minimum."""
+    """Require that minimum + step fits in `total`, and that each value is minimum + n * step."""
     first_step = quantity.parse(minimum) + quantity.parse(step)
     if first_step > quantity.parse(total):
         text = quantity.format_like(first_step, minimum)

@@ -56,6 +56,8 @@ _RAW: Final = frozenset(
 """Raw text elements, whose content is not parsed up to their end tag."""
 
 _SPACE: Final = rb"[\t\n\f\r ]"
+# In `<a href = "x">`, _START_TAG matches `<a`, _GAP the space after it, _NAME `href`, _EQUALS ` = `
+# and _VALUE `"x"`. The possessive `*+` prevents backtracking.
 _START_TAG: Final = re.compile(rb"<(?P<element>[A-Za-z][^\t\n\f\r />]*+)")
 _GAP: Final = re.compile(rb"[\t\n\f\r /]*+")
 _NAME: Final = re.compile(rb"[^\t\n\f\r />][^\t\n\f\r />=]*+")
@@ -64,6 +66,7 @@ _EQUALS: Final = re.compile(_SPACE + rb"*+=" + _SPACE + rb"*+")
 _VALUE: Final = re.compile(rb""""([^"]*+)"|'([^']*+)'|([^\t\n\f\r >"'][^\t\n\f\r >]*+)""")
 """An attribute value: in double quotes, in single quotes, or bare, with one group for each."""
 _CHARACTER_REFERENCE: Final = re.compile(r"&(?:#[0-9]+|#[xX][0-9a-fA-F]+|[A-Za-z][A-Za-z0-9]*);")
+"""Matches `&#38;`, `&#x26;`, `&amp;` and the like."""
 _COMMENT: Final = b"<!--"
 _COMMENT_END: Final = re.compile(rb"--!?>")
 _END_BYTES_MAX: Final = len(b"</textarea>")
@@ -117,10 +120,11 @@ class Links:
         start = _START_TAG.match(page, offset)
         if start is not None:
             if start.end() == len(page):
-                return None
+                return None  # the element's name may continue in the next chunk
             self._element = start["element"].lower()
             self._state = self._read_attribute
             return start.end(), start[0]
+        # This also matches a `<!--` that is cut off by the end of the chunk.
         if _COMMENT.startswith(page[offset : offset + len(_COMMENT)]):
             if len(page) < offset + len(_COMMENT):
                 return None
@@ -163,6 +167,7 @@ class Links:
 
     def _rewrite_value(self, value: re.Match[bytes]) -> bytes:
         """Return an attribute value with its URL rewritten."""
+        # `lastindex` is the one group of _VALUE that matched: the value without its quotes.
         text = value[value.lastindex or 0].decode("utf-8", "surrogateescape")
         url = _CHARACTER_REFERENCE.sub(lambda match: unescape(match[0]), text)
         new = self._rewrite(url)

@@ -47,6 +47,7 @@ class Settings:
     tolerance: float
     readiness_delays: ReadinessDelays
     release: releases.Release = releases.DEFAULT
+    """The emulated Kubernetes release; `release.disables(gate)` says that a feature gate is off."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +56,7 @@ class Observed:
 
     hpa: HorizontalPodAutoscaler
     scale: TargetScale | None
+    """The target's scale subresource; None if it could not be read."""
     error: str
     """Why the scale subresource could not be read."""
     pods: Sequence[Pod]
@@ -75,6 +77,7 @@ class ReplicaProposal:
     replicas: int | None
     """None if the metrics give no count."""
     reason: str
+    """Why the count changes, for the rescale event; empty if it does not."""
     metrics: tuple[MetricStatus, ...]
 
 
@@ -114,7 +117,7 @@ def reconcile(observed: Observed) -> Generator[Action, None, History]:
 
 
 class _StatusBuilder:
-    """Builds the HPA's new status."""
+    """Builds the HPA's new status: `set_*` only record conditions, and `write*` yield the patch."""
 
     def __init__(
         self, hpa: HorizontalPodAutoscaler, release: releases.Release, now: datetime
@@ -143,6 +146,7 @@ class _StatusBuilder:
         )
 
     def set_scaled_to_zero(self, is_true: bool) -> None:
+        """Set the ScaledToZero condition, or remove it if its feature gate is off."""
         if not self._scales_to_zero:
             self._conditions.pop("ScaledToZero", None)
         elif is_true:
@@ -180,6 +184,7 @@ class _StatusBuilder:
         conditions = tuple(self._conditions.values())
         self._status = new = msgspec.structs.replace(old, conditions=conditions, **changed)
         if new != old:
+            # `type` and `desiredReplicas` are required, so they are written even if empty or zero.
             current_metrics = [
                 {"type": metric.type, **tree_of(metric)} for metric in new.current_metrics
             ]
@@ -234,7 +239,7 @@ def _scale(
         history = history.with_recommendation(
             proposal.replicas, observed.now, max(bounds.windows_s)
         )
-        if current == 0:  # minReplicas may have been raised since
+        if current == 0:  # minReplicas may have been raised after the HPA scaled to zero
             desired = max(desired, bounds.min_replicas)
             reason = reason or _BELOW_MIN
     if desired == current:
@@ -343,6 +348,7 @@ def _compute_replicas(
         result.status if isinstance(result, Proposal) else MetricStatus() for result in results
     )
     failures = [result for result in results if isinstance(result, Failure)]
+    # A new HPA has no metrics yet, which does not deserve a warning.
     if len(failures) == len(metric_specs) and _is_new(observed):
         return ReplicaProposal(replicas=None, reason="", metrics=())
     for failure in failures:
@@ -381,15 +387,16 @@ def _selector_failure(observed: Observed, scale: TargetScale) -> Failure | None:
     """
     selector = scale.status.selector
     if not selector:
-        return Failure("SelectorRequired", "selector is required", "")
+        return Failure("SelectorRequired", "selector is required", context="")
     try:
         labels.parse(selector)
     except errors.BadRequest as error:
         text = "couldn't convert selector into a corresponding internal selector object"
-        return Failure("InvalidSelector", f"{text}: {error.message}", "")
+        return Failure("InvalidSelector", f"{text}: {error.message}", context="")
     if len(observed.selecting_hpas) > 1:
         text = f"pods by selector {selector} are controlled by multiple HPAs"
-        return Failure("AmbiguousSelector", f"{text}: [{' '.join(observed.selecting_hpas)}]", "")
+        hpa_names = " ".join(observed.selecting_hpas)
+        return Failure("AmbiguousSelector", f"{text}: [{hpa_names}]", context="")
     return None
 
 

@@ -54,7 +54,7 @@ class Observed:
     zone_shares: Mapping[str, float] = field(default_factory=dict)
     """Each zone's share of the cluster's CPUs, if the Service has the topology mode annotation."""
     missing_nodes: Container[str] = ()
-    """Nodes of the pods that no longer exist."""
+    """The names of Nodes that pods are assigned to, but that no longer exist."""
     was_automatic: bool = False
     """Whether the Service had the topology mode annotation at the last reconcile."""
 
@@ -75,8 +75,10 @@ def reconcile(observed: Observed) -> Iterator[Action]:
             existing.setdefault(group_of(endpoint_slice), []).append(endpoint_slice)
     yield from _sync_slices(observed, desired, existing)
     if ORPHAN not in service.metadata.finalizers:
-        # The slices of an earlier Service with this name would not be deleted with this one.
+        # Delete the slices that an earlier Service of this name left behind. With the orphan
+        # finalizer, slices lose their owner on purpose, and must stay.
         yield from (Delete(slice_) for slice_ in slices if not controls(service, slice_))
+    # Record Events about Topology Aware Hints, if the Service has or just had that annotation.
     if hints.is_automatic(service) or observed.was_automatic:
         for group, by_uid in desired.items():
             family, _ = group
@@ -94,6 +96,7 @@ def _sync_slices(
     Kubernetes: `reconcileByAddressType`, `finalize`.
     """
     service = observed.service
+    # When each pod's readiness last changed, for the last-change-trigger-time annotation.
     transitions = membership.transition_times(service, observed.pods)
     unused: list[EndpointSlice] = []
     new: list[tuple[Group, Endpoints]] = []
@@ -111,7 +114,7 @@ def _sync_slices(
         if spare := next((slice_ for slice_ in unused if slice_.address_type == family), None):
             unused.remove(spare)
             yield from _update_slice(service, spare, group, endpoints, transitions)
-        elif service.metadata.deletion_timestamp is None:  # or the GC would delete a new slice
+        elif service.metadata.deletion_timestamp is None:  # a terminating Service gets no new slice
             tree = _slice(service, group, endpoints)
             if since := membership.trigger_time({}, _serving_by_uid(endpoints), transitions):
                 tree["metadata"]["annotations"] = {LAST_CHANGE_TRIGGER_TIME: since}
@@ -153,6 +156,7 @@ def _distribute(
     Kubernetes: `reconcileByPortMapping`.
     """
     unassigned = dict(desired or {})
+    # For each existing slice, the endpoints that stay in it. Only new ones remain in `unassigned`.
     kept = [
         [unassigned.pop(uid) for uid in map(_uid_of, slice_.endpoints) if uid in unassigned]
         for slice_ in existing
@@ -165,7 +169,7 @@ def _distribute(
     for start in range(0, len(new), ENDPOINTS_MAX):
         yield None, new[start : start + ENDPOINTS_MAX]
     if not desired and not existing:
-        yield None, ()
+        yield None, ()  # the empty placeholder slice of a family without endpoints
 
 
 def _update_slice(

@@ -1,8 +1,9 @@
 """The ResourceQuota reconciler: reports a namespace's usage in the quota's status.
 
-The API server charges a quota in the transaction that stores an object, so a quota and its objects
-agree at every revision. The recomputed usage is written with a resourceVersion precondition, and
-only from caches that include every object charged so far. It therefore never misses an object.
+The API server *charges* a quota, that is, raises its status.used, in the same transaction that
+stores an object. So a quota and its objects agree at every revision. The recomputed usage is
+written with a resourceVersion precondition, and only once the informer caches include every object
+charged so far (the caller uses `Charges` to wait for that). It therefore never misses an object.
 
 Source: Kubernetes pkg/controller/resourcequota/resource_quota_controller.go.
 """
@@ -27,7 +28,7 @@ class Observed:
     usages: Mapping[quota.GroupResource, Collection[quota.Amounts]]
     """The usage of each object in the quota's scope, for every resource that the quota tracks."""
     recheck_at: datetime | None = None
-    """When an object stops counting without any watch event."""
+    """When usage will drop without a watch event, as when a pod's grace period runs out."""
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
@@ -38,7 +39,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     for resource, usages in observed.usages.items():
         all_usages = [*usages]
         for name in hard:
-            if resource in quota.consumers(name):
+            if resource in quota.consumers(name):  # for example, pods consume `requests.cpu`
                 amounts = (usage.get(name, "0") for usage in all_usages)
                 used[name] = quota.total((used.get(name, "0"), *amounts))
     if hard != status.hard or not quantity.are_equal(used, status.used):
@@ -70,6 +71,7 @@ class Charges:
 
     def __init__(self) -> None:
         self._last: dict[str, dict[quota.GroupResource, int]] = {}
+        """The revisions by the quota's uid, and then by resource."""
 
     def change(self, old: ResourceQuota | None, new: ResourceQuota | None) -> None:
         """Apply a watch event for a ResourceQuota."""

@@ -17,7 +17,9 @@ from .statefulset_order import Replicas
 
 
 def write_status(replicas: Replicas) -> Iterator[Patch | RecheckAt]:
-    """Update the status; requeue for when the next pod becomes available.
+    """Yield a status patch if needed, and a requeue for when the next pod becomes available.
+
+    `replicas` holds the StatefulSet (`owner`), its pods, and its `current` and `update` revisions.
 
     Kubernetes: `updateStatefulSetStatus`.
     """
@@ -33,6 +35,7 @@ def write_status(replicas: Replicas) -> Iterator[Patch | RecheckAt]:
     if auto_rollback.is_rejected(status.conditions):
         status = msgspec.structs.replace(status, updated_replicas=0)
     if status != owner.status:
+        # `is_versioned=False` sends the patch without a resourceVersion precondition.
         yield Patch(
             owner, {"status": _status_patch(status)}, subresource="status", is_versioned=False
         )
@@ -48,16 +51,18 @@ def _compute_status(replicas: Replicas) -> StatefulSetStatus:
     """
     owner = replicas.owner
     all_pods = replicas.pods.values()
+    # `available_at` is when a ready pod passes minReadySeconds, and None for a pod that is not
+    # ready.
     available_times = [when for pod in all_pods if (when := available_at(owner, pod)) is not None]
-    versions = [version_of(pod) for pod in all_pods if not is_terminating(pod)]
+    revision_names = [version_of(pod) for pod in all_pods if not is_terminating(pod)]
     return msgspec.structs.replace(
         owner.status,
         observed_generation=owner.metadata.generation,
         replicas=len(all_pods),
         ready_replicas=len(available_times),
         available_replicas=sum(when <= replicas.now for when in available_times),
-        current_replicas=versions.count(replicas.current.name),
-        updated_replicas=versions.count(replicas.update.name),
+        current_replicas=revision_names.count(replicas.current.name),
+        updated_replicas=revision_names.count(replicas.update.name),
         current_revision=replicas.current.name,
         update_revision=replicas.update.name,
         collision_count=owner.status.collision_count or 0,
@@ -65,7 +70,9 @@ def _compute_status(replicas: Replicas) -> StatefulSetStatus:
 
 
 def _is_complete(owner: StatefulSet, status: StatefulSetStatus, release: Release) -> bool:
-    """Whether an update is complete. Before 1.37, one with the strategy OnDelete never is.
+    """Whether all desired pods are updated and ready.
+
+    When a Kubernetes release before 1.37 is emulated, an OnDelete update never counts as complete.
 
     Kubernetes: `completeRollingUpdate`.
     """

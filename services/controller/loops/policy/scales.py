@@ -25,11 +25,15 @@ class Scales:
     async def of(self, ref: OwnerReference, pod: Pod) -> tuple[str, int | str]:
         """Return the uid of a pod's workload, and its desired replicas or an error message.
 
+        `ref` names the pod's controller. That controller is the workload, unless it is a ReplicaSet
+        of a Deployment: then the Deployment is.
+
         Kubernetes: `getPodReplicaSet`, `getPodDeployment`.
         """
         rs = self._caches.replicasets.get(pod.metadata.namespace, ref.name)
         if rs is None or rs.metadata.uid != ref.uid:
             return ref.uid, await self._from_scale_subresource(ref, pod)
+        # For an orphan, `owners_of` would yield the Deployments that might adopt it.
         deployments = owners_of(self._caches.deployments, rs) if controller_of(rs.metadata) else ()
         workload: Deployment | ReplicaSet = next(iter(deployments), rs)
         return workload.metadata.uid, rollout.replicas(workload)
@@ -51,7 +55,8 @@ class Scales:
                 name = errors.qualified(resource.group, resource.plural)
                 return f"{name} does not implement the scale subresource"
             scale = {"metadata": {}}  # the owner is gone, which the check of the uid reports
-        except errors.ApiError as error:  # a retry would leave the PDB's old allowance in force
+        except errors.ApiError as error:
+            # Raising would cause a retry, and leave the old disruptionsAllowed in force meanwhile.
             return error.message
         if scale["metadata"].get("uid") != ref.uid:
             return f'found no controllers for pod "{pod.metadata.name}"'

@@ -45,8 +45,9 @@ class Usages:
     def __init__(
         self, context: ControllerContext, on_change: Callable[[quota.GroupResource, str], None]
     ) -> None:
-        """`on_change` is called with a resource and a namespace whose usage changed; "" means
-        all.
+        """`on_change(resource, namespace)` is called when usage may have changed.
+
+        The namespace "" stands for all namespaces.
         """
         self._context = context
         self._on_change = on_change
@@ -58,10 +59,13 @@ class Usages:
         }
         """Resources whose usage depends on the objects' content, not only on their number."""
         self._followed: WeakSet[Informer[Any]] = WeakSet()
+        """The informers that already have our change handler."""
         self._usage_cache: dict[str, _CachedUsage] = {}
+        """The usage of each object, by its uid."""
         self._absent: dict[quota.GroupResource, None] = {}
         """Resources that quotas limit but the API server does not serve yet."""
         context.discovery.add_handler(self._retry_absent)
+        # An informer is dropped when its CRD is deleted or changed.
         context.caches.drop_handlers.append(lambda resource: on_change(resource, ""))
 
     @cached_property
@@ -98,7 +102,7 @@ class Usages:
             raise errors.Conflict(f"the {informer.name} was stopped")
         if resource == quota.DEVICE_CLAIMS:
             await self._classes.synced.wait()
-        if informer not in self._followed:  # the CRD may have been recreated
+        if informer not in self._followed:  # a recreated CRD has a new informer
             self._followed.add(informer)
             informer.add_handler(lambda old, new: self._object_changed(resource, old, new))
         return informer
@@ -110,6 +114,7 @@ class Usages:
         resource = (informer.kind.resource.group, informer.kind.resource.plural)
         objects = informer.list(namespace)
         if resource not in self._typed_informers:
+            # Only the number of these objects counts, so `{}` stands in for each of them.
             if quota.is_in_scope(spec, resource, {}):
                 yield from [quota.usage(resource, {}, now)] * len(objects)
             return
@@ -137,7 +142,8 @@ class Usages:
     ) -> Iterator[quota.Amounts]:
         """Yield the usage of ResourceClaims.
 
-        The claim for a pod's extended resources counts only what the pod is not charged for itself.
+        The scheduler may create a claim for a pod's extended resources. The pod's own usage already
+        includes those, so they are deducted from the usage of that claim.
         """
         extended_name_by_class = {
             device_class.metadata.name: device_class.spec.extended_resource_name or ""

@@ -1,4 +1,4 @@
-"""The health of a container's DRA devices, as its status shows it. Pure.
+"""Computes the health of a container's Dynamic Resource Allocation devices, for its status.
 
 Source: kubelet, pkg/kubelet/cm/dra/manager.go (UpdateAllocatedResourcesStatus).
 """
@@ -25,6 +25,7 @@ class PreparedDevice:
     requests: tuple[str, ...] = ()
     """The requests that the device serves; empty if it applies to all requests."""
     cdi_name: str = ""
+    """The device's Container Device Interface name, such as `example.com/gpu=0`, if it has one."""
 
 
 def statuses(
@@ -32,12 +33,17 @@ def statuses(
     claims: Mapping[str, Sequence[PreparedDevice]],
     health_by_device: Mapping[DeviceKey, Health],
 ) -> Iterator[tuple[str, ResourceStatus]]:
-    """Yield container names with their `allocatedResourcesStatus`; `claims` are by name."""
+    """Yield each entry of `allocatedResourcesStatus`, with the name of its container.
+
+    `claims` maps the name of a ResourceClaim to its devices.
+    """
+    # Maps the pod's own name for a claim to the name of the ResourceClaim, if that exists.
     names = {claim.name: device_claims.claim_name(pod, claim) for claim in pod.spec.resource_claims}
     for container in pod.spec.containers:
         for reference in container.resources.claims:
             by_id: dict[str, ResourceHealth] = {}
-            for device in claims.get(names.get(reference.name) or "", ()):
+            claim_name = names.get(reference.name) or ""
+            for device in claims.get(claim_name, ()):
                 request = reference.request
                 if request and device.requests and request not in device.requests:
                     continue  # the device serves another request of this ResourceClaim

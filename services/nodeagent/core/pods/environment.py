@@ -35,6 +35,7 @@ if TYPE_CHECKING:
 REFERENCE = re.compile(r"\$(?:(?P<escaped>\$)|\((?P<name>[^)]*)\))")
 """Matches `$$` and `$(NAME)`."""
 SUBSCRIPT = re.compile(r"^metadata\.(?P<field>labels|annotations)\['(?P<key>.+)'\]$")
+"""Matches a fieldPath such as `metadata.labels['app']`."""
 RESOURCE = re.compile(
     r"^(?P<kind>limits|requests)\.(?P<name>cpu|memory|ephemeral-storage|hugepages-.+)$"
 )
@@ -132,14 +133,14 @@ def expand(text: str, variables: Mapping[str, str], subject: str = "a value") ->
 
     Raises ConfigError, which names `subject`, if references make the text longer than EXPANDED_MAX.
     """
-    growth = 0
-
+    growth = 0  # how many characters the replacements so far have added
     too_long = f"{subject} expands to more than {EXPANDED_MAX >> 10} KiB"
 
     def replacement(match: re.Match[str]) -> str:
         nonlocal growth
         value = "$" if match["escaped"] else variables.get(match["name"], match[0])
         growth += len(value) - len(match[0])
+        # `match.end() + growth` is the length of the output so far. Stop before it gets huge.
         if growth > 0 and match.end() + growth > EXPANDED_MAX:
             raise ConfigError(too_long)
         return value
@@ -334,6 +335,8 @@ def _escape(value: str) -> str:
 
 def service_variables(services: Iterable[Service], namespace: str | None) -> dict[str, str]:
     """Return the variables for the `kubernetes` Service, and for the Services of `namespace`.
+
+    `namespace` is None if the pod has disabled service links.
 
     Kubernetes: `getServiceEnvVarMap`, `FromServices`.
     """

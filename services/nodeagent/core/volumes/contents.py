@@ -1,6 +1,8 @@
 """Resolves each volume of a pod to a description of what the node must set up. Pure.
 
-Such a description is called the volume's *content*; `kinds.py` has one type for each kind.
+Such a description is called the volume's *content*. It is `Empty` for an emptyDir, `Host` for a
+path on the host, `Remote` for NFS, `Csi`, `Image`, or `Written` for files that the agent writes
+itself, such as those of a ConfigMap.
 """
 
 import hashlib
@@ -31,7 +33,7 @@ _MIGRATED = {
 }
 """In-tree volume types that Kubernetes has migrated to CSI drivers."""
 _UNSUPPORTED = {"iscsi": "iscsi", "fc": "fc", "flex_volume": "flexVolume"}
-"""Differs: volume types that the kubelet supports and this agent does not."""
+"""Volume types that the kubelet supports and this agent does not: attribute to API name."""
 
 
 def used_volumes(pod: Pod) -> list[Volume]:
@@ -48,9 +50,11 @@ def contents(
 ) -> Iterator[Content]:
     """Yield the resolved content of each of a pod's `used_volumes`.
 
-    `references` has the objects that the pod refers to. Raises NotMounted for a volume that is not
-    available yet. If the pod `is_mounted` already, a volume whose files the agent writes (a
-    ConfigMap, a Secret and the like) is yielded with its error instead.
+    `references` has the objects that the pod refers to. Raises NotMounted, a kind of ConfigError,
+    for a volume that is not available yet.
+
+    `is_mounted` says that the volumes are already set up. A `Written` volume that cannot be
+    resolved is then yielded with its `error` set instead, so that its existing files stay.
     """
     for volume in used_volumes(pod):
         try:
@@ -111,6 +115,7 @@ def _empty_dir(pod: Pod, name: str, source: EmptyDirVolumeSource) -> Empty:
     if source.medium == "":
         return Empty(name)
     if source.medium == MEMORY:
+        # The smaller limit applies; 0 means that there is none.
         limits = [int(quantity.parse(source.size_limit or "0")), _memory_limit(pod)]
         return Empty(name, in_memory=True, size_bytes=min(filter(None, limits), default=0))
     if _HUGE_PAGES_MEDIUM.match(source.medium):
@@ -127,6 +132,7 @@ def _memory_limit(pod: Pod) -> int:
         return int(quantity.parse(pod.spec.resources.limits["memory"]))
     if not all(container.resources.limits.get("memory") for container in pod.spec.containers):
         return 0
+    # With `partly`, an init container without a limit counts as zero, not as unlimited.
     return limited(pod.spec, partly=True).get("memory", 0)
 
 

@@ -35,7 +35,8 @@ def kill_command(
     for pid in sorted(inside - {first_pid}):
         with suppress(OSError):  # the process has exited
             argv = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")[:-1]
-            # Only the arguments are compared: a script has its interpreter and its full path.
+            # Compare only the arguments, at the end of argv. For a script, the command `run a b`
+            # appears as `/bin/sh /bin/run a b`.
             arguments = argv[-len(command) :][1:]
             matches = arguments == [os.fsencode(word) for word in command[1:]]
             is_exec = _parent(pid) not in inside

@@ -1,7 +1,11 @@
-"""Decides whether the Docker runtime can work with the engine that responds.
+"""Decides whether the node agent can run its pods on the configured Docker engine.
 
-It needs root, and Docker Engine as root on this machine and in this PID namespace: the agent
-connects each sandbox to the bridge itself, and finds it by the PID that the engine reports.
+The agent must be root, and Docker Engine must run as root, on this machine and in this PID
+namespace. That is because the agent connects each pod sandbox to the network bridge itself, and
+finds the sandbox by the PID that the engine reports.
+
+Otherwise the choice is `process`, our built-in runtime. A `Restriction` holds the cause and a
+suggested fix, for the user.
 """
 
 import asyncio
@@ -33,7 +37,9 @@ async def examine_engine(timeout_s: float) -> RuntimeChoice:
         async with connect() as docker:
             version, _ = await require_engine(docker, timeout_s)
     except UnusableEngine as error:
-        return RuntimeChoice("process", error.why.cause, error.answered, error.why.fix)
+        return RuntimeChoice(
+            "process", reason=error.why.cause, engine_answered=error.answered, fix=error.why.fix
+        )
     reason = f"Docker {version['Version']} runs at {address_of(docker)}"
     return RuntimeChoice("docker", reason, engine_answered=True)
 

@@ -18,7 +18,10 @@ _UNESCAPED: Final = "/!$&'()*+,;=:@"
 """Characters allowed unescaped in a path, besides letters, digits and `-._~`."""
 
 is_plain: Final = re.compile(r"(?:/[\w~-][\w.~-]*)*/?", re.ASCII).fullmatch
-"""Matches paths that are normalized, and that every backend reads in the same way."""
+"""Matches paths that are normalized, and that every backend reads in the same way.
+
+Their segments have only letters, digits and `-._~`, and do not start with a dot: `/img/a.png`.
+"""
 
 _MALFORMED: Final = re.compile(r"%(?![0-9A-Fa-f]{2})|%00")  # "%" without two hex digits, or NUL
 _ESCAPE_OR_RAW: Final = re.compile(r"%[0-9A-Fa-f]{2}|[^!-~]")  # %XX, or not visible ASCII
@@ -50,7 +53,8 @@ def nginx_reading(path: str) -> str:
     if "%" not in path:
         return path
     decoded = unquote_to_bytes(path.encode("latin-1")).decode(errors="replace")
-    if decoded.endswith("\n"):  # `$` matches before it in PCRE, but not in RE2
+    # nginx's regex engine (PCRE) lets `$` match before a final newline, but ours (RE2) does not.
+    if decoded.endswith("\n"):
         raise HttpError(400, "the path ends with a line break")
     return _resolve_dot_segments(decoded)
 
@@ -64,7 +68,7 @@ def _resolve_dot_segments(path: str) -> str:
         elif segment not in ("", "."):
             resolved.append(segment)
     if segments[-1] in ("", ".", ".."):
-        resolved.append("")
+        resolved.append("")  # the result ends with a slash
     return "/" + "/".join(resolved)
 
 
@@ -88,13 +92,13 @@ def lenient_reading(path: str) -> str:
 
 
 def escape(text: str) -> str:
-    """Return a configured path or URL without the characters that would break a request line."""
+    """Percent-encode the characters of a configured path or URL that would break a request line."""
     return quote(text, _UNESCAPED + "%?#[]")
 
 
 @memoized
 def rule_path(path: str) -> str:
-    """Return a rule's path in the form that `normalize` gives to the requests for it."""
+    """Normalize the path of a routing rule, so that it can be compared with normalized requests."""
     one_character_per_byte = path.encode().decode("latin-1")
     # A "%" that starts no valid escape stands for itself.
     escaped = _MALFORMED.sub(

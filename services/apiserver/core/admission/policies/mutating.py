@@ -1,5 +1,9 @@
 """A compiled MutatingAdmissionPolicy.
 
+A `Run` evaluates CEL expressions with one set of inputs and one cost budget. A `Fault` is the error
+of an expression that cannot be compiled, evaluated or applied. A `Shape` says how server-side apply
+merges a value: field by field, item by item, or, if it is ATOMIC, by replacing it whole.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/mutating.
 """
 
@@ -57,7 +61,7 @@ class MutatingPolicy:
 
     def changed(self, mutation: Mutation, values: Values, type_: Type) -> Json:
         """Apply one mutation to `values["object"]` and return the result. Raises Fault."""
-        if mutation.expression.program is None:
+        if mutation.expression.program is None:  # it did not compile
             raise Fault(mutation.expression.fault)
         value = Run(values, self._variables).value(mutation.expression)
         if mutation.is_patch:
@@ -111,7 +115,7 @@ def _atomic_paths(shape: Shape, value: Any, path: str) -> Iterator[str]:
     """Yield the paths of atomic lists, maps and structs, which a mutation would replace whole."""
     if not isinstance(value, dict | list):
         return
-    if shape.is_open:
+    if shape.is_open:  # without a schema, a list is atomic and an object is not
         shape = shapes.resolved(shape, value)
     if shape is ATOMIC:
         yield path

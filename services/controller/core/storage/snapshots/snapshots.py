@@ -1,9 +1,9 @@
 """Binds a VolumeSnapshot of a local PV to its content, reports its status, and deletes it.
 
-The "content" is the VolumeSnapshotContent. Its own reconciler has the data copied into a new PV,
-and then "lists" the snapshot in an annotation of that PV. PVCs can be restored only from a listed
-snapshot, so a snapshot is reported as ready only once it is listed, and is not deleted before it
-has left the list.
+The "content" is the VolumeSnapshotContent. A separate reconciler, for contents, gets the data
+copied into a new PV. It then adds the snapshot to a list in an annotation of that PV, which makes
+the snapshot "listed". PVCs can be restored only from a listed snapshot. So a snapshot is reported
+as ready only once it is listed, and is deleted only after that reconciler has unlisted it.
 """
 
 from collections.abc import Iterator
@@ -42,7 +42,7 @@ class Observed:
     content: VolumeSnapshotContent | None = None
     classes: tuple[VolumeSnapshotClass, ...] = ()
     source: PersistentVolumeClaim | PersistentVolume | None = None
-    """The source PVC's PV, or else the PVC."""
+    """The PV of the source PVC; the PVC itself if it has no PV; None if the PVC is missing."""
     provisioner: str = ""
     """The provisioner of the source PVC's StorageClass."""
     restores: tuple[str, ...] = ()
@@ -67,7 +67,8 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         yield objects.add_finalizer(snapshot, FINALIZER)
     elif not content.spec.volume_snapshot_ref.uid:
         yield Patch(content, {"spec": {"volumeSnapshotRef": {"uid": snapshot.metadata.uid}}})
-    elif observed.is_listed or not content.status.ready_to_use:  # never ready before it is listed
+    elif observed.is_listed or not content.status.ready_to_use:
+        # A ready status is held back until the snapshot is listed; any other is copied at once.
         yield from _write_status(observed, content)
 
 
@@ -82,7 +83,9 @@ def _is_ours(observed: Observed) -> bool:
         return True
     if FINALIZER in snapshot.metadata.finalizers:
         return True
-    if source is None:  # no driver can take this snapshot, and the user must learn why
+    if source is None:
+        # No driver can snapshot a missing PVC. Take on a new snapshot that no other driver's class
+        # claims, so that the user gets an error message.
         is_new = not snapshot.status.bound_volume_snapshot_content_name
         has_claim = bool(snapshot.spec.source.persistent_volume_claim_name)
         return is_new and has_claim and snapshot_class is None
@@ -92,13 +95,17 @@ def _is_ours(observed: Observed) -> bool:
 
 
 def _create_content(observed: Observed) -> Iterator[Action]:
-    """Create the snapshot's content, take the next step that this needs, or report why not."""
+    """Create the content. First set the class and the finalizer, one step per reconcile.
+
+    If the snapshot cannot be taken, report why.
+    """
     snapshot = observed.snapshot
     source = observed.source
     claim = snapshot.spec.source.persistent_volume_claim_name
     class_name = snapshot.spec.volume_snapshot_class_name
     snapshot_class = _find_class(observed, class_name)
     if not claim or snapshot.status.bound_volume_snapshot_content_name:
+        # The snapshot names a pre-provisioned content, or had one before: do not create another.
         yield from _fail(observed, f'its content "{snapshot.content_name}" does not exist')
     elif reason := sources.copy_error(source):
         yield from _fail(observed, f'PVC "{claim}" {reason}')
@@ -113,6 +120,7 @@ def _create_content(observed: Observed) -> Iterator[Action]:
         yield objects.add_finalizer(snapshot, FINALIZER)
     else:
         assert source is not None
+        # `{name}` is replaced with the name of the created content when the Event is recorded.
         text = f'Copying PVC "{claim}" for VolumeSnapshotContent {{name}}'
         events = WriteEvents(snapshot, "CreatingSnapshot", text)
         tree = _content(snapshot, snapshot_class, source.metadata.name)
@@ -177,6 +185,7 @@ def _write_status(observed: Observed, content: VolumeSnapshotContent) -> Iterato
         created = datetime.fromtimestamp(new.creation_time // objects.NS_PER_S, UTC)
         change["creationTime"] = timestamps.format(created)
     if old.restore_size is None and new.restore_size is not None:
+        # "1Ki" is only a sample of the format: it selects binary suffixes.
         change["restoreSize"] = quantity.format_like(Decimal(new.restore_size), "1Ki")
     if old.error != new.error:
         change["error"] = new.error and {"message": new.error.message, "time": new.error.time}
@@ -206,7 +215,8 @@ def _delete(observed: Observed) -> Iterator[Action]:
 def _fail(observed: Observed, reason: str) -> Iterator[Action]:
     """Report an error in the status and as an Event.
 
-    An error that an external snapshot-controller wrote stays, because it would only write it again.
+    An error that an external snapshot-controller wrote is left in place, because that controller
+    would write it again. Our own errors are recognized by _ERROR_PREFIX.
     """
     snapshot = observed.snapshot
     message = _ERROR_PREFIX + reason
