@@ -31,7 +31,11 @@ def is_privileged() -> bool:
 
 
 def check(spec: ClusterSpec, listening: Collection[str] = ()) -> None:
-    """Raise ClusterError with every problem found. The ports of `listening` are not checked."""
+    """Raise ClusterError with every problem found.
+
+    `listening` has the names, as in `spec.ports`, of ports that the cluster has bound already. They
+    are not checked.
+    """
     problems = [
         *_installation_problems(),
         *_data_dir_problems(spec),
@@ -52,7 +56,7 @@ def check_flags(spec: ClusterSpec, explicit_fields: Collection[str]) -> None:
     This runs before the spec is saved, and checks only `explicit_fields`, the settings on the
     command line.
     """
-    for name in SCALE_DOWN:
+    for name in SCALE_DOWN:  # the settings that only matter to the cluster autoscaler
         is_set = name in explicit_fields and getattr(spec, name) != getattr(DEFAULTS, name)
         if is_set and not with_node_groups(spec).has_autoscaler:
             flag = flag_of(name)
@@ -137,7 +141,7 @@ def _data_dir_problems(spec: ClusterSpec) -> list[str]:
 
 def _image_store_problems() -> list[str]:
     if not os.environ.get("PYBERNETES_IMAGE_STORE"):
-        return []  # the default is not used if it is unsuitable
+        return []  # the default location needs no check: an unsuitable one is simply not used
     from pybernetes.engine.images import location
 
     try:
@@ -150,6 +154,7 @@ def _image_store_problems() -> list[str]:
 
 def _port_problems(spec: ClusterSpec, listening: Collection[str]) -> list[str]:
     problems = []
+    # A worker machine has no API server. Binding port 0 still checks its address.
     required_ports = {"--api-port": 0 if spec.worker else spec.api_port, **spec.ports}
     for name, port in required_ports.items():
         if name.startswith("node-") or name in listening:
@@ -188,7 +193,11 @@ def _network_problems(spec: ClusterSpec) -> list[str]:
 
 
 def with_node_groups(spec: ClusterSpec) -> ClusterSpec:
-    """Return the spec with `scales_simulated` up to date; `check` reports an invalid file."""
+    """Return the spec with `scales_simulated` set if a group of simulated nodes can autoscale.
+
+    The groups come from the --simulated-config file. If that is invalid, the spec is returned
+    unchanged, and `check` reports the error.
+    """
     if not spec.simulated_config:
         return replace(spec, scales_simulated=False)
     from pybernetes.services.nodeagent.simulated.settings import read

@@ -13,7 +13,7 @@ from pybernetes.formats.prometheus import escape_label
 
 
 class HistogramFamily(Metric):
-    """A family whose series are in `lines`, not in `samples`."""
+    """A histogram metric that holds finished text in `lines`, instead of the usual `samples`."""
 
     def __init__(self, name: str, help: str, labels: Sequence[str]) -> None:
         super().__init__(name, help, "histogram")
@@ -23,7 +23,11 @@ class HistogramFamily(Metric):
     def add(
         self, label_values: Iterable[str], buckets: Sequence[tuple[str, float]], total: float
     ) -> None:
-        """Add the series with these label values; `buckets` are cumulative and end with +Inf."""
+        """Add the series with these label values.
+
+        `buckets` are pairs of an upper bound and a cumulative count, and end with +Inf. `total` is
+        the sum of all observed values.
+        """
         name = self.name
         pairs = sorted(zip(self._labels, label_values, strict=True))
         texts = {label: f'{label}="{escape_label(value)}"' for label, value in pairs}

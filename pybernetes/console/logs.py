@@ -40,7 +40,7 @@ async def logs(cluster: Cluster, params: Logs) -> AsyncGenerator[Json, None]:
     # for the pod to change.
     with cluster.mirrors.private(Selection(kind, ref.namespace, ref.name), Objects()) as mirror:
         while True:
-            run = log.run_of((await mirror.current()).only())
+            run = log.run_of(pod=(await mirror.current()).only())
             version = mirror.changes.version
             message = "" if params.previous else run.message
             # If the log of a running container ends, the connection broke, and no pod change will
@@ -61,6 +61,7 @@ async def logs(cluster: Cluster, params: Logs) -> AsyncGenerator[Json, None]:
                     should_retry = should_retry or is_transient(error)
             if message != log.message:
                 yield log.make_update([], message)
+            # Wait for the pod's next change, but at most RETRY_S if a retry is due.
             await mirror.changes.after(version, RETRY_S if should_retry else None)
 
 
@@ -97,15 +98,15 @@ class _Log:
         """Yield a log to its end. The page applies backpressure, so nothing is buffered."""
         query = {"container": self._container, "previous": str(self._params.previous).lower()}
         query["timestamps"] = str(self._params.timestamps).lower()
-        is_new = self._shown_run is None or self._shown_run.identity != run.identity
-        if is_new or self.message:
+        is_new_run = self._shown_run is None or self._shown_run.identity != run.identity
+        if is_new_run or self.message:
             # A followed log may stay silent, so a separate request shows that it is readable.
             check = partial(
                 self._cluster.rest.request, "GET", self._path, query | {"tailLines": "0"}
             )
             await self._cluster.connection.retrying(check)
             self._shown_run = run
-            self._needs_reset = is_new
+            self._needs_reset = is_new_run
         query |= {"tailLines": str(TAIL_LINES), "follow": str(not self._params.previous).lower()}
         if self._needs_reset or self.message:
             yield self.make_update([], "")  # clear the former run's lines, or the old message
@@ -121,7 +122,7 @@ class _Log:
                     is_truncated = len(lines) > MESSAGE_LINES_MAX
                     message = SKIPPED if is_truncated else self.message or ""
                     yield self.make_update(lines[-MESSAGE_LINES_MAX:], message)
-                else:
+                else:  # the log has ended
                     return
 
     async def _read_batches(self, query: dict[str, str]) -> AsyncGenerator[list[str] | None, None]:
@@ -131,7 +132,7 @@ class _Log:
         full_chunks = 0
         async with aclosing(self._cluster.rest.stream(self._path, query)) as chunks:
             while True:
-                async with self._cluster.connection.guard():
+                async with self._cluster.connection.guard():  # raises if an outage begins
                     chunk = await anext(chunks, None)
                 lines = splitter.end() if chunk is None else splitter.feed(chunk)
                 if lines:

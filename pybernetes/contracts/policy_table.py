@@ -12,12 +12,15 @@ PODS: Final = "pods"
 
 
 def name(pods: IPv4Network) -> str:
-    """Return the name of a cluster's nftables table, which exists while it has policies."""
+    """Return the name of the nftables table of the cluster whose pod CIDR is `pods`.
+
+    The table exists only while the cluster has NetworkPolicies.
+    """
     return f"pybernetes-policy-{pods.network_address}"
 
 
 def staging_name(pods: IPv4Network) -> str:
-    """Return the name of the table that filters traffic while a large one is replaced in parts."""
+    """Return the name of the stand-in table, used while a large main table is replaced in parts."""
     return f"{name(pods)}-next"
 
 

@@ -20,7 +20,7 @@ async def read_secrets(
 ) -> list[Gap]:
     """Replace a snapshot's Secrets with those that `keys` give by namespace and name.
 
-    Return the reasons why some could not be read.
+    Return the reasons why some could not be read, each as a `Gap` in the diagnosis' evidence.
     """
     secrets: dict[tuple[str, str], SecretContent] = {}
     gaps = set()
@@ -32,9 +32,11 @@ async def read_secrets(
             data = {key: base64.b64decode(value) for key, value in secret.data.items()}
             secrets[namespace, name] = SecretContent(_certificate(secret), data)
         except (errors.NotFound, errors.BadRequest):  # the latter for an impossible name
+            # In place of a certificate, a SecretContent can hold the reason why there is none.
             secrets[namespace, name] = SecretContent(f"Secret {namespace}/{name} does not exist")
         except errors.ApiError as error:
             gaps.add(Gap.of("secrets", error))
+            # Permission can differ by Secret, but any other error would probably repeat.
             if not isinstance(error, errors.Forbidden):
                 break
     snapshot.secrets = secrets

@@ -10,25 +10,26 @@ from .systemd import service as systemd
 
 
 def purge(directory: Path, *, keeps_directory: bool = False) -> None:
-    """Delete a data directory, except for the named clusters below it. Raises OSError.
+    """Delete a data directory. Raises OSError.
 
-    If something is mounted in it, nothing is deleted.
+    Its subdirectory CLUSTERS stays, because it holds the data directories of other, named clusters.
+    If something is mounted in the rest, nothing is deleted.
     """
     from pybernetes.engine.host import container_files
     from pybernetes.services.nodeagent.host import private_dirs
 
     entries = [entry for entry in directory.iterdir() if entry.name != CLUSTERS]
     require_no_mounts(*entries)
-    systemd.remove(directory)
+    systemd.remove(directory)  # the cluster's systemd unit, if it has one
     # cluster.json last, so that a purge that has failed can be repeated
     entries.sort(key=lambda entry: entry.name == "cluster.json")
     for entry in entries:
         container_files.remove(entry)
-    private_dirs.prune()
+    private_dirs.prune()  # unregisters the directories that no longer hold data
     if keeps_directory:
         return
     _remove_if_unused(directory)
-    if directory.parent.name == CLUSTERS:
+    if directory.parent.name == CLUSTERS:  # a named cluster, perhaps the last one
         _remove_if_unused(directory.parent)
         _remove_if_unused(directory.parent.parent)
 

@@ -30,7 +30,8 @@ _TEXT_BYTES: Final = 56
 def size_of(*values: object) -> int:
     """Estimate the bytes of values, with the contents of collections, dataclasses and structs.
 
-    A shared part counts each time. Counting stops above every limit, so a cycle ends it too.
+    A value that is referenced twice counts twice. Counting stops once the size is too large for
+    any cache, so a reference cycle cannot make it loop forever.
     """
     size = 0
     parts: list[Any] = list(values)
@@ -44,7 +45,7 @@ def size_of(*values: object) -> int:
         if size > 2 * MEMOIZED_BYTES_MAX:
             break
         if (contents := _contents_of(kind)) is not None:
-            parts += filter(None, contents(part))  # empty values are shared
+            parts += filter(None, contents(part))  # skips None, 0 and empty values
     return size
 
 
@@ -56,7 +57,7 @@ def _contents_of(kind: type) -> Callable[[Any], Iterable[Any]] | None:
     if issubclass(kind, dict):
         return lambda mapping: (*mapping, *mapping.values())
     names = [*getattr(kind, "__dataclass_fields__", ()), *getattr(kind, "__struct_fields__", ())]
-    if len(names) == 1:
+    if len(names) == 1:  # `attrgetter` would return the bare value, not a tuple
         return lambda record: (getattr(record, names[0]),)
     return attrgetter(*names) if names else None
 
@@ -120,8 +121,9 @@ _budget: Final = _Budget()
 def memoized(function: F, hidden_bytes: Callable[..., int] | None = None) -> F:
     """Cache the results of a pure module-level function. Exceptions are not cached.
 
-    `hidden_bytes` gets the same arguments, and estimates what `size_of` cannot see of the result.
-    An entry above the limit stays only until the next one is added to any memoized function.
+    `hidden_bytes` is called with the function's arguments. It estimates the memory of the result
+    that `size_of` cannot see, such as a compiled program. An entry larger than MEMOIZED_BYTES_MAX
+    stays only until the next entry is added to any memoized function.
     """
 
     @wraps(function)

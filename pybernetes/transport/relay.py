@@ -2,8 +2,9 @@
 
 grpc.aio cannot take over a socket from the supervisor or from another worker, limit unauthenticated
 connections, close those of a removed CA, or make a client certificate optional. So our listener
-accepts connections and terminates TLS. Each connection reaches the private socket from a random
-name, by which the server looks up the real peer.
+accepts connections and terminates TLS. For each client, the relay binds a socket to a random
+abstract name and connects it to the private socket. grpc.aio reports that name as a call's peer,
+and `Relay.authenticate` looks up the real client by it.
 """
 
 import asyncio
@@ -49,7 +50,10 @@ def _bind_privately(bind: Callable[[str], object], resources: ExitStack) -> str:
 
 
 def _bind_abstract(bind: Callable[[str], object]) -> str:
-    """Like `_bind_privately`, but other processes can connect. Their calls are refused."""
+    """Have the server bind an abstract Unix socket, and return its address.
+
+    Other processes can connect to it, but `Relay.authenticate` refuses their calls.
+    """
     name = _random_name()
     bind(SCHEME + name)
     return "\0" + name
@@ -85,7 +89,7 @@ class Relay:
             return None
         peer = connection.peer
         if connection.is_trusted:
-            peer.authenticated()
+            peer.authenticated()  # the connection no longer counts as anonymous
         elif peer.certificate is None and self.check is not None:
             return await self.check(peer, method, headers())
         return peer
@@ -174,9 +178,11 @@ class RelayedConnection(_End):
         release: "Callable[[RelayedConnection], None]" = lambda connection: None,
         is_trusted: bool = False,
     ) -> None:
-        """`release` tells the HTTP front end that its drain need not wait for this connection.
+        """`anonymous` limits the listener's unauthenticated connections, by closing the oldest.
 
-        `is_trusted` means that TLS has verified the client, or that the listener trusts everyone.
+        `release` tells the HTTP server that its graceful shutdown need not wait for this
+        connection. `is_trusted` means that TLS has verified the client, or that the listener trusts
+        everyone.
         """
         self.is_trusted = is_trusted
         self.name = _random_name()
@@ -184,12 +190,12 @@ class RelayedConnection(_End):
         self._anonymous = anonymous
         self._release = release
         self._early: list[bytes] | None = []
-        """Data received in the few loop iterations before the server is connected."""
+        """Data received before the server is connected; None once it is connected."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Record the peer, and connect to the server."""
         self.transport = cast("asyncio.Transport", transport)
-        self.peer = peer_of(transport, partial(self._anonymous.discard, self.name))
+        self.peer = peer_of(transport, authenticated=partial(self._anonymous.discard, self.name))
         if self.peer.certificate is None:
             self._anonymous.add(self.name, self.abort)
         self._relay.opened(self)
@@ -229,6 +235,8 @@ class RelayedConnection(_End):
 
 
 class _ServerEnd(_End):
+    """The side of a relayed connection that leads to grpc.aio."""
+
     def __init__(self, client: RelayedConnection) -> None:
         self._client = client
 

@@ -31,13 +31,13 @@ def find(text: str, pattern: str) -> str:
 def find_all(text: str, pattern: str, limit: int = -1) -> list[str]:
     """Return up to `limit` matches, skipping an empty match adjacent to the previous one."""
     matches: list[str] = []
-    end = -1
+    previous_end = -1
     for match in regexps.matches(_compiled(pattern), text):
         if len(matches) == limit:
             break
-        if match[0] or match.start() != end:
+        if match[0] or match.start() != previous_end:
             matches.append(match[0])
-        end = match.end()
+        previous_end = match.end()
     return matches
 
 
@@ -49,12 +49,22 @@ def _compiled(pattern: str) -> regexps.Regexp:
 
 
 def _cost(_result: Any, text: str, pattern: str, *_limit: int) -> int:
+    """Return the cost of a finished call: the text's length times the pattern's, both weighted.
+
+    TRAVERSAL and PATTERN are the weights per character. `scaled` multiplies and rounds up.
+    """
     return scaled(len(text) + 1, TRAVERSAL) * scaled(len(pattern), PATTERN)
 
 
 def _estimate(text: Argument, pattern: Argument, *_limit: Argument) -> Estimate:
-    cost = scaled(bounded(text.size.most + 1), TRAVERSAL) * pattern.size.times(PATTERN)
-    return Estimate(bounded(cost), Size(0, text.size.most))
+    """Return `_cost` for the longest possible arguments, and the range of the result's size.
+
+    `bounded` caps a number at the value that stands for "unlimited".
+    """
+    text_length_max = text.size.most
+    text_cost = scaled(bounded(text_length_max + 1), TRAVERSAL)
+    pattern_cost = scaled(pattern.size.most, PATTERN)
+    return Estimate(cost=bounded(text_cost * pattern_cost), size=Size(0, text_length_max))
 
 
 PATTERNS: Final = Library(

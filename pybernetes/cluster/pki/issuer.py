@@ -43,8 +43,9 @@ class Authority:
     key: ec.EllipticCurvePrivateKey
     file: Path
     chain: bytes = b""
-    """The PEM chain appended to each certificate: during a rotation, this CA cross-signed by the
-    old one.
+    """PEM text that is appended to each issued certificate.
+
+    It is empty except during a CA rotation, when it is this CA's certificate signed by the old CA.
     """
 
 
@@ -97,7 +98,7 @@ def _ca_builder(
 
 
 def _chain(file: Path, key: Key) -> bytes:
-    """Return the cross-signed certificate in `file` if it is that of the signing CA."""
+    """Return the cross-signed CA certificate in `file` if it certifies `key`; otherwise b""."""
     try:
         pem = file.read_bytes()
     except FileNotFoundError:
@@ -144,7 +145,7 @@ def issue(
     files = TlsFiles(authority.file, directory / f"{stem}.crt", directory / f"{stem}.key")
     old_key = _read_key(files.key)
     if is_rsa and not keep_key and not isinstance(old_key, rsa.RSAPrivateKey):
-        old_key = None
+        old_key = None  # the wrong type of key: replace it, even if its certificate is current
     if old_key is not None and _is_reusable(files.cert, old_key, authority, sans, now, lifetime):
         return files
     if files.cert.exists() and has_other_issuer(files.cert.read_bytes(), authority):
@@ -308,9 +309,9 @@ def _is_current(
     desired_sans = {_general_name(san) for san in sans}
     not_before = certificate.not_valid_before_utc
     not_after = certificate.not_valid_after_utc
-    is_current = not_before <= now < _renewal_time_of(certificate, lifetime)
+    is_before_renewal = not_before <= now < _renewal_time_of(certificate, lifetime)
     fits_lifetime = not_after - not_before <= lifetime + BACKDATE
-    return actual_sans == desired_sans and is_current and fits_lifetime
+    return actual_sans == desired_sans and is_before_renewal and fits_lifetime
 
 
 def _builder(

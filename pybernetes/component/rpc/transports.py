@@ -56,10 +56,11 @@ def requested_pair() -> Pair | None:
 
 
 def pair_for(*, is_third_party: bool) -> Pair:
-    """Return the implementation for a peer: for a third party, always the default one.
+    """Return the implementation for a connection to a peer.
 
-    The choice is about calls between our own services. Plugins, runtimes, probed containers and
-    etcd must work alike in every cluster, and grpcio differs in its headers, its error messages and
-    the certificates that it accepts.
+    PYBERNETES_TRANSPORT applies only to calls between our own services. Third parties (plugins,
+    runtimes, probed containers and etcd) always get the default. They must work alike in every
+    cluster, and grpcio differs in its headers, its error messages and the certificates that it
+    accepts.
     """
     return default_pair() if is_third_party else chosen_pair()

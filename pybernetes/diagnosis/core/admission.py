@@ -38,18 +38,20 @@ def explain_refusal(inquiry: Inquiry, workload: Any, message: str, since: dateti
     namespace = workload.metadata.namespace
 
     def change(advice: str) -> Steps:
+        """Return the steps by which the user corrects the workload's template."""
         if _CLAIM.search(message) and ref.kind == "StatefulSet":
             return changes.recreate(workload, "Correct volumeClaimTemplates")
         return changes.edit_pod_spec(inquiry, workload, advice)
 
     def cause(reason: str, summary: str, next_steps: Steps, *root: Ref) -> Cause:
+        """Build the cause. `root` is the object at fault, unless that is the workload itself."""
         return Cause(
             reason=reason,
             summary=summary,
             chain=(ref, *root),
             evidence=[message],
             next_steps=next_steps,
-            report_after=since + APPLY_GRACE,
+            report_after=since + APPLY_GRACE,  # a missing object may be applied in a moment
         )
 
     if match := _DENIAL.search(message):
@@ -60,6 +62,7 @@ def explain_refusal(inquiry: Inquiry, workload: Any, message: str, since: dateti
         summary = webhooks.summary_for(match["name"])
         advice = "Repair the webhook's server, which its configuration names"
         next_steps = steps.kubectl_get(advice, "", _WEBHOOKS)
+        # The summary names the webhook, so all workloads that it blocks merge into one cause.
         return cause("WebhookUnreachable", summary, next_steps)._replace(merges_by_summary=True)
     if match := _POLICY.search(message):
         root = Ref.to(ValidatingAdmissionPolicy.resource, "", match["name"])

@@ -27,6 +27,7 @@ class StageImage:
     """A base image, or a stage after some of its instructions."""
 
     settings: Settings
+    """What instructions such as ENV, USER and CMD have set."""
     rootfs: RootFs = RootFs()
     history: tuple[Mapping[str, Any], ...] = ()
     """The items of the JSON document's `history`: one for each instruction so far."""
@@ -41,6 +42,7 @@ class StageImage:
         """Return a base image. Raises ValueError and ImageError if its document is malformed."""
         layers = tuple(name for name in image.layers if name != EMPTY_LAYER)
         diff_ids = manifests.diff_ids(image.document, len(layers))
+        # Decode `history` as a list of objects, by the rules of Go's JSON decoder.
         history = unmarshal(fields(image.document).get("history"), [{str: object}])
         if not history:  # once an image has a history, each layer needs an item
             history = [{} for _layer in layers]

@@ -42,7 +42,7 @@ class Workspace:
     request: Request
     cache: BuildCache
     store: UnpackingStore
-    """Takes base images and new layers into the cache."""
+    """The image store into which base images and new layers are unpacked."""
     layer_locks: ExitStack
     """Keeps every layer that the build uses from being removed, until the image is delivered."""
     engine: Engine

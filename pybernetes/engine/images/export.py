@@ -27,11 +27,13 @@ SCHEMA_VERSION = 2
 async def export(
     store: UnpackingStore, image: StoredImage, names: Sequence[str], file: IO[bytes]
 ) -> str:
-    """Write an image whose layers are locked to a seekable file; return its ID there.
+    """Write an image to a seekable file; return the ID that the image has in that archive.
 
-    Raises OSError.
+    The caller must have locked the image's layers in the store. Raises OSError.
     """
     archive = _ArchiveWriter(file)
+    # The store lists the topmost layer first, whereas an archive begins with the lowest.
+    # EMPTY_LAYER is only the store's placeholder for an image without layers.
     layers = [
         await archive.add(pack_layer(store.layer(name), store.owners))
         for name in reversed(image.layers)
@@ -55,7 +57,10 @@ class _ArchiveWriter:
         self._paths: set[str] = set()
 
     async def add(self, content: Pieces, *, path: str = "") -> Blob:
-        """Add a member, by default under its digest."""
+        """Add a file whose bytes `content` yields; return its digest and size.
+
+        Without a `path`, the file is named after its digest.
+        """
         header_offset = self._file.tell()
         self._file.write(bytes(tarfile.BLOCKSIZE))  # room for the header
         blob = await self._write_content(content)

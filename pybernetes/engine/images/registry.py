@@ -100,7 +100,7 @@ class Registry:
         host = api_host(self._image.registry)
         is_proxy = host != api_host(image.registry)
         self._query = {"ns": image.registry} if is_proxy else {}
-        """By `ns`, one mirror can serve several registries."""
+        """The query parameter `ns` tells a mirror which registry the image comes from."""
         self._addresses = [f"https://{host}"]
         """The base URLs to try in order, until one has responded."""
         if is_insecure:
@@ -109,16 +109,16 @@ class Registry:
         self._authenticator = Authenticator(session, self._image, upstream)
         self._authorization: dict[str, str] = {}
 
-    async def manifest(self, version: str) -> tuple[Any, str]:
+    async def manifest(self, tag_or_digest: str) -> tuple[Any, str]:
         """Return a manifest, by tag or digest, and its digest. Raises ImageError."""
-        return await self._fetch_json(f"manifests/{version}", ACCEPT_MANIFESTS, version)
+        return await self._fetch_json(f"manifests/{tag_or_digest}", ACCEPT_MANIFESTS, tag_or_digest)
 
-    async def digest(self, version: str) -> str:
+    async def digest(self, tag_or_digest: str) -> str:
         """Return a manifest's digest; empty if the registry does not report it."""
         try:
-            _, digest = await self._fetch("HEAD", f"manifests/{version}", ACCEPT_MANIFESTS)
+            _, digest = await self._fetch("HEAD", f"manifests/{tag_or_digest}", ACCEPT_MANIFESTS)
         except MethodNotAllowed:
-            _, digest = await self.manifest(version)
+            _, digest = await self.manifest(tag_or_digest)
         return digest
 
     async def configuration(self, blob: Blob) -> Any:
@@ -141,7 +141,7 @@ class Registry:
                     # A server that ignores Range starts again at the first byte.
                     position = start if response.status == HTTPStatus.PARTIAL_CONTENT else 0
                     async for chunk in response.content.iter_any():
-                        new_data = chunk[received - position :]
+                        new_data = chunk[received - position :]  # skips what was yielded before
                         position += len(chunk)
                         received += len(new_data)
                         if received > blob.size:
@@ -160,11 +160,13 @@ class Registry:
                     raise ImageError(f"{text}: {_reason(error)}") from error
                 await asyncio.sleep(_backoff_s(tries))
 
-    async def _fetch_json(self, path: str, accept: str, version: str) -> tuple[Any, str]:
-        """Return a document and its digest, which must equal `version` unless that is a tag."""
+    async def _fetch_json(self, path: str, accept: str, tag_or_digest: str) -> tuple[Any, str]:
+        """Return a JSON document and its digest, which is verified unless it was asked for by
+        tag.
+        """
         data, _ = await self._fetch("GET", path, accept)
         digest = digest_of(data)
-        if version.startswith("sha256:") and digest != version:
+        if tag_or_digest.startswith("sha256:") and digest != tag_or_digest:
             raise ImageError(f"{path} has the wrong digest {digest}")
         try:
             return json.loads(data.decode("utf-8-sig", "replace")), digest
@@ -198,10 +200,11 @@ class Registry:
         Redirect targets are accessed anonymously. Raises ImageError or an aiohttp error.
         """
         response = await self._send(method, path, headers)
-        is_registry = response.url.origin() == URL(self._addresses[0]).origin()
+        # After a redirect, the response may come from another host, such as a CDN.
+        is_from_registry = response.url.origin() == URL(self._addresses[0]).origin()
         if response.status == HTTPStatus.UNAUTHORIZED:
             response.release()
-            if is_registry:
+            if is_from_registry:
                 self._authorization = await self._authenticator.authenticate(response, self._login)
                 response = await self._send(method, path, headers)
             else:
@@ -212,7 +215,11 @@ class Registry:
         async with response:
             if not response.ok:
                 error = await read_error(response, self._image)
-                if is_registry or isinstance(error, RateLimited) or path.startswith("manifests/"):
+                if (
+                    is_from_registry
+                    or isinstance(error, RateLimited)
+                    or path.startswith("manifests/")
+                ):
                     raise error
                 # A blob's signed URL may have expired, and the next try gets a new one.
                 raise TemporaryError(f"{response.url.host}: {error}")

@@ -22,7 +22,7 @@ class Outcome:
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """One request of the load."""
+    """One of the test requests that are sent to the cluster while faults are injected."""
 
     started_s: float
     ended_s: float

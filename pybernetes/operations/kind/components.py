@@ -19,7 +19,7 @@ from pybernetes.services.nodeagent.core.volumes.extra_mounts import ExtraMount, 
 from .kubeadm import COMPONENTS, Settings
 
 SERVICES = dict(zip(COMPONENTS, ("apiserver", "controller", "scheduler", "store"), strict=True))
-"""Our service for each component of kubeadm's ClusterConfiguration."""
+"""Our service for each of kubeadm's apiServer, controllerManager, scheduler and etcd.local."""
 FIXED = (
     "listen",
     "extra_listen",
@@ -64,7 +64,7 @@ RENAMED = {
     "leader-elect-resource-name": "lease-name",
     "experimental-watch-progress-notify-interval": "watch-progress-notify-interval",
 }
-"""Our flags, by a pattern of Kubernetes' flags. A duration `NAME` is otherwise our `NAME-s`."""
+"""Our name for each Kubernetes flag that we name differently. The keys are regular expressions."""
 AUDIT_LOG = "logs/audit.log"
 """The audit log's path in the data directory, if its path on the node is in no extra mount."""
 
@@ -80,29 +80,31 @@ def environment(settings: Settings, mounts: Sequence[ExtraMount], warn: Warn) ->
     for component in SERVICES:
         if not settings.arguments.get(component):
             continue
-        config = import_module(f"pybernetes.services.{SERVICES[component]}.config").Config
+        config_class = import_module(f"pybernetes.services.{SERVICES[component]}.config").Config
         fields_by_flag = {
             flag.removeprefix("--"): field
-            for field in dataclasses.fields(config)
+            for field in dataclasses.fields(config_class)
             for flag in flags_of(field)
         }
         prefix = environment_prefix(f"pybernetes-{SERVICES[component]}")
+        # These are the component's extraVolumes, which mount paths of the node into its pod.
         paths = settings.volumes.get(component, {}).items()
         volumes = [ExtraMount(Path(node_path), Path(inside)) for inside, node_path in paths]
         for name, values in settings.arguments[component].items():
-            subject = f"{component}.extraArgs.{name}"
-            field = _find_field(subject, name, fields_by_flag, warn)
+            flag_path = f"{component}.extraArgs.{name}"
+            field = _find_field(flag_path, name, fields_by_flag, warn)
             if field is None:
                 continue
-            value = _convert_value(subject, name, field, values, config, warn)
+            value = _convert_value(flag_path, name, field, values, config_class, warn)
             if Path in get_args(field.type) or field.name == "audit_log_path":
-                path = host_path(subject, value, volumes, mounts, warn)
+                path = host_path(flag_path, value, volumes, mounts, warn)
                 if path is None:
                     continue
                 value = path
-            variable = variable_of(prefix, flags_of(field)[0])
+            our_flag = flags_of(field)[0]  # a second entry would be an alias
+            variable = variable_of(prefix, our_flag)
             if variables.setdefault(variable, value) != value:
-                warn(f"{subject} is ignored: it shares {flags_of(field)[0]} with an earlier flag")
+                warn(f"{flag_path} is ignored: it shares {our_flag} with an earlier flag")
     # Our API server has a second toleration time, for pods that have a controller. Kubernetes' flag
     # stands for both.
     if seconds := variables.get("PYBERNETES_APISERVER_DEFAULT_TOLERATION_S"):
@@ -111,62 +113,63 @@ def environment(settings: Settings, mounts: Sequence[ExtraMount], warn: Warn) ->
 
 
 def _find_field(
-    subject: str, name: str, fields_by_flag: dict[str, dataclasses.Field[Any]], warn: Warn
+    flag_path: str, name: str, fields_by_flag: dict[str, dataclasses.Field[Any]], warn: Warn
 ) -> dataclasses.Field[Any] | None:
     """Return the `Config` field for a Kubernetes flag; warn and return None if none may be set."""
     our_name = next((new for old, new in RENAMED.items() if re.fullmatch(old, name)), name)
+    # Where Kubernetes has a duration flag `NAME`, ours is often `NAME-s`, in seconds.
     field = fields_by_flag.get(our_name) or fields_by_flag.get(f"{name}-s")
     if field is not None and field.name not in FIXED:
         return field
     is_fixed = field is not None or our_name.replace("-", "_") in FIXED
     reason = "the cluster sets it" if is_fixed else "the cluster has no such setting"
-    warn(f"{subject} is ignored: {reason}")
+    warn(f"{flag_path} is ignored: {reason}")
     return None
 
 
 def _convert_value(
-    subject: str,
+    flag_path: str,
     name: str,
     field: dataclasses.Field[Any],
     values: list[str],
-    config: Any,
+    config_class: Any,
     warn: Warn,
 ) -> str:
     """Convert the values of the flag `name` to the text for a `Config` field.
 
-    `subject` is the flag's path in kind's config, for messages.
+    `flag_path` locates the flag in kind's config, for messages: `apiServer.extraArgs.v`.
     """
     if field.name == "controllers":
         entries = ",".join(values).replace(",", " ").split()
         return ",".join(
-            entry for entry in entries if _check_controller(subject, entry, config, warn)
+            entry for entry in entries if _check_controller(flag_path, entry, config_class, warn)
         )
     if get_origin(field.type) is tuple:
         return ",".join(values)
     if len(values) > 1:
-        warn(f"{subject} takes one value: using {values[0]}")
+        warn(f"{flag_path} takes one value: using {values[0]}")
     is_go_duration = field.name.endswith("_s") and not name.endswith(("-s", "-seconds"))
     if not is_go_duration:
         return values[0]
     try:
-        seconds = durations.parse(values[0]) / 1e9
+        seconds = durations.parse(values[0]) / 1e9  # from nanoseconds
     except ValueError as error:
-        raise ValueError(f"{subject}: {error}") from error
+        raise ValueError(f"{flag_path}: {error}") from error
     return str(seconds if field.type is float else int(seconds))
 
 
-def _check_controller(subject: str, entry: str, config: Any, warn: Warn) -> bool:
+def _check_controller(flag_path: str, entry: str, config_class: Any, warn: Warn) -> bool:
     """Return whether an entry of --controllers is valid; warn if it is not."""
     try:
-        config(controllers=(entry,))
+        config_class(controllers=(entry,))
     except ValueError:
-        warn(f"{subject}: {entry} is ignored: the cluster has no such controller")
+        warn(f"{flag_path}: {entry} is ignored: the cluster has no such controller")
         return False
     return True
 
 
 def host_path(
-    subject: str,
+    flag_path: str,
     path: str,
     volumes: Sequence[ExtraMount],
     mounts: Sequence[ExtraMount],
@@ -178,12 +181,12 @@ def host_path(
     host.
     """
     volume = resolve(volumes, Path(path))
-    if path in ("", "-"):
+    if path in ("", "-"):  # no file, or standard output
         return path
     if mount := resolve(mounts, volume.host_path if volume else Path(path)):
         return str(mount.host_path)
-    if subject.endswith("audit-log-path"):
-        warn(f"{subject} is not in extraMounts: using the cluster's {AUDIT_LOG}")
+    if flag_path.endswith("audit-log-path"):
+        warn(f"{flag_path} is not in extraMounts: using the cluster's {AUDIT_LOG}")
         return AUDIT_LOG
-    warn(f"{subject} is ignored: {path} is not in the node's extraMounts")
+    warn(f"{flag_path} is ignored: {path} is not in the node's extraMounts")
     return None

@@ -37,7 +37,7 @@ NODE_FILES = (
     "/var/lib/kubelet/config.json",
     "/var/local-path-provisioner",
 )
-"""Paths that configs mount for the programs of kind's node image."""
+"""Paths that programs in kind's node image use. Our nodes do not, so a mount gets a warning."""
 SERVICE_SUBNET_IPV6 = "fd00:10:96::/112"
 """kind's default."""
 
@@ -166,24 +166,24 @@ def node_names(name: str, cluster: Cluster) -> list[str]:
     if not _NAME.fullmatch(name):
         raise ClusterError(f"{name!r} is not a valid cluster name: it must match {_NAME.pattern}")
     role_counts: Counter[str] = Counter()
-    names = []
+    assigned_names = []
     for index, node in enumerate(cluster.nodes):
         role_counts[node.role] += 1
         number = role_counts[node.role] if role_counts[node.role] > 1 else ""
         node_name = (
             kubeadm_settings(cluster, index).values.get("name") or f"{name}-{node.role}{number}"
         )
-        if node_name in names or not _NAME.fullmatch(node_name):
+        if node_name in assigned_names or not _NAME.fullmatch(node_name):
             raise ClusterError(
                 f"the node name {node_name!r} must be unique and match {_NAME.pattern}"
             )
-        names.append(node_name)
-    longest = max(names, key=len)
+        assigned_names.append(node_name)
+    longest = max(assigned_names, key=len)
     if len(longest) > NODE_NAME_MAX:
         raise ClusterError(
             f"the cluster name is too long: node {longest} may have {NODE_NAME_MAX} characters"
         )
-    return names
+    return assigned_names
 
 
 def api_server_node(cluster: Cluster) -> int:
@@ -238,16 +238,19 @@ def labels(cluster: Cluster, index: int) -> dict[str, str]:
 
 
 def taints(cluster: Cluster, index: int) -> list[str]:
-    """Return the taints of a node. As in kind, a cluster's only node takes pods."""
+    """Return the taints of a node. As in kind, a cluster's only node has no control-plane taint."""
     roles = [node.role for node in cluster.nodes]
     node_taints = kubeadm_settings(cluster, index).taints
-    if node_taints is None:
+    if node_taints is None:  # no patch sets them
         node_taints = [TAINT] if roles[index] == CONTROL_PLANE and "worker" in roles else []
     return [taint for taint in node_taints if taint != TAINT or len(roles) > 1]
 
 
 def subnets(networking: Networking, *, is_privileged: bool) -> dict[str, str]:
-    """Return the fields of ClusterSpec for the subnets that can be honoured."""
+    """Return the fields of ClusterSpec for the subnets that can be honoured.
+
+    An IPv4 subnet needs root and must be a /16. Dual stack adds an IPv6 subnet only for Services.
+    """
     requested = {"pod_cidr": networking.pod_subnet, "service_cidr": networking.service_subnet}
     fields = {}
     for field, text in requested.items():
@@ -272,7 +275,10 @@ def api_address(networking: Networking) -> str:
 
 
 def warnings(cluster: Cluster, *, is_privileged: bool) -> Iterator[str]:
-    """Yield a warning for each ignored setting, except for those of `release.choose`."""
+    """Yield a warning for each ignored setting.
+
+    Node images and feature gates are left to `release.choose`, which picks the Kubernetes version.
+    """
     for key in cluster.runtime_config:
         yield f"runtimeConfig.{key} is ignored: the set of APIs cannot be changed"
     yield from _patch_warnings(cluster)

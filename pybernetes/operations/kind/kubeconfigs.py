@@ -33,7 +33,10 @@ def target(explicit: str) -> Path:
 
 
 def with_cluster(tree: Json, added: Json) -> Json:
-    """Return `tree` with the entries of `added`, which share one name, as the current context."""
+    """Return the kubeconfig `tree` with `added` merged in, and selected as the current context.
+
+    `added` is a kubeconfig whose cluster, user and context all have the same name.
+    """
     name = added["current-context"]
     rest = without_cluster(tree, name)
     sections = {section: [*(rest.get(section) or ()), *added[section]] for section in SECTIONS}
@@ -56,7 +59,7 @@ def add(path: Path, added: Json) -> None:
     if path.exists() and not path.is_file():  # such as /dev/null, which must not be replaced
         path.write_bytes(_encode(added))
         return
-    with sudo.creating_for_user(path):
+    with sudo.creating_for_user(path):  # under sudo, new files go to the invoking user
         path.parent.mkdir(parents=True, exist_ok=True)
         with _lock(path):
             _write(path, with_cluster(read(path), added))

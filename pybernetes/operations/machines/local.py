@@ -22,14 +22,14 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux.files import replace_file
 
 JOINING: Final = "join.partial"
-"""The marker of an incomplete join.
+"""The marker file of an incomplete join.
 
-A directory that contains only files with this suffix counts as empty.
+A data directory that contains only `*.partial` files counts as empty.
 """
 REMOVED: Final = "removed"
 """Marks a machine that has left or was removed."""
 ROSTER: Final = "machines.json"
-"""A control-plane machine's copy of the roster, for backups and for use without a quorum."""
+"""A control-plane machine's copy of the list of machines, for backups and a lost quorum."""
 
 
 def secret_file(spec: ClusterSpec) -> Path:
@@ -65,9 +65,13 @@ def own_server(spec: ClusterSpec) -> str:
 
 
 def save_servers(spec: ClusterSpec, servers: Iterable[tuple[str, str]]) -> None:
-    """Save each server's API and Machines address, this machine's first. Raises OSError."""
+    """Save the addresses of the control-plane machines, this machine's first. Raises OSError.
+
+    Each of `servers` is a pair: (API server address, Machines service address).
+    """
     local_server = "" if spec.worker else own_server(spec)
-    # Workers start at different servers, which spreads the load.
+    # Workers start at different servers, which spreads the load. `first_subnet` serves only as a
+    # number that differs between machines.
     ordered = sorted(servers)
     first = spec.first_subnet % max(1, len(ordered))
     rotated = ordered[first:] + ordered[:first]
@@ -141,12 +145,15 @@ def rejoin_command(server: str) -> str:
 def stop_removed(spec: ClusterSpec) -> None:
     """Stop a machine that was removed, and its pods: they may have been started elsewhere."""
     (spec.data_dir / REMOVED).touch()
-    if supervisor := run_dir.locked_by(spec.run):
-        os.kill(supervisor, signal.SIGTERM)
+    if supervisor_pid := run_dir.locked_by(spec.run):
+        os.kill(supervisor_pid, signal.SIGTERM)
 
 
 def kill_control_plane(spec: ClusterSpec, *more: str) -> None:
-    """Kill the control plane of a machine without a supervisor, and the processes `more`."""
+    """Kill the control plane of a machine whose supervisor is not running.
+
+    `more` are name prefixes of further processes to kill.
+    """
     prefixes = ("store-", "apiserver", "scheduler", "controller", *more)
     pids = run_dir.running_pids(spec.run)
     run_dir.end([pid for name, pid in pids.items() if name.startswith(prefixes)], grace_s=0)

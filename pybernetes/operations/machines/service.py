@@ -5,13 +5,14 @@ receive the addresses of the control-plane machines and, on a worker, new certif
 removes the caller, and List serves `pybernetes status`. A machine authenticates with a random
 secret, whose hash is its ID.
 
-The handlers apply the rules of `core` to the roster, a Secret with a record of each machine. The
-epoch is a number that grows with each restore of the cluster. Control-plane machines compare their
-epochs with Fence, and a machine that is behind is fenced: it stops its control plane.
+The *roster* is a Secret with a record of each machine. The pure functions of `core.py`, such as
+`register`, `reported` and `fenced`, return the changes that an event makes to it, and none if it is
+up to date. `roster.change` stores those changes. A *server* is a control-plane machine, and
+`Machine.peer` is the address of its store member, or empty if it has none.
 
-The rules in `core`, such as `register`, `reported` and `fenced`, return the changes that an event
-makes to the roster; none if it is up to date. `roster.change` stores them. A machine's `unfenced`
-is its address while it may still run the control plane of an earlier epoch.
+The *epoch* is a number that grows with each restore of the cluster. Servers compare their epochs
+by calling Fence, and one that is behind is *fenced*: it stops its control plane. While a machine
+may still run the control plane of an earlier epoch, `Machine.unfenced` holds its address.
 """
 
 import asyncio
@@ -90,12 +91,12 @@ class Service(MachinesServicer):
         )
         if self._store is not None:
             await self._store.advertise(local_machine.peer)
-        before = await roster.read(self._client)
-        for other_id, new_record in core.register(before, machine_id, local_machine).items():
+        old_roster = await roster.read(self._client)
+        for other_id, new_record in core.register(old_roster, machine_id, local_machine).items():
             if new_record is not None and new_record.state == core.REMOVED:
                 nodes = [
                     name
-                    for name in before[other_id].node_names
+                    for name in old_roster[other_id].node_names
                     if name not in local_machine.node_names
                 ]
                 await removal.revoke(self._client, other_id, nodes)
@@ -115,10 +116,12 @@ class Service(MachinesServicer):
                 machine.unfenced for machine in unfenced_machines if machine.state != core.REMOVED
             ]
             servers += local.read_servers(local.servers_file(self._spec))
+            # `server.machines` is the address of that server's Machines service.
             servers += [server.machines for server in self._servers]
             removed_servers = {machine.unfenced for machine in unfenced_machines}.difference(
                 servers
             )
+            # `reached` has the addresses that acknowledged our epoch.
             reached = await self._fence.exchange(servers, removed_servers)
             if core.fenced(self._cached_roster, reached):
                 try:
@@ -130,7 +133,10 @@ class Service(MachinesServicer):
                     await changed.wait()
 
     async def record_new_nodes(self) -> None:
-        """Record when joined machines register their Nodes, forever; see `core.replaced_by`."""
+        """Record in the roster when the Node of a newly joined machine appears, forever.
+
+        From then on a missing Node means that it was deleted, and a new machine may take its name.
+        """
         while True:
             changed = self._changed
             async with TaskGroup() as tasks:
@@ -241,10 +247,14 @@ class Service(MachinesServicer):
             )
 
     async def _admit(self, machine_id: str, requested: Machine, *, is_node: bool) -> Machines:
-        """Record a machine, after removing those that it replaces; return the new roster."""
+        """Record a machine, after removing those that it replaces; return the new roster.
+
+        `is_node` says that the caller has the client certificate of the Node whose name it
+        requests.
+        """
         spec = self._spec
         client = self._client
-        before = await roster.read(client)
+        old_roster = await roster.read(client)
         node_list = await client.list(Node)
         subnet_by_node = {
             node.metadata.name: _subnet_number(spec, node.spec.pod_cidr) for node in node_list.items
@@ -257,14 +267,16 @@ class Service(MachinesServicer):
                 )
             }
 
-        if machine_id not in before and (
-            replaced := core.replaced_by(before, requested, subnet_by_node)
+        if machine_id not in old_roster and (
+            replaced := core.replaced_by(old_roster, requested, subnet_by_node)
         ):
             # Try the admission first: a join that is refused for another reason must remove
             # nothing.
-            admit({other: machine for other, machine in before.items() if other not in replaced})
+            admit(
+                {other: machine for other, machine in old_roster.items() if other not in replaced}
+            )
             for other in replaced:
-                log.info("removing a machine whose Node was deleted", name=before[other].name)
+                log.info("removing a machine whose Node was deleted", name=old_roster[other].name)
                 await removal.complete(client, self._store, other)
         return await roster.change(client, admit)
 
@@ -303,12 +315,15 @@ class Service(MachinesServicer):
     def _sync_reply(
         self, machine_id: str, machines: Machines, request: pb.SyncRequest
     ) -> pb.SyncReply:
-        """Return the servers, the epoch if the caller is behind, and a worker's new
-        certificates.
+        """Build the reply to Sync.
+
+        It has the servers, the epoch if the caller's is older, and any new certificates of a
+        worker.
         """
         machine = machines[machine_id]
         if machine.state == core.REMOVED:
             return pb.SyncReply(removed=True)
+        # The servers of the cached roster have been computed already.
         servers = self._servers if machines is self._cached_roster else self._servers_of(machines)
         epoch = self._spec.epoch if request.epoch < self._spec.epoch else 0
         reply = pb.SyncReply(servers=servers, epoch=epoch)
@@ -402,4 +417,4 @@ def _subnet_number(spec: ClusterSpec, cidr: str) -> int:
     pods = ipaddress.ip_network(spec.pod_cidr)
     first = cidr.partition("/")[0]
     address = ipaddress.ip_address(first or pods.network_address)
-    return address.packed[2] if address in pods else 0
+    return address.packed[2] if address in pods else 0  # the third byte: 7 for 10.244.7.0

@@ -1,6 +1,7 @@
-"""Creates, lists, revokes and checks join tokens.
+"""Creates, lists, revokes and checks the tokens with which machines join a cluster.
 
-Each is a Secret in kube-system that holds only a hash, so reading Secrets reveals no token.
+A token is `ID.SECRET.FINGERPRINT`; the fingerprint is that of the cluster's CA. Each token has a
+Secret in kube-system that holds only its hash, so reading Secrets reveals no token.
 """
 
 import hashlib
@@ -58,8 +59,8 @@ async def create(client: ObjectsClient, spec: ClusterSpec, role: str, ttl: timed
         if record.has_expired:
             with suppress(NotFound):
                 await client.delete(Secret, PREFIX + record.id, NAMESPACE)
-    tree = {"metadata": {"name": PREFIX + token.id}, "type": TYPE, "stringData": data}
-    await client.create(Secret, tree, NAMESPACE)
+    manifest = {"metadata": {"name": PREFIX + token.id}, "type": TYPE, "stringData": data}
+    await client.create(Secret, manifest, NAMESPACE)
     return token
 
 

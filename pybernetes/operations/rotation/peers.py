@@ -1,8 +1,9 @@
 """Synchronizes a key rotation with the cluster's other machines. A single machine has none.
 
 A rotation advances in phases, each a `State` with a growing serial number. The latest is published
-in a sealed Secret, which `follower` watches. Each machine then reports the serial that it has
-installed in the roster, the cluster's list of machines.
+in a Secret, sealed (encrypted) with the CA's key. The other machines watch that Secret
+(`follower.py`), install the phase, and report its serial in the roster, the cluster's list of
+machines. `spec.machine` is this machine's name; it is empty in a single-machine cluster.
 """
 
 import asyncio
@@ -35,6 +36,8 @@ class Peers:
 
         That is `proposed` or this machine's own, unless another machine has published one first.
         """
+        # Without a phase, `install` finishes an interrupted installation and returns this machine's
+        # current phase.
         state = await asyncio.to_thread(keys.install, self._spec)
         if proposed is not None and proposed.serial > state.serial:
             state = proposed
@@ -59,13 +62,15 @@ class Peers:
         }
 
     async def _machines(self) -> list[core.Machine]:
+        """Return the machines in the roster that have not been removed."""
         machines = await roster.read(self._client) if self._spec.machine else {}
         return list(core.present(machines).values())
 
     async def _publish(self, state: State) -> State:
-        """Publish a phase, unless the Secret has a genuine one that is as new; return the winner.
+        """Publish a phase and return it. Raises Conflict on a concurrent change.
 
-        Raises Conflict on a concurrent change.
+        If the Secret holds a phase that is at least as new and that our CA keys can decrypt, that
+        phase is returned instead.
         """
         metadata = {"name": NAME, "namespace": NAMESPACE}
         try:

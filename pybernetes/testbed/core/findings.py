@@ -47,7 +47,11 @@ class _Line(NamedTuple):
 def current_differences(
     attempt: Attempt, reference: Reference, *, only_objects: bool = False
 ) -> list[Difference]:
-    """Return an attempt's differences from a reference that may have learned more since."""
+    """Compare an attempt's last state with the reference again, and return the differences.
+
+    Further undisturbed runs may have changed the reference since the attempt. Differences that are
+    not about objects are kept as they were, unless `only_objects` is set.
+    """
     others = [
         difference
         for difference in attempt.differences
@@ -71,6 +75,7 @@ def is_same_cause(attempt: Attempt, other: Attempt) -> bool:
     """
     plan = attempt.plan
     other_plan = other.plan
+    # `is_terminating` marks a fault that shows the operator a stale, half-finished deletion.
     if (
         _comparable_differences(attempt) != _comparable_differences(other)
         or plan.is_terminating != other_plan.is_terminating
@@ -87,7 +92,10 @@ def is_same_cause(attempt: Attempt, other: Attempt) -> bool:
 
 
 def _comparable_differences(attempt: Attempt) -> set[Difference]:
-    """Return the differences without the later lines of their messages, which are a run's log."""
+    """Return the differences with only the first line of each message.
+
+    The other lines are log output, which varies between runs.
+    """
     return {replace(difference, message=difference.title) for difference in attempt.differences}
 
 
@@ -117,7 +125,7 @@ def of_races(races: Sequence[Race], steps: Sequence[Step]) -> list[Finding]:
     reported = [race for race in races if not _has_only_masked_values(race)]
     reported.sort(key=lambda race: race.step)
     for step, group in groupby(reported, lambda race: race.step):
-        ordered = sorted(group, key=prominence)
+        ordered = sorted(group, key=prominence)  # whole objects first, metadata last
         timeline = (
             *_headings_up_to(step, steps),
             "result, without any fault:",
@@ -129,7 +137,10 @@ def of_races(races: Sequence[Race], steps: Sequence[Step]) -> list[Finding]:
 
 
 def _has_only_masked_values(race: Race) -> bool:
-    """Return whether runs disagree only on the presence of a time, a UID or an address."""
+    """Return whether runs disagree only on the presence of a time, a UID or an address.
+
+    Such values change with every run, so they are all recorded as MASKED.
+    """
     return {value for values in race.values for value in values} == {MASKED}
 
 
@@ -183,6 +194,7 @@ def _describe_step(activity: Activity) -> Iterator[str]:
         if was_hit or is_compared_write(request):
             is_important = was_hit or request in last_deletions
             lines.append(_Line(request.time, _describe_request(request), is_important))
+    # In order of time, merge repeated lines, and shorten each long series of unimportant ones.
     for is_important, series in groupby(sorted(lines), key=lambda line: line.is_important):
         texts = [text for text, _repeats in groupby(line.text for line in series)]
         if not is_important and len(texts) > REQUESTS_SHOWN + 1:

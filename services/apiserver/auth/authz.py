@@ -29,7 +29,11 @@ class Permissions:
 
 
 class Authorizer(Protocol):
-    """One authorization mode, such as RBAC or Node."""
+    """One authorization mode, such as RBAC or Node.
+
+    An `Access` is what a request wants to do: a verb on a resource or on a path. A `Verdict` that
+    is neither `allowed` nor `denied` means no opinion.
+    """
 
     async def authorize(self, user: Requester, access: Access) -> Verdict:
         """Return allow, deny or no opinion for a user's access."""
@@ -78,7 +82,11 @@ class Authorizers:
 
 
 async def refresh_caches(caches: Caches) -> bool:
-    """Wait for the caches to catch up with the store; return whether they advanced."""
+    """Wait for the caches to catch up with the store; return whether they advanced.
+
+    The RBAC and Node authorizers call this before they refuse an access, in case the permission was
+    granted a moment ago.
+    """
     revision = caches.revision
     try:
         return await caches.catch_up() != revision

@@ -28,6 +28,7 @@ DISCOVERY: Final = "/.well-known/openid-configuration"
 ALGORITHMS: Final = tuple(
     f"{kind}{bits}" for kind in ("RS", "ES", "PS") for bits in (256, 384, 512)
 )
+"""The supported signature algorithms, from RS256 to PS512."""
 TIMEOUT_S: Final = 30.0
 REFETCH_INTERVAL_S: Final = 1.0
 """Minimum interval between key fetches from an issuer that is down or lacks a key."""
@@ -58,6 +59,7 @@ class _Keys:
 
         An issuer may replace a key and keep its ID, or use no IDs. Raises RemoteError.
         """
+        # A successful `_fetch` assigns a new list, so `is cached` means "not fetched since".
         cached = self._keys
         for key in self._matching(key_id):
             yield key
@@ -76,6 +78,7 @@ class _Keys:
         return [key for key in self._keys if not key_id or key.key_id == key_id]
 
     async def _fetch(self) -> None:
+        """Replace the keys with the issuer's current ones, unless the last try was too recent."""
         import jwt
 
         now_s = self._clock.monotonic_s()
@@ -112,12 +115,21 @@ class OpenIdTokens:
         self._clock = clock
         self._audiences = audiences
         self._claim_keys: dict[tuple[str, str], _Keys] = {}
-        """Keys of other issuers of distributed claims, by the token's issuer and their own."""
+        """The keys of third parties that sign distributed claims.
+
+        A distributed claim is one for which the token has only a URL, which serves another JWT.
+        The dictionary's key is (URL of the token's issuer, URL of that JWT's issuer).
+        """
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
+        """Return a token's user, and those of `audiences` that the token is valid for.
+
+        Returns None if the issuer is not configured or no audience matches. Raises Unauthorized if
+        the token is invalid.
+        """
         issuer, keys = self._issuers.get(issuer_of(token), (None, None))
-        matching = tuple(audience for audience in audiences if audience in self._audiences)
-        if issuer is None or keys is None or not matching:
+        valid_audiences = tuple(audience for audience in audiences if audience in self._audiences)
+        if issuer is None or keys is None or not valid_audiences:
             return None
         try:
             claims = await self._verify(token, issuer, keys)
@@ -129,7 +141,7 @@ class OpenIdTokens:
         user = User(
             mapped_user.name, mapped_user.groups, mapped_user.uid, tuple(mapped_user.extra.items())
         )
-        return Identified(with_implied_group(user), matching)
+        return Identified(with_implied_group(user), valid_audiences)
 
     async def close(self) -> None:
         """Close the connections to issuers."""

@@ -1,6 +1,7 @@
 """Resolves and connects to backends in pods, behind Services and on nodes.
 
-The node agent connects to a pod's IP. Only endpoints that are not pods are dialed directly.
+To reach a pod, the API server opens a tunnel to the agent of the pod's node (our kubelet), which
+connects to the pod's IP. Only endpoints that are not pods are dialed directly.
 """
 
 from collections.abc import AsyncGenerator, Iterable
@@ -56,6 +57,7 @@ class Upstream:
 async def connect_upstream(upstream: Upstream, nodes: Nodes) -> AsyncGenerator[Pipe, None]:
     """Yield a connection to the backend. Raises Unavailable."""
     if not upstream.node:
+        # This raises BadRequest for a host name, or a loopback, link-local or similar address.
         async with connect_checked(upstream.host, upstream.port) as pipe:
             yield pipe
         return

@@ -30,7 +30,11 @@ class ResourcePath:
 
 @memoized
 def parse(path: str) -> ResourcePath | None:
-    """Parse a resource path; None for a non-resource path."""
+    """Parse a resource path; None for a non-resource path.
+
+    A resource path starts with `/api/VERSION` or `/apis/GROUP/VERSION`, and continues with
+    `[/watch][/namespaces/NAMESPACE]/RESOURCE[/NAME[/SUBRESOURCE[/REST]]]`.
+    """
     parts = path.strip("/").split("/")
     if parts[0] == "api" and len(parts) >= 3:
         group = ""
@@ -46,6 +50,7 @@ def parse(path: str) -> ResourcePath | None:
     if is_watch:
         parts = parts[1:]
     namespace = ""
+    # `namespaces/x/pods` is inside a namespace; `namespaces/x/status` is the Namespace's own.
     if parts[0] == "namespaces" and len(parts) >= 3 and parts[2] not in _NAMESPACE_SUBRESOURCES:
         namespace = parts[1]
         parts = parts[2:]

@@ -3,6 +3,10 @@
 The code that needs a converted object is synchronous. It raises `Unconverted`, which names the
 object and the wanted version, and is run again once the webhook's response is cached. Objects in
 the watch cache are converted once per version, for all readers and watchers.
+
+An `Entry` is an object in the watch cache. `served` is the resource in the client's API version,
+and `served.form` is the key under which an entry caches that version. `Unconverted.converter` is
+the `Conversions` instance of this module.
 """
 
 import asyncio
@@ -50,13 +54,16 @@ class Conversions:
         report: Callable[[Resource, Sequence[str], str], None] = lambda resource, keys, why: None,
         record: Record = lambda outcome: None,
     ) -> None:
-        """`report` receives the keys of stored objects that failed conversion, and the reason."""
+        """`report` receives the keys of stored objects that failed conversion, and the reason.
+
+        `record` receives the outcome of every webhook call.
+        """
         self.report = report
         self._webhooks = webhooks
         self._ids = ids
         self._record = record
         self.tasks = tasks
-        """Runs conversions for watches, which cannot await."""
+        """The task group in which watches start conversions, because they cannot await them."""
         self.in_flight: dict[tuple[Entry, str], asyncio.Event] = {}
         """Conversions in flight, by cache entry and target version; the event is set when done."""
 
@@ -122,8 +129,8 @@ async def ensure_converted(
             await converter.in_flight[first_entry, served.form].wait()
             continue
         # One review takes as many objects as fit its limits, and at least one.
-        sizes = accumulate(len(entry.raw) for entry, _ in unclaimed[:RESPONSES_MAX])
-        count = max(1, sum(size <= REVIEW_BYTES for size in sizes))
+        running_totals = accumulate(len(entry.raw) for entry, _ in unclaimed[:RESPONSES_MAX])
+        count = max(1, sum(size <= REVIEW_BYTES for size in running_totals))
         await _convert(unclaimed[:count], served, is_list=is_list)
         waiting = [entry for entry, _ in missing]
 
@@ -135,7 +142,7 @@ def _find_unconverted(
     missing = []
     for entry in entries:
         try:
-            versions.json_of(entry, served)
+            versions.json_of(entry, served)  # called only to see whether it raises
         except Unconverted as unconverted:
             missing.append((entry, unconverted))
     return missing

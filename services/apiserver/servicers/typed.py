@@ -38,7 +38,10 @@ _OPTION_VALUES = {"dry-run": ("All",), "force": ("true", "false")}
 
 
 def parser(message_class: Any, part_class: Any = None) -> Callable[[bytes], Any]:
-    """Return a function that parses a request, or only a part of it, or raises BadRequest."""
+    """Return a function that parses a request as `message_class`, or raises BadRequest.
+
+    With `part_class`, a message class with fewer fields, only those fields are parsed.
+    """
     from_string = (part_class or message_class).FromString
 
     def parse(raw: bytes) -> Any:
@@ -52,7 +55,7 @@ def parser(message_class: Any, part_class: Any = None) -> Callable[[bytes], Any]
 
 
 def check_options_size(raw: bytes) -> bytes:
-    """Return a request that has only names and options. Raises BadRequest if it is too long."""
+    """Return `raw`, a request that carries no object. Raises BadRequest if it is too long."""
     if len(raw) > OPTIONS_BYTES_MAX:
         raise BadRequest(f"a request without an object may have {OPTIONS_BYTES_MAX} bytes")
     return raw
@@ -71,9 +74,7 @@ class CustomCalls:
         self._parse = parser(request_class)
 
     def handler(self, action: str) -> "grpc.RpcMethodHandler[bytes, bytes]":
-        """Return the gRPC handler for an action, which is the name of a method here, such as
-        `Get`.
-        """
+        """Return the gRPC handler that calls the method named `action`, such as `Get`."""
         if action == "Watch":
             return grpc.unary_stream_rpc_method_handler(self.Watch)
         return grpc.unary_unary_rpc_method_handler(getattr(self, action))
@@ -100,6 +101,7 @@ class CustomCalls:
         return body
 
     def _encode_response(self, reply: pb.ObjectReply) -> bytes:
+        """Encode a response whose field 1 is the object. `delimited` prefixes the length."""
         return _FIELD_1 + delimited(reply.object)
 
     def _encode_delete_response(self, reply: pb.ObjectReply) -> bytes:
@@ -149,9 +151,9 @@ class CustomCalls:
         )
         async with aclosing(self._objects.Watch(forwarded, context)) as events:
             async for event in events:
-                kind = delimited(event.type.encode())
+                event_type = delimited(event.type.encode())
                 item = delimited(self._encode_item(event.object))
-                yield b"".join((_FIELD_1, kind, _FIELD_2, item))
+                yield b"".join((_FIELD_1, event_type, _FIELD_2, item))
 
     async def Create(self, raw: bytes, context: Context) -> bytes:
         """Create an object or a subresource."""
@@ -179,11 +181,13 @@ class CustomCalls:
         ref = self._ref(request, request.namespace, request.name)
         return await self._patch(ref, request.type, request.patch.encode(), context)
 
-    async def _patch(self, ref: pb.ResourceRef, kind: Any, body: bytes, context: Context) -> bytes:
+    async def _patch(
+        self, ref: pb.ResourceRef, patch_type: Any, body: bytes, context: Context
+    ) -> bytes:
         _required_name(ref)
-        options, force = write_options(context, is_apply=kind == pb.PATCH_TYPE_APPLY)
+        options, force = write_options(context, is_apply=patch_type == pb.PATCH_TYPE_APPLY)
         forwarded = pb.PatchRequest(
-            ref=ref, type=kind, patch=body, options=options, force=force, payload=self.payload
+            ref=ref, type=patch_type, patch=body, options=options, force=force, payload=self.payload
         )
         return self._encode_response(await self._objects.Patch(forwarded, context))
 
@@ -208,7 +212,11 @@ class CustomCalls:
 
 
 class BuiltInCalls(CustomCalls):
-    """One method of a built-in resource's service; objects are protobuf messages."""
+    """One method of a built-in resource's service; objects are protobuf messages.
+
+    Clients exchange bare messages, whereas the Objects service uses Kubernetes' envelope, which
+    adds the apiVersion and kind. `wire.wrap` adds that envelope and `wire.message_of` strips it.
+    """
 
     payload = pb.PAYLOAD_PROTOBUF
 
@@ -223,6 +231,7 @@ class BuiltInCalls(CustomCalls):
         self._resource = served.resource
         self._method = method
         self._parse_head = parser(request_class, descriptors.head_class())
+        """Parses only the `metadata.name` and `metadata.namespace` of an object."""
 
     def _ref(self, request: Any, namespace: str, name: str = "") -> pb.ResourceRef:
         resource = self._resource

@@ -1,8 +1,9 @@
-"""Takes a server out of service while it cannot reach a quorum of the store.
+"""Takes this API server out of service while it cannot reach a quorum of the store (etcd).
 
-Its caches then stop changing, which its watchers could not distinguish from a quiet cluster. So
-their watches are ended, and requests that need the store are refused at once, so that clients fail
-over. A transaction that was already sent waits for its outcome, since the quorum may return.
+Without a quorum the server's caches stop changing, which looks like a quiet cluster to watchers. So
+this module ends all watches (`Caches.cut_all`) and clears `Etcd.has_quorum`, which makes requests
+that need the store fail at once. Clients then fail over to another server. A transaction that was
+already sent waits for its outcome, since the quorum may return.
 """
 
 import asyncio
@@ -16,7 +17,7 @@ from .cache import Caches
 from .etcd import Etcd
 
 PROBE_S = 0.4
-"""The interval between linearizable reads."""
+"""The pause between two probes. A probe is a linearizable read, which needs a quorum."""
 
 TICK_S = 0.1
 TICKS = 14
@@ -41,6 +42,7 @@ async def watch_quorum(etcd: Etcd, caches: Caches) -> None:
                 log.warning("cannot reach a quorum of the store; ending all watches")
                 etcd.has_quorum = False
                 caches.cut_all()
+            # A late probe is not cancelled: if it succeeds after all, the quorum is back.
             if revision := await probe:
                 if not etcd.has_quorum:
                     log.info("reached a quorum of the store again")

@@ -5,11 +5,13 @@ admission, and is then committed (`Transactor`). `core/resource.py` lists the st
 run in the client's API version; the result is stored in the resource's storage version.
 
 A create passes through the steps in a straight line. The other writes depend on the stored object,
-so they give the transactor a `decide` function, which it calls again after each conflict.
-`run_decision` runs such synchronous code, and repeats it if it needs a conversion webhook first.
+so they give the transactor a `decide` function, which it calls again after each conflict. That
+returns `Store(obj)` to write, or `Leave()` to change nothing. `run_decision` calls a synchronous
+function; if that needs a conversion webhook, it awaits the webhook and calls the function again.
 
-`served` is the resource in the client's API version. A `charge` holds the ResourceQuota updates
-that are committed together with the object.
+`served` is the resource in the client's API version. `stages` are the admission plugins for one
+kind of write, and `attributes` describe the request to them. A `Review` runs them for an update or
+a delete. A `charge` holds the ResourceQuota updates that are committed together with the object.
 """
 
 from collections.abc import Callable
@@ -197,8 +199,9 @@ class Registry:
                 charge=charge,
             )
         except AlreadyExists:
-            # Kubernetes allocates first, so a client hears that an IP or port is taken instead.
-            # The server's own creates may race with another server's, and need AlreadyExists.
+            # Kubernetes allocates a Service's IPs and ports first, and so reports a taken one
+            # rather than AlreadyExists. `allocate` is called only to raise that error. The server's
+            # own creates (no user) may race with another server's, and need AlreadyExists.
             if attributes.user:
                 self._transactor.allocate(resource, None, new, attributes.dry_run)
             raise
@@ -218,8 +221,9 @@ class Registry:
     ) -> Written:
         """Replace an object or a subresource by `tree`.
 
-        Each attempt modifies the object that it is given, and so gets a copy of `tree`. A caller
-        can save the first copy by giving up `tree`, and passing `reread` to decode it again.
+        Each attempt modifies the object that it is given, and so gets a copy of `tree`. With
+        `reread`, which decodes the request again, nothing is copied: the first attempt modifies
+        `tree` itself, and later ones call `reread`.
         """
         is_tree_used = False
 
@@ -267,6 +271,7 @@ class Registry:
     ) -> Written:
         """Server-side apply a configuration, creating the object if it does not exist."""
         written_as = scale.written_as(served, subresource)
+        # `merge_into` refills this list in place, so that the `Change` sees each new result.
         managed_fields: list[Json] = []
 
         def merge_into(live: Json) -> Decoded:
@@ -369,7 +374,9 @@ class Registry:
         if is_only_marked and deletion.is_removable(orjson.loads(outcome.raw), strategy):
             is_removed = True
             if not dry_run:
-                with partly_done(), suppress(NotFound):  # its node agent may remove it first
+                # The node agent may remove the pod first. `partly_done` rewords a no-quorum
+                # error, which would otherwise claim that nothing was changed.
+                with partly_done(), suppress(NotFound):
                     outcome = await write(removal_decision(resource, outcome.raw))
         if is_removed and not deletion.returns_deleted_object(resource):
             status = deletion.success(resource, orjson.loads(outcome.raw))

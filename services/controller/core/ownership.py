@@ -44,12 +44,12 @@ def claim(
 
     Kubernetes: `ClaimObject`, `ClaimPods`, `ClaimReplicaSets`, `ClaimControllerRevisions`.
     """
-    matching = labels.from_label_selector(selector or LabelSelector())
+    owner_selector = labels.from_label_selector(selector or LabelSelector())
     is_terminating = owner.metadata.deletion_timestamp is not None
     owned: list[O] = []
     for candidate in candidates:
         meta = candidate.metadata
-        matches = matching.matches(meta.labels)
+        matches = owner_selector.matches(meta.labels)
         controller = controller_of(meta)
         if controller is not None:
             if controller.uid != owner.metadata.uid:
@@ -85,8 +85,9 @@ def without_finalizer(obj: Object, finalizer: str) -> Json:
 def adoption_patch(adopt: Adopt) -> Patch:
     """Return the strategic merge patch of an adoption.
 
-    A resourceVersion would conflict with a new pod's binding. By the retry the pod may be Ready,
-    and a ReplicaSet with one pod too many could delete an older pod instead.
+    The patch has no resourceVersion, because it would conflict when the scheduler binds a new pod
+    at the same time. By the retry that pod may be Ready, and a ReplicaSet with one pod too many
+    could then delete an older pod instead of the adopted one.
 
     Kubernetes: `ownerRefControllerPatch`.
     """

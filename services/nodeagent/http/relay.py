@@ -54,7 +54,7 @@ class Relay:
                 reply.start(response.status, [(name, response.headers[name]) for name in names])
                 async for chunk in response.content.iter_any():
                     await reply.write(chunk)
-        except Disconnected:
+        except Disconnected:  # our own caller has left, which is no failure of the component
             raise
         except (aiohttp.ClientError, OSError) as error:
             # This also aborts a started response, so that a truncated body does not look complete.

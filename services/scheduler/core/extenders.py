@@ -70,6 +70,7 @@ def parse_rejections(
 ) -> dict[str, Rejection]:
     """Parse a filter response into the rejected nodes. Raises ValueError."""
     fields = _result(response, _FILTER_RESULT)
+    # The response lists the nodes that passed the filter, as names or as whole objects.
     names = fields.get("NodeNames") if extender.node_cache_capable else None
     if names is None:
         node_items = fields.get("Nodes", {}).get("items", ())
@@ -80,10 +81,11 @@ def parse_rejections(
     rejected = {
         name: "node(s) were rejected by an extender" for name in sent_names if name not in names
     }
-    final = fields.get("FailedAndUnresolvableNodes", {})
-    rejected |= {**fields.get("FailedNodes", {}), **final}
+    unresolvable = fields.get("FailedAndUnresolvableNodes", {})
+    rejected |= {**fields.get("FailedNodes", {}), **unresolvable}
+    # A rejection is final if preemption cannot resolve it.
     return {
-        name: Rejection(extender.url_prefix, (reason,), is_final=name in final)
+        name: Rejection(extender.url_prefix, (reason,), is_final=name in unresolvable)
         for name, reason in rejected.items()
         if name in sent_names
     }

@@ -9,6 +9,7 @@ from ..core.cluster import Cluster
 from ..core.framework import Change, Wake
 
 NODES = (Node, Namespace)
+"""The kinds that `follow_nodes` watches."""
 
 
 def follow_nodes(
@@ -23,6 +24,7 @@ def follow_nodes(
     """
 
     def on_node(old: Node | None, new: Node | None) -> None:
+        # `set_node` and `remove_node` return the kinds of `Change` that occurred.
         if new is not None:
             wake(cluster.set_node(new))
         elif old is not None:
@@ -31,7 +33,8 @@ def follow_nodes(
 
     def on_namespace(old: Namespace | None, new: Namespace | None) -> None:
         if new is not None:
-            if cluster.counts.set_namespace(new.metadata.name, new.metadata.labels):
+            labels_changed = cluster.counts.set_namespace(new.metadata.name, new.metadata.labels)
+            if labels_changed:
                 wake(frozenset({Change.NAMESPACE_LABELS}))
         elif old is not None:
             cluster.counts.remove_namespace(old.metadata.name)

@@ -34,9 +34,10 @@ class LeaderTasks:
     async def run(self) -> None:
         """Run the tasks periodically, until cancelled."""
         while True:
+            # Sleep until the next multiple of the interval, so that timers share one wake-up.
             await asyncio.sleep(until_tick_s(REST_S if self._is_at_rest() else ROUND_S))
             node = self._store.node
-            mvcc = self._store.machine.state.mvcc
+            mvcc = self._store.machine.state.mvcc  # the keys and their history
             self._compaction.observe(node.now_ms() / 1_000, mvcc.revision)
             if node.engine.may_read:  # it is the leader, and has committed an entry of its term
                 try:
@@ -49,7 +50,7 @@ class LeaderTasks:
         node = self._store.node
         leases = self._store.machine.state.leases
         return (
-            isinstance(self._compaction, KeepAll)
+            isinstance(self._compaction, KeepAll)  # automatic compaction is off
             and self._lease_restart_term == node.engine.term
             and not leases.due(node.now_ms() + int(REST_S * 1_000), limit=1)
         )
@@ -67,6 +68,6 @@ class LeaderTasks:
         expired_ids = state.leases.due(node.now_ms(), EXPIRE_MAX)
         if expired_ids:
             await self._store.write(LeaseExpire(expired_ids), leader_only=True)
-        revision = self._compaction.due(node.now_ms() / 1_000)
-        if revision > state.mvcc.compact_revision:
-            await self._store.write(Compact(revision))
+        compact_up_to = self._compaction.due(node.now_ms() / 1_000)
+        if compact_up_to > state.mvcc.compact_revision:
+            await self._store.write(Compact(compact_up_to))

@@ -32,11 +32,16 @@ ADMIN = frozenset({"Defragment", "Hash", "HashKV", "Snapshot", "MoveLeader", "Do
 """Methods that require root when authentication is enabled."""
 
 UNAUTHENTICATED = frozenset({"Status"})
+"""Methods that need no credentials, even when authentication is enabled."""
 T = TypeVar("T")
 
 
 class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
-    """The Maintenance service: status, alarms, hashes, snapshots and leadership transfer."""
+    """The Maintenance service: status, alarms, hashes, snapshots and leadership transfer.
+
+    `transfers` manages this member's snapshots: `take()` writes one and compacts the Raft log.
+    `@maps_errors` turns a StoreError into a gRPC status.
+    """
 
     def __init__(self, store: Store, transfers: Transfers) -> None:
         self._store = store
@@ -85,21 +90,21 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
         state = self._store.machine.state
         leases = [(lease.id, lease.ttl_s) for lease in state.leases.all()]
         metadata = msgspec.msgpack.encode((leases, state.alarms.all()))
-        value, _, revision = await _run_in_slices(hash_kv(state.mvcc))
+        keys_hash, _, revision = await _run_in_slices(hash_kv(state.mvcc))
         return pb.HashResponse(
-            header=self._store.header(revision), hash=zlib.crc32(metadata, value)
+            header=self._store.header(revision), hash=zlib.crc32(metadata, keys_hash)
         )
 
     @maps_errors
     async def HashKV(self, request: pb.HashKVRequest, context: Context) -> pb.HashKVResponse:
         """Return the checksum of all keys as of a revision: the same on every member."""
-        value, compacted, revision = await _run_in_slices(
+        keys_hash, compact_revision, revision = await _run_in_slices(
             hash_kv(self._store.machine.state.mvcc, request.revision)
         )
         return pb.HashKVResponse(
             header=self._store.header(),
-            hash=value,
-            compact_revision=compacted or NEVER_COMPACTED,
+            hash=keys_hash,
+            compact_revision=compact_revision or NEVER_COMPACTED,
             hash_revision=revision,
         )
 
@@ -108,7 +113,7 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
         self, request: pb.DefragmentRequest, context: Context
     ) -> pb.DefragmentResponse:
         """Free disk space by taking a snapshot and deleting the log that it covers."""
-        await self._store.machine.wait_swept()
+        await self._store.machine.wait_swept()  # until all compacted history has been freed
         await self._transfers.take()
         return pb.DefragmentResponse(header=self._store.header())
 

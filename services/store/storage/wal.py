@@ -86,10 +86,13 @@ class Wal:
         self._disk = disk
         self._reserve_bytes = reserve_bytes
         self._reserved_until = 0
+        """The offset in the open segment at which its preallocated zeros end."""
         self._directory = directory
         self._file: File | None = None
         self._number = 0
+        """The number of the open segment, which is also its file name."""
         self.segment_bytes = 0
+        """The size of the records in the open segment."""
 
     def replay(self, visit: Callable[[Record], None]) -> bool:
         """Visit every record, oldest first, and repair a torn tail; return whether a log existed.
@@ -103,17 +106,17 @@ class Wal:
         numbers = [int(path.stem) for path in segments]
         if numbers and numbers != list(range(numbers[0], numbers[0] + len(numbers))):
             raise CorruptLog(f"{self._directory}: segments are missing: found {numbers}")
-        size = 0
+        valid_bytes = 0
         for path, number in zip(segments, numbers, strict=True):
             data = disk.read(path)
-            size = 0
+            valid_bytes = 0
             for record, end in records(data, path, is_last=path is segments[-1]):
-                if size == 0:
+                if valid_bytes == 0:
                     _check_start(record, path, number)
                 visit(record)
-                size = end
+                valid_bytes = end
         if segments:
-            self._open(numbers[-1], size)
+            self._open(numbers[-1], valid_bytes)
             self._make_durable()
         return bool(segments)
 
@@ -130,7 +133,7 @@ class Wal:
         """
         try:
             if self._file is not None:
-                self._file.cut(self.segment_bytes)
+                self._file.cut(self.segment_bytes)  # truncates the preallocated zeros
                 self._file.close()
             self._open(self._number + 1, 0)
             start = segment_start(self._number, index, term)
@@ -160,7 +163,10 @@ class Wal:
         raise DiskFailed(f"{self._directory}: {error.strerror or error}") from error
 
     def delete_before(self, index: int) -> None:
-        """Delete the oldest segments as long as the next one begins at or below an index."""
+        """Delete the oldest segments that are not needed for the entries after `index`.
+
+        The first record of the following segment tells at which index a segment ends.
+        """
         disk = self._disk
         for path, following in pairwise(disk.files(self._directory, SUFFIX)):
             beginning = disk.read(following, 0, START_BYTES)
@@ -179,6 +185,7 @@ class Wal:
             self._file = None
 
     def _open(self, number: int, size: int) -> None:
+        """Open a segment for appending, after truncating it to `size` bytes."""
         self._file = self._disk.extend(self._directory / f"{number:016d}{SUFFIX}", size)
         self._number = number
         self.segment_bytes = size
@@ -219,7 +226,7 @@ def records(data: bytes, path: Path, *, is_last: bool) -> Iterator[tuple[Record,
 
 
 def _is_initialized(data: bytes, path: Path) -> bool:
-    """Return whether a segment has its two initial records."""
+    """Return whether a segment has the SEGMENT and VOTE records that `Wal.begin` writes."""
     return len(list(islice(records(data, path, is_last=True), 2))) == 2
 
 

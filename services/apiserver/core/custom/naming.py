@@ -1,5 +1,8 @@
 """CRD naming: accepts names that no other CRD of the group has, and sets Established.
 
+A CRD in a *protected* group (`*.k8s.io`, `*.kubernetes.io`) also gets a condition that says whether
+it has Kubernetes' API approval annotation.
+
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/controller/status/
 naming_controller.go and pkg/controller/establish.
 """
@@ -46,12 +49,12 @@ class NamesInUse:
 
     def settle(self, definition: Definition, *, is_refused: bool) -> None:
         """Record whether a CRD has a name conflict."""
-        waiting = self._refused[definition.group]
+        refused_crds = self._refused[definition.group]
         if is_refused:
-            waiting[definition.name] = None
+            refused_crds[definition.name] = None
         else:
-            waiting.pop(definition.name, None)
-        if not waiting:
+            refused_crds.pop(definition.name, None)
+        if not refused_crds:
             del self._refused[definition.group]
 
     def refused(self, group: str) -> list[str]:
@@ -66,7 +69,7 @@ class NamesInUse:
 def is_settled(definition: Definition) -> bool:
     """Return whether a CRD's accepted names and conditions are up to date.
 
-    Differs: Kubernetes never restores the conditions if a client removes them and keeps the names.
+    Unlike in Kubernetes, conditions that a client removes are restored even if the names stay.
     """
     if definition.names != definition.accepted or not definition.is_true("Established"):
         return False
@@ -84,13 +87,13 @@ def compute_status(crd: Json, used: tuple[Container[str], Container[str]], now: 
     current = trees.members(status, "acceptedNames")
     accepted, conflict = _accept_names(requested, current, *used)
     status["acceptedNames"] = accepted
-    updated: list[Json] = trees.items(status, "conditions")
+    crd_conditions: list[Json] = trees.items(status, "conditions")
     reason, message = conflict or ("NoConflicts", "no conflicts found")
     names_accepted = "False" if conflict else "True"
-    updated = conditions.put(
-        updated, "NamesAccepted", names_accepted, now=now, reason=reason, message=message
+    crd_conditions = conditions.put(
+        crd_conditions, "NamesAccepted", names_accepted, now=now, reason=reason, message=message
     )
-    if not conditions.is_true(updated, "Established"):
+    if not conditions.is_true(crd_conditions, "Established"):
         state = names_accepted
         reason = "InitialNamesAccepted"
         message = "the initial names have been accepted"
@@ -101,15 +104,15 @@ def compute_status(crd: Json, used: tuple[Container[str], Container[str]], now: 
             state = "False"
             reason = "InvalidCABundle"
             message = "The conversion webhook CABundle is invalid"
-        updated = conditions.put(
-            updated, "Established", state, now=now, reason=reason, message=message
+        crd_conditions = conditions.put(
+            crd_conditions, "Established", state, now=now, reason=reason, message=message
         )
     if approval.is_protected(trees.text(crd, "spec.group")):
         state, reason, message = approval.approval_condition(trees.annotations_of(crd))
-        updated = conditions.put(
-            updated, approval.CONDITION, state, now=now, reason=reason, message=message
+        crd_conditions = conditions.put(
+            crd_conditions, approval.CONDITION, state, now=now, reason=reason, message=message
         )
-    status["conditions"] = updated
+    status["conditions"] = crd_conditions
     return status
 
 

@@ -26,6 +26,7 @@ class Rule:
     user_prefixes: tuple[str, ...]
     """Name prefixes of wildcard subjects: all users, or all service accounts of a namespace."""
     tree: Json
+    """The whole rule as JSON, with its `resourceRules` and `nonResourceRules`."""
 
     def has_subject(self, user: Requester) -> bool:
         """Return whether the rule applies to a user."""
@@ -44,7 +45,9 @@ class Schema:
     uid: str
     precedence: int
     level: str
+    """The name of the PriorityLevelConfiguration."""
     distinguisher: str
+    """How requests are divided into flows: "ByUser", "ByNamespace", or "" for a single flow."""
     rules: Sequence[Rule]
 
     def covers(self, user: Requester, access: Access) -> bool:
@@ -130,4 +133,5 @@ def _includes(rule: Json, key: str, value: str) -> bool:
 
 
 def _url_matches(path: str, url: str) -> bool:
+    """Return whether a rule's URL covers a path. `/healthz` and `/healthz/*` cover `/healthz/x`."""
     return url in (ALL, path) or path.startswith(url.removesuffix("*").removesuffix("/") + "/")

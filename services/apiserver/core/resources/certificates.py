@@ -93,7 +93,7 @@ class CertificateSigningRequests(Strategy):
         """Reset the fields that this endpoint may not change, and timestamp the conditions."""
         if ctx.subresource not in ("approval", "status"):
             for key in ("spec", "status"):
-                keep(new, old, key)
+                keep(new, old, key)  # copies the old value into `new`
             return
         self.keep_all_but_status(new, old)
         status = new["status"]
@@ -111,8 +111,11 @@ class CertificateSigningRequests(Strategy):
 
     def unowned(self, subresource: str) -> Sequence[str]:
         """Return the fields that this endpoint resets, so that its writers do not manage them."""
-        kept = {"status": "status.conditions", "approval": "status.certificate"}
-        return "spec", kept.get(subresource, "status")
+        reset_field_by_subresource = {
+            "status": "status.conditions",
+            "approval": "status.certificate",
+        }
+        return "spec", reset_field_by_subresource.get(subresource, "status")
 
     def validate(self, obj: Json) -> Causes:
         """Validate the PEM request, usages, signerName, expiration and conditions."""
@@ -145,7 +148,7 @@ class CertificateSigningRequests(Strategy):
         """Forbid removing Approved, Denied or Failed, and changing an issued certificate."""
         after = trees.members(new, "status")
         before = trees.members(old, "status")
-        if subresource == "status":  # `validate` does not run
+        if subresource == "status":  # `validate` is not called for this subresource
             yield from _validate_status(after)
         for kind in _IRREVERSIBLE:
             if len(_conditions_of_type(after, kind)) < len(_conditions_of_type(before, kind)):

@@ -100,4 +100,5 @@ def _total_usage(obj: Json, resource: str) -> str:
     """Return the usage of a resource by all containers of a pod, as a quantity."""
     amounts = [container["usage"][resource] for container in trees.items(obj, "containers")]
     total = sum(map(quantity.parse, amounts), Decimal(0))
+    # The second argument is a sample of the notation: binary or decimal suffixes.
     return quantity.format_like(total, "1Ki" if resource == "memory" else "1")

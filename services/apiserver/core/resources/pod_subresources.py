@@ -3,6 +3,9 @@
 Such a request carries a whole pod. `keep_all_but_*` first resets what the subresource may not
 change to the stored value; `keep(target, source, key)` copies one key, or its absence.
 
+`trees.members(obj, "a.b")` returns the dictionary at a path and `trees.items` the list; both are
+empty if it is missing. `checks.WHOLE` is the field path of an error about the whole pod.
+
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidatePodEphemeralContainersUpdate,
 ValidatePodResize) and pkg/registry/core/pod/strategy.go (dropNonEphemeralContainerUpdates,
 dropNonResizeUpdates).
@@ -111,9 +114,9 @@ def _validate_pod_level(new_spec: Json, old_spec: Json) -> Causes:
         yield checks.forbidden("spec.resources", "pod-level resources cannot be removed")
         return
     for kind in ("requests", "limits"):
-        if trees.members(old_spec, f"resources.{kind}").keys() - trees.members(
-            new_spec, f"resources.{kind}"
-        ):
+        old_amounts = trees.members(old_spec, f"resources.{kind}")
+        new_amounts = trees.members(new_spec, f"resources.{kind}")
+        if old_amounts.keys() - new_amounts.keys():
             text = f"pod-level resource {kind} cannot be removed"
             yield checks.forbidden(f"spec.resources.{kind}", text)
     if _immutable_part(new_spec)["resources"] != _immutable_part(old_spec)["resources"]:
@@ -177,5 +180,6 @@ def _with_resources_of(container: Json, update: Json) -> Json:
 
 
 def _keep_metadata(new: Json, old: Json) -> None:
+    """Reset the labels, annotations, finalizers, owners and deletionTimestamp to the old ones."""
     for key in OBJECT_METADATA:
         keep(trees.ensure(new, "metadata"), trees.members(old, "metadata"), key)

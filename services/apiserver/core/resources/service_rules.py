@@ -43,9 +43,9 @@ def is_headless(service: Json) -> bool:
 
 def is_externally_accessible(service: Json) -> bool:
     """Return whether the service can be reached from outside the cluster."""
-    kind = type_of(service)
+    service_type = type_of(service)
     has_addresses = bool(trees.items(service, "spec.externalIPs"))
-    return kind in WITH_NODE_PORTS or (kind == "ClusterIP" and has_addresses)
+    return service_type in WITH_NODE_PORTS or (service_type == "ClusterIP" and has_addresses)
 
 
 def has_health_port(service: Json) -> bool:
@@ -67,39 +67,43 @@ def validate_hints(service: Json) -> Causes:
 def validate_service(service: Json) -> Causes:
     """Validate a Service's spec."""
     spec = trees.members(service, "spec")
-    kind = type_of(service)
-    if not spec.get("ports") and not is_headless(service) and kind != "ExternalName":
+    service_type = type_of(service)
+    if not spec.get("ports") and not is_headless(service) and service_type != "ExternalName":
         yield checks.required("spec.ports")
-    if kind in WITH_NODE_PORTS and is_headless(service):
-        text = f"may not be set to 'None' for {kind} services"
+    if service_type in WITH_NODE_PORTS and is_headless(service):
+        text = f"may not be set to 'None' for {service_type} services"
         yield checks.invalid("spec.clusterIPs[0]", HEADLESS, text)
-    elif kind == "ExternalName":
+    elif service_type == "ExternalName":
         yield from _validate_external_name(spec)
     yield from _validate_ports(spec)
     yield from checks.labels("spec.selector", trees.members(spec, "selector"))
     yield from _validate_affinity(spec)
-    if kind != "ExternalName":
+    if service_type != "ExternalName":
         yield from validate_addresses(spec)
     for path, address in trees.indexed(spec, "externalIPs", "spec."):
         errors = list(ips.address(path, address))
+        # A well-formed address must also not be unspecified, loopback or link-local.
         yield from errors or ips.reachable(path, address)
-    yield from checks.one_of("spec.type", kind, TYPES)
-    yield from _validate_port_numbers(spec, kind)
-    yield from _validate_source_ranges(service, kind)
-    yield from _validate_balancer(spec, kind)
+    yield from checks.one_of("spec.type", service_type, TYPES)
+    yield from _validate_port_numbers(spec, service_type)
+    yield from _validate_source_ranges(service, service_type)
+    yield from _validate_balancer(spec, service_type)
     yield from _validate_traffic(service)
 
 
 def validate_service_update(new: Json, old: Json) -> Causes:
     """Forbid changing cluster IPs and IP families, except to add or release the secondary one."""
-    kinds = (type_of(new), type_of(old))
+    service_types = (type_of(new), type_of(old))
     are_headless = (is_headless(new), is_headless(old))
-    if "ExternalName" not in kinds and not any(validate_addresses(trees.members(new, "spec"))):
+    # Old and new addresses are compared only if the new ones have no errors of their own.
+    if "ExternalName" not in service_types and not any(
+        validate_addresses(trees.members(new, "spec"))
+    ):
         if not all(are_headless):
             yield from _validate_dual_stack_update(new, old, "clusterIPs")
         if not any(are_headless):
             yield from _validate_dual_stack_update(new, old, "ipFamilies")
-    if kinds == ("LoadBalancer", "LoadBalancer"):
+    if service_types == ("LoadBalancer", "LoadBalancer"):
         class_name = trees.at(new, "spec.loadBalancerClass")
         if class_name != trees.at(old, "spec.loadBalancerClass"):
             yield checks.invalid("spec.loadBalancerClass", class_name, _IMMUTABLE_ONCE_SET)
@@ -209,17 +213,17 @@ def validate_addresses(spec: Json) -> Causes:
 
 def _validate_cluster_ip_syntax(addresses: Sequence[str], field: str) -> Causes:
     for index, address in enumerate(addresses):
-        if index or address != HEADLESS:
+        if index > 0 or address != HEADLESS:
             yield from ips.address(f"{field}[{index}]", address)
         elif len(addresses) > 1:
             yield checks.invalid(field, addresses, "'None' must be the first and only value")
 
 
-def _validate_port_numbers(spec: Json, kind: str) -> Causes:
+def _validate_port_numbers(spec: Json, service_type: str) -> Causes:
     """Forbid node ports in a ClusterIP Service, and duplicate ports or node ports."""
     ports = trees.indexed(spec, "ports", "spec.")
     for path, port in ports:
-        if kind == "ClusterIP" and port.get("nodePort"):
+        if service_type == "ClusterIP" and port.get("nodePort"):
             yield checks.forbidden(f"{path}.nodePort", "may not be used when `type` is 'ClusterIP'")
     seen_node_ports: set[tuple[Any, Any]] = set()
     for path, port in ports:
@@ -246,7 +250,7 @@ def _validate_port_numbers(spec: Json, kind: str) -> Causes:
         seen_ports.add((protocol, number))
 
 
-def _validate_source_ranges(service: Json, kind: str) -> Causes:
+def _validate_source_ranges(service: Json, service_type: str) -> Causes:
     """Validate loadBalancerSourceRanges or, if there are none, the older annotation."""
     field = "spec.LoadBalancerSourceRanges"
     source_ranges = trees.items(service, "spec.loadBalancerSourceRanges")
@@ -255,7 +259,7 @@ def _validate_source_ranges(service: Json, kind: str) -> Causes:
         field = f"metadata.annotations[{well_known.SOURCE_RANGES}]"
     elif not source_ranges:
         return
-    if kind != "LoadBalancer":
+    if service_type != "LoadBalancer":
         yield checks.forbidden(field, _LOAD_BALANCER_ONLY)
     for index, value in enumerate(source_ranges):
         yield from ips.cidr(f"{field}[{index}]", value.strip())
@@ -264,10 +268,10 @@ def _validate_source_ranges(service: Json, kind: str) -> Causes:
             yield from ips.cidr(field, value.strip())
 
 
-def _validate_balancer(spec: Json, kind: str) -> Causes:
+def _validate_balancer(spec: Json, service_type: str) -> Causes:
     class_name = spec.get("loadBalancerClass")
     allocates = "allocateLoadBalancerNodePorts"
-    if kind != "LoadBalancer":
+    if service_type != "LoadBalancer":
         for key in (allocates, "loadBalancerClass"):
             if spec.get(key) is not None:
                 yield checks.forbidden(f"spec.{key}", _LOAD_BALANCER_ONLY)

@@ -1,5 +1,9 @@
 """API warnings for pods and pod templates.
 
+Each warning starts with a field path. `trees.indexed(spec, "volumes", "spec.")` returns the items
+of a list with their paths: `("spec.volumes[0]", volume)`. REQUIRED and PREFERRED are the affinity
+fields whose names end in `DuringSchedulingIgnoredDuringExecution`.
+
 Source: Kubernetes pkg/api/pod/warnings.go and pkg/api/node/util.go.
 """
 
@@ -17,7 +21,7 @@ from ..rules import ips
 from .path_warnings import of_paths
 
 NO_SCTP: Final = "SCTP is not supported; this port will receive no traffic"
-"""Differs: Kubernetes leaves SCTP to the network plugin, and does not warn."""
+"""Our own warning. Kubernetes leaves SCTP to the network plugin, and does not warn."""
 
 Warnings = Iterator[str]
 
@@ -89,7 +93,7 @@ def of_template(template: Json, field: str) -> Warnings:
         yield from _fraction_warnings(
             trees.members(spec, "overhead"), f"{path}.overhead", *_IN_BYTES
         )
-    if has_profiles(annotations):
+    if has_profiles(annotations):  # seccomp or AppArmor
         yield from _profile_warnings(annotations, spec, base)
     indexed_containers = [
         entry
@@ -166,7 +170,7 @@ def _volume_warnings(spec: Json, path: str) -> Warnings:
         if "ephemeral" in volume:
             pvc_spec = trees.members(volume, "ephemeral.volumeClaimTemplate.spec")
             yield from of_claim(pvc_spec, f"{item_path}.ephemeral.volumeClaimTemplate.spec")
-    yield from of_paths(trees.items(spec, "volumes"))
+    yield from of_paths(trees.items(spec, "volumes"))  # overlapping file paths in a volume
 
 
 def _duplicate_warnings(spec: Json, list_name: str, key: str, path: str) -> Warnings:
@@ -189,14 +193,15 @@ def _profile_warnings(annotations: Mapping[str, str], spec: Json, base: str) -> 
         name = container.get("name") or ""
         if SECCOMP + name in annotations and trees.at(container, seccomp) is None:
             yield f"{path}[{SECCOMP}{name}]: {non_functional}"
-    # A pod's annotations are already copied into its fields; `of_request` has warned about them.
+    # In a pod, the AppArmor annotations have been copied into fields by now. Its warnings come from
+    # `object_warnings.of_request`, which runs before that.
     is_template = bool(base)
     if is_template:
         yield from of_app_armor(annotations, spec, base)
 
 
 def of_app_armor(annotations: Mapping[str, str], spec: Json, base: str = "") -> Warnings:
-    """Yield the warnings for AppArmor annotations that no field repeats."""
+    """Yield a warning for each AppArmor annotation without an equivalent appArmorProfile field."""
     for container, _ in app_armor_overrides(annotations, spec):
         path = f"{base}metadata.annotations[{APP_ARMOR}{container.get('name', '')}]"
         yield f'{path}: deprecated since v1.30; use the "appArmorProfile" field instead'

@@ -23,10 +23,9 @@ class Lag:
         self._timed_revision = 0
         self._timed_since_s = 0.0
         self._cached_revision = 0
-        """A copy of `Caches.revision`, recorded with its time, so that this class needs no
-        cache.
-        """
+        """The latest revision that the cache has received."""
         self._advanced_s = 0.0
+        """When the cache last advanced."""
 
     def record_advance(self, revision: int, *, now_s: float) -> None:
         """Record that the cache has advanced to a revision."""
@@ -34,7 +33,7 @@ class Lag:
         self._advanced_s = now_s
 
     def record_write(self, revision: int, *, now_s: float) -> None:
-        """Record a write that the store has committed."""
+        """Start timing a committed write, unless the cache still lacks the one being timed."""
         if self._is_timed_write_cached:
             self._timed_revision = revision
             self._timed_since_s = now_s

@@ -4,8 +4,8 @@ It resizes such a pod in place, or evicts it so that its replacement gets the ne
 caller performs each yielded action before it resumes the generator, so the `Outcome` of a
 `TryPatch` or `TryEvict` is filled in by the line after the `yield`.
 
-Differs: `minReplicas` applies only to evictions. In-place resizes ignore it, because they remove no
-pod.
+Unlike in Kubernetes' VPA, `minReplicas` applies only to evictions. In-place resizes ignore it,
+because they remove no pod.
 
 Source: kubernetes/autoscaler, vertical-pod-autoscaler/pkg/updater.
 """
@@ -33,8 +33,11 @@ IN_BOUNDS_AGE_MIN = timedelta(hours=12)
 QUICK_OOM = timedelta(minutes=10)
 """A container that is OOM-killed this soon after its start triggers an immediate update."""
 RESIZE_DEFERRED_MAX = timedelta(minutes=5)
+"""A resize that the node defers for longer counts as stuck, and the pod is evicted."""
 RESIZE_MAX = timedelta(hours=1)
+"""A resize that is in progress for longer counts as stuck too."""
 MIN_REPLICAS = 2
+"""The default of `minReplicas`: with fewer live pods, none is evicted."""
 TOLERANCE = 0.5
 """The fraction of replicas that may be evicted at once."""
 
@@ -167,6 +170,7 @@ def _had_quick_oom(pod: Pod) -> bool:
 
 
 def _bounds(tree: Json, container: str) -> Mapping[str, Mapping[str, str]]:
+    """Return a container's recommendation: `target`, `lowerBound` and `upperBound`, by resource."""
     recommended = tree["status"]["recommendation"]["containerRecommendations"]
     return next(entry for entry in recommended if entry["containerName"] == container)
 
@@ -231,7 +235,9 @@ class _Evictions:
         if pod.status.phase == "Pending":
             return True
         tolerated = int(self._desired_replicas * TOLERANCE)
-        if self._running - self._evicted > self._desired_replicas - tolerated:
+        still_running = self._running - self._evicted
+        running_min = self._desired_replicas - tolerated
+        if still_running > running_min:
             return True
         # If the tolerance rounds down to zero, one pod may still be evicted while all are running.
         return not tolerated and not self._evicted and self._running == self._desired_replicas

@@ -23,6 +23,7 @@ INFO_NAMESPACE = "kube-public"
 INFO = "cluster-info"
 KUBECONFIG = "kubeconfig"
 SIGNATURE = "jws-kubeconfig-"
+"""The prefix of a signature's key in the ConfigMap. The token's ID follows it."""
 
 _NAME = re.compile(r"bootstrap-token-(?P<id>[a-z0-9]{6})")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -47,11 +48,11 @@ class Signatures:
 
 def clean(observed: Token) -> Iterator[Action]:
     """Delete a token when it expires. Kubernetes: `evalSecret`."""
-    when = _expiration(observed.secret)
-    if when is not None and when <= observed.now:
+    expires_at = _expiration(observed.secret)
+    if expires_at is not None and expires_at <= observed.now:
         yield Delete(observed.secret)
-    elif when is not None:
-        yield RecheckAt(when)
+    elif expires_at is not None:
+        yield RecheckAt(expires_at)
 
 
 def sign(observed: Signatures) -> Iterator[Action]:
@@ -62,14 +63,19 @@ def sign(observed: Signatures) -> Iterator[Action]:
     data = observed.info.data
     if KUBECONFIG not in data:
         return
-    keys = dict(_signing_keys(observed))
-    desired = {f"{SIGNATURE}{id_}": _signature(data[KUBECONFIG], id_, keys[id_]) for id_ in keys}
+    secrets_by_id = dict(_signing_keys(observed))
+    desired = {
+        f"{SIGNATURE}{id_}": _signature(data[KUBECONFIG], id_, secrets_by_id[id_])
+        for id_ in secrets_by_id
+    }
     signatures = {key: text for key, text in data.items() if key.startswith(SIGNATURE)}
     if desired != signatures:
         # In a merge patch, None removes the signatures that are no longer desired.
         yield Patch(observed.info, {"data": {**dict.fromkeys(signatures), **desired}})
     expirations = [
-        when for secret in observed.tokens if (when := _expiration(secret)) and when > observed.now
+        expires_at
+        for secret in observed.tokens
+        if (expires_at := _expiration(secret)) and expires_at > observed.now
     ]
     if expirations:
         yield RecheckAt(min(expirations))

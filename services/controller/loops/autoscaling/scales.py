@@ -1,4 +1,4 @@
-"""Reads the Scale of an autoscaler's target, and finds the pods of a target without one."""
+"""Reads the `scale` subresource and the pod selector of the workload that an autoscaler targets."""
 
 import msgspec
 

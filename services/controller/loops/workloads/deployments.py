@@ -22,25 +22,29 @@ def deployments(context: ControllerContext, _: Config) -> Loop:
     with_rollback: set[Key] = set()  # Deployments with automatic rollback, which reads their pods
 
     async def observe(key: Key) -> deployment.Observed | None:
+        """Collect the inputs of one reconcile from the caches; None if the Deployment is gone."""
         owner = caches.deployments.get(*key)
         with_rollback.discard(key)
         if owner is None:
             return None
         if rollbacks.is_enabled(owner):
             with_rollback.add(key)
-        sets = candidates(caches.replicasets, owner, owner.spec.selector)
-        running: tuple[Pod, ...] = ()
+        # These are the ReplicaSets that it controls, and the orphans that it might adopt.
+        replica_sets = candidates(caches.replicasets, owner, owner.spec.selector)
+        owned_pods: tuple[Pod, ...] = ()
+        # Only automatic rollback and the Recreate strategy look at pods.
         if key in with_rollback or not rollout.is_rolling(owner):
-            running = tuple(pod for rs in sets for pod in controlled(caches.pods, rs))
+            owned_pods = tuple(pod for rs in replica_sets for pod in controlled(caches.pods, rs))
         namespace, _ = key
+        # A ReplicaSet may already have the name that a new one for this template would get.
         colliding_set = caches.replicasets.get(namespace, deployment.new_name(owner))
         now = context.clock.now()
-        error = controller.rejection_message(key)
+        error = controller.rejection_message(key)  # why the last write was rejected, or ""
         return deployment.Observed(
             owner=owner,
-            sets=sets,
+            sets=replica_sets,
             colliding_set=colliding_set,
-            pods=running,
+            pods=owned_pods,
             now=now,
             last_error=error,
         )
@@ -62,7 +66,7 @@ def deployments(context: ControllerContext, _: Config) -> Loop:
                     controller.queue.add(key_of(owner))
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
-        """Enqueue the pod's Deployment if it has automatic rollback, or Recreate awaits the pod.
+        """Enqueue the pod's Deployment for automatic rollback, or for Recreate if the pod ended.
 
         Kubernetes: `deletePod`, `getDeploymentForPod`.
         """

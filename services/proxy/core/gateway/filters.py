@@ -51,8 +51,8 @@ def changed_target(change: PathChange | None, match: Match, path: str, query: st
         padded = (*(groups or ()), *[None] * _GROUPS_MAX)  # a missing group is empty
         value = _GROUP_REFERENCE.sub(lambda reference: padded[int(reference[1]) - 1] or "", value)
         paths.check_length(value)
-        # A group may begin or end within a segment, and so create a `..` segment. This call raises
-        # then.
+        # A group may begin or end within a segment, and so create a `..` segment. The following
+        # call is only a check: it raises HttpError for such a segment.
         paths.lenient_reading(value.partition("?")[0])
     if "?" in value and query:
         query = "&" + query[1:]
@@ -63,7 +63,7 @@ def redirect_response(
     redirect: Redirect, request: Request, origin: Origin, port: int, target: str
 ) -> Response:
     """Return a redirect to `target` (path and query); `port` is the listener's."""
-    if redirect.location:
+    if redirect.location:  # a template for the whole URL, with variables taken from the request
         path, mark, query = target.partition("?")
         routed = variables.Routed(request, origin, path, mark + query)
         location = variables.expand_url(redirect.location, routed).decode()
@@ -76,7 +76,7 @@ def redirect_response(
             host, _ = parse_authority(request.authority)
         suffix = "" if port == _DEFAULT_PORTS.get(scheme) else f":{port}"
         location = f"{scheme}://{host}{suffix}{target}"
-    return Response(redirect.status, [(b"Location", location.encode("latin-1"))], 0)
+    return Response(redirect.status, [(b"Location", location.encode("latin-1"))], length=0)
 
 
 def backend_request(
@@ -110,7 +110,11 @@ def backend_request(
 
 
 def changed_headers(headers: Fields, changes: HeaderChanges) -> Fields:
-    """Return headers after the changes, except those to framing. Raises HttpError."""
+    """Return the headers after a rule's changes. Raises HttpError.
+
+    Hop-by-hop headers, such as Content-Length, are never added. Neither is Host, which
+    `backend_request` sets separately.
+    """
     removed, added, _ = _encode_changes(changes)
     return [field for field in headers if field[0].lower() not in removed] + added
 

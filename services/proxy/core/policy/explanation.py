@@ -29,6 +29,7 @@ class End(NamedTuple):
     ports: Sequence[NamedPort] = ()
     """All declared ports, including unnamed ones."""
     has_namespace_labels: bool = True
+    """Whether the caller may read the labels of the endpoint's namespace."""
     is_node: bool = False
 
 
@@ -52,6 +53,7 @@ def examine(client: End, server: End, protocol: str, port: int) -> Finding:
         )
 
     def selecting(pod: Endpoint) -> list[Policy]:
+        """Return the policies whose podSelector matches the client's or the server's pod."""
         policies = client.policies if pod is client.endpoint else server.policies
         return [policy for policy in policies or () if verdicts.selects(policy, pod)]
 
@@ -85,6 +87,7 @@ def format_service(
     yield f"{client.name} -> {service}, port {port}/{protocol}: {summary}"
     by_finding: dict[Finding, list[str]] = {}
     for backend in backends:
+        # With the server's name blanked, findings that are otherwise equal share a key.
         by_finding.setdefault(backend._replace(server=""), []).append(backend.server)
     for finding, names in by_finding.items():
         yield f"  {_abbreviate_names(names)}, port {finding.port}: {finding.outcome}"

@@ -1,8 +1,9 @@
 """Orders the nodes of a large cluster for preemption, those with the least important victims first.
 
-It works on arrays with one entry per node. A node's shortfall is how much of each resource it lacks
-for the pod. Going up through the priorities, the pods of each are counted as freed, and a node is
-yielded as soon as that covers its shortfall.
+It works on NumPy arrays with one entry per node; a *row* is a node's index in the `Table` of such
+arrays. A node's *shortfall* is how much of each resource it lacks for the pod. Starting at the
+lowest priority, the requests of that priority's pods are counted as freed, and a node is yielded
+as soon as they cover its shortfall. The resource PODS counts the pods themselves.
 """
 
 import random
@@ -44,20 +45,21 @@ def potential_nodes(
     rows = _resolvable_rows(unschedulable, table)
     if not len(rows):
         return
+    # Start at a random node, to break ties. The arrays below are parallel to `rows`.
     rows = np.roll(rows, rng.randrange(len(rows)))
-    missing = _shortfall(_checked_requests(pod, profile), pod, table, nominations)
-    shortfall = {name: amounts[rows] for name, amounts in missing.items()}
+    shortfall_of_all_nodes = _shortfall(_checked_requests(pod, profile), pod, table, nominations)
+    shortfall = {name: amounts[rows] for name, amounts in shortfall_of_all_nodes.items()}
     freed = {name: np.zeros(len(rows), np.int64) for name in (PODS, *shortfall)}
     remaining = np.ones(len(rows), np.bool_)
     for priority in sorted(level for level in cluster.priorities if level < pod.priority):
         requested = {name: _requested_at(table, priority, name)[rows] for name in freed}
         for name, amounts in requested.items():
             freed[name] += amounts
-        fit = remaining & (requested[PODS] > 0)
+        newly_fitting = remaining & (requested[PODS] > 0)
         for name, amounts in shortfall.items():
-            fit &= amounts <= freed[name]
-        remaining &= ~fit
-        indexes = np.flatnonzero(fit)
+            newly_fitting &= amounts <= freed[name]
+        remaining &= ~newly_fitting
+        indexes = np.flatnonzero(newly_fitting)
         order = np.argsort(_estimate_victims(shortfall, freed, requested)[indexes], kind="stable")
         for index in indexes[order].tolist():
             yield table.nodes[rows[index]], 1
@@ -65,7 +67,7 @@ def potential_nodes(
     # Group these by a bit mask: whether a node has victims, and which resources stay short.
     groups = (freed[PODS] > 0).astype(np.int64)
     for name, amounts in shortfall.items():
-        groups = 2 * groups + (amounts > freed[name])
+        groups = 2 * groups + (amounts > freed[name])  # appends one bit
     _, first, counts = np.unique(groups[remaining], return_index=True, return_counts=True)
     for index, count in zip(first.tolist(), counts.tolist(), strict=True):
         yield table.nodes[hopeless_rows[index]], count
@@ -74,6 +76,8 @@ def potential_nodes(
 def _resolvable_rows(unschedulable: Unschedulable, table: Table) -> Ints:
     """Return the rows of nodes whose rejection preemption might resolve."""
     rejections = unschedulable.rejections
+    # Rejections that are arrays over this table's list of nodes can be filtered directly. Otherwise
+    # each node is looked up; a negative row means that the table lacks it.
     if isinstance(rejections, Rejections) and rejections.names is table.names:
         return rejections.rows(lambda reason: not reason.is_final)
     rows = map(table.row, unschedulable.resolvable_nodes())
@@ -123,6 +127,7 @@ def _estimate_victims(shortfall: Amounts, freed: Amounts, requested: Amounts) ->
     """
     estimate = np.zeros(len(freed[PODS]), np.int64)
     for name, amounts in shortfall.items():
+        # Divide what the lower priorities leave short by the average request of one pod.
         still_short = np.maximum(amounts - freed[name] + requested[name], 0)
         needed = -(-still_short * requested[PODS] // np.maximum(requested[name], 1))  # rounds up
         estimate = np.maximum(estimate, needed)

@@ -35,6 +35,7 @@ class Candidate:
     """A device that can be allocated."""
 
     id: DeviceId
+    """The names of the driver, the pool and the device."""
     device: Device
     spec: ResourceSliceSpec
 
@@ -58,7 +59,8 @@ class SelectorError:
 
     def text(self, release: Release) -> str:
         """Return the message, which names the device from 1.37 on."""
-        if release.disables("1.37") or not self.is_runtime_error:
+        is_before_1_37 = release.disables("1.37")
+        if is_before_1_37 or not self.is_runtime_error:
             return f"selector #{self.index}: {self.error}"
         # "no such key:" is cel-go's wording for a missing map entry or field.
         hint = _OPTIONAL_HINT if "no such key:" in self.error else ""
@@ -95,7 +97,11 @@ class Slice:
 
 
 class SliceGroup:
-    """Consecutive slices of one pool that have the same node selection."""
+    """Consecutive slices of one pool that have the same node selection.
+
+    `node_selection` is None if each device has its own. Callers check `reaches(node)` first:
+    `selected` and `free` do not test the shared selection again.
+    """
 
     def __init__(self, node_selection: NodeSelection | None, slices: Sequence[Slice]) -> None:
         self._node_selection = node_selection
@@ -204,7 +210,7 @@ def _evaluate(candidate: Candidate, selectors: Selectors) -> bool | SelectorErro
     from pybernetes.cel.errors import CompileError, CostExceeded, EvaluationError
 
     driver, _, _ = candidate.id
-    device = None
+    device = None  # the CEL variable `device`, built for the first expression
     for is_of_class, expressions in zip((True, False), selectors, strict=True):
         for index, expression in enumerate(expressions):
             try:
