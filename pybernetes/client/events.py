@@ -33,8 +33,9 @@ PENDING_MAX = 1_000
 """Unsent events kept while the server is unavailable: about a megabyte."""
 
 KNOWN_MAX = 4_096
-"""Sent events remembered for counting. Source: client-go maxLruCacheEntries."""
+"""How many sent Events are remembered to count repeats. Source: client-go maxLruCacheEntries."""
 EXPIRE_EVERY = timedelta(minutes=1)
+"""How often old entries are removed from the aggregator and the spam filter."""
 
 ATTEMPTS_MAX = 12
 """Maximum send attempts per event. Source: client-go maxTriesPerEvent."""
@@ -118,11 +119,13 @@ class EventRecorder:
         """The sent Events by the hash of their subject, which is far smaller than its strings."""
         self._aggregator = EventAggregator()
         self._spam_filter = SpamFilter()
-        self._expired_at = clock.now()
+        self._last_cleanup_at = clock.now()
         self._sending: tuple[_Subject, ...] = ()
         self._recorded = asyncio.Event()
         self._idle = asyncio.Event()
         self._idle.set()
+        # `settle` waits until a cluster has no pending work. Registering here lets it see our
+        # unsent events, through `name` and `left`.
         self._progress = client.progress
         self._progress.add(self)
 
@@ -154,7 +157,7 @@ class EventRecorder:
         """
         meta = obj.metadata
         now = self._clock.now()
-        if now - self._expired_at > EXPIRE_EVERY:
+        if now - self._last_cleanup_at > EXPIRE_EVERY:
             self._expire(now)
         object_key = (
             obj.resource.api_version,
@@ -199,7 +202,7 @@ class EventRecorder:
             while not self._pending:
                 self._recorded.clear()
                 self._idle.set()
-                self._progress.moved()
+                self._progress.moved()  # lets `settle` check again for pending work
                 await self._recorded.wait()
             self._sending = self._next_batch()
             async with TaskGroup() as tasks:
@@ -208,7 +211,10 @@ class EventRecorder:
             self._sending = ()
 
     def _next_batch(self) -> tuple[_Subject, ...]:
-        """Return the events to send together: one for each object, to keep its events in order."""
+        """Return the events to send concurrently.
+
+        A batch has at most one event per object, so that each object's events arrive in order.
+        """
         by_object: dict[str, _Subject] = {}
         for subject in islice(self._pending, self._batch_max):
             by_object.setdefault(subject.uid, subject)
@@ -219,8 +225,8 @@ class EventRecorder:
         await self._idle.wait()
 
     def _expire(self, now: datetime) -> None:
-        """Forget the limits of past events, most of whose objects are gone."""
-        self._expired_at = now
+        """Remove old aggregation and rate-limit state, which is mostly about deleted objects."""
+        self._last_cleanup_at = now
         self._aggregator.expire(now)
         self._spam_filter.expire(now)
 
@@ -245,7 +251,8 @@ class EventRecorder:
         key = hash(subject)
         sent = self._sent.get(key)
         if sent is not None:
-            self._sent.move_to_end(key)  # first, or the rest of the batch might evict it
+            # Mark it as recently used before awaiting, or a concurrent write might evict it.
+            self._sent.move_to_end(key)
             patch = {
                 "count": sent.count + occurrences.count,
                 "lastTimestamp": timestamps.format(occurrences.last),
@@ -253,7 +260,7 @@ class EventRecorder:
             }
             try:
                 await self._client.patch(Event, sent.name, patch, _namespace(subject))
-            except errors.NotFound:  # the Event has expired
+            except errors.NotFound:  # the Event has expired: recreate it below, with its history
                 self._sent.pop(key, None)
                 occurrences.name = sent.name
                 occurrences.first = sent.first

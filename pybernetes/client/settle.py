@@ -57,7 +57,11 @@ class Round:
     """The work that components still had pending at the timeout."""
 
     def busy_since(self, before: "Round") -> dict[str, tuple[str, ...]]:
-        """Return pending work by component, or else the components that wrote since `before`."""
+        """Return why each busy component is busy; an empty result means that all have settled.
+
+        If any component has reported pending work, that is the result. Otherwise a component is
+        busy if it has written something since the round `before`.
+        """
         return dict(self.left) or {
             name: ("keeps writing",)
             for name, writes in self.writes.items()
@@ -115,15 +119,15 @@ async def _wait(stub: Any, revision: int, deadline_s: float, ignore_blocked: boo
     """Wait for one component to be idle, retrying while it restarts."""
     loop = asyncio.get_running_loop()
     while True:
-        left_s = max(0.0, deadline_s - loop.time())
+        remaining_s = max(0.0, deadline_s - loop.time())
         request = pb.WaitRequest(
             resource_version=revision,
-            timeout_ms=round(left_s * 1000),
+            timeout_ms=round(remaining_s * 1000),
             ignore_blocked=ignore_blocked,
         )
         try:
             reply: pb.WaitReply = await stub.Wait(
-                request, timeout=left_s + ANSWER_S, wait_for_ready=True
+                request, timeout=remaining_s + ANSWER_S, wait_for_ready=True
             )
             return reply
         except grpc.aio.AioRpcError as error:

@@ -53,7 +53,11 @@ class Remote:
         self._session: aiohttp.ClientSession | None = None
 
     async def get(self, url: str, shape: Mapping[str, Any]) -> Json:
-        """GET a JSON object, and check it against a shape of `go_json`. Raises RemoteError."""
+        """GET a JSON object, and decode it as Go would. Raises RemoteError.
+
+        `shape` gives the type of each field, as in `{"issuer": str}`. Other fields are dropped, and
+        the case of field names is ignored.
+        """
         raw = await self._request("GET", url, None)
         try:
             document: Json = unmarshal(orjson.loads(raw), shape, folds_case=True)
@@ -101,6 +105,8 @@ class Remote:
             )
 
         try:
+            # `connect` calls `attempt` with an SSL context. If the server's certificate is
+            # rejected, it may try once more with another context.
             async with await self._tls.connect(attempt) as response:
                 raw = await _read(url, response.content)
                 if not 200 <= response.status < 300:

@@ -56,8 +56,12 @@ class Schedule:
     months: frozenset[int] = frozenset()
     weekdays: frozenset[int] = frozenset()
     is_any_day: bool = False
-    """Whether days or weekdays are `*`. If so a date must match both fields, otherwise either."""
+    """Whether the day-of-month field or the weekday field is `*`.
+
+    If so, a date must match both fields. If both are restricted, matching one of them is enough.
+    """
     every_ns: int = 0
+    """The interval of an `@every` schedule, whose other fields are empty; otherwise 0."""
 
 
 def parse(text: str) -> Schedule:
@@ -110,21 +114,21 @@ def _values(part: str, bounds: _Bounds) -> frozenset[int]:
 def _range(text: str, bounds: _Bounds) -> range:
     """Parse `*`, `N` or `N-M`, each with an optional `/STEP`. `N/STEP` runs to the maximum."""
     ends, *steps = text.split("/")
-    first, *last = ends.split("-")
+    first, *upper_ends = ends.split("-")
     if first in ("*", "?"):
         start = bounds.low
         end = bounds.high
     else:
         start = _number_or_name(first, bounds)
-        if len(last) > 1:
+        if len(upper_ends) > 1:
             raise ValueError(f"too many hyphens: {text}")
-        end = _number_or_name(last[0], bounds) if last else start
+        end = _number_or_name(upper_ends[0], bounds) if upper_ends else start
     step = 1
     if steps:
         if len(steps) > 1:
             raise ValueError(f"too many slashes: {text}")
         step = _number(steps[0])
-        if not last:
+        if not upper_ends:
             end = bounds.high
     _check_range(text, start, end, step, bounds)
     return range(start, end + 1, step)

@@ -38,7 +38,7 @@ class ApiError(Exception):
     reason: ClassVar[str] = "InternalError"
     http_code: int = 500
     grpc_code: ClassVar[str] = "INTERNAL"
-    """Name of the gRPC status code; a string, so that cores need not import grpc."""
+    """The name of the gRPC status code. It is a string so that this module needs no grpc import."""
 
     def __init__(self, message: str, *, details: Mapping[str, Any] | None = None) -> None:
         super().__init__(message)

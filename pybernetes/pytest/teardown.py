@@ -9,6 +9,9 @@ The order matters, because an operator needs its RBAC rules and CRDs to finalize
 
 A "foreign" finalizer is one that no built-in controller removes, and an object that has one is
 "blocked". The test "owns" its namespace, and the objects that it has created elsewhere.
+
+Each operator reaches the API server through a proxy, which logs its requests and can inject
+faults. ADMISSION lists the two resources of webhook configurations.
 """
 
 import asyncio
@@ -61,6 +64,7 @@ class Cluster(Protocol):
 
     spec: ClusterSpec | None
     container: str
+    """The name of the cluster's Docker container. A remote cluster has neither this nor a spec."""
     operators: list[StartedOperator]
 
     async def access(self) -> Access:
@@ -73,6 +77,7 @@ class Cluster(Protocol):
 class _Namespace(Protocol):
     name: str
     revision: int
+    """The resourceVersion at which the namespace was created for the test; otherwise 0."""
     created: list[ObjectRef]
 
     @property
@@ -137,7 +142,8 @@ class _Teardown:
             await self._let_finalize(blocked)
             for ref in blocked:
                 await self._remove_finalizers(ref)
-        with suppress(AssertionError):  # the next `apply` of the CRD reports it
+        # A timeout raises AssertionError. The next `apply` of the CRD reports that problem.
+        with suppress(AssertionError):
             await self._wait_until_deleted(
                 [ObjectRef(CRDS, name) for name in self._crds], FINALIZE_S
             )
@@ -150,7 +156,8 @@ class _Teardown:
             for ref in await self._webhooks_of_this_test(started):
                 await self._delete(ref)
             if started.operator.webhooks is not None:
-                await started.operator.webhooks.suspend()
+                await started.operator.webhooks.suspend()  # sets `failurePolicy: Ignore`
+        # Release the leader's lease only if no other namespace has an operator.
         if self.operators and len(self.operators) == len(self._cluster.operators):
             connection = (await self._cluster.access()).connection
             await self.operators[0].operator.release_leadership(connection)
@@ -167,6 +174,8 @@ class _Teardown:
         ]
         if webhooks := started.operator.webhooks:
             refs += [ObjectRef(resource, name) for resource, name in webhooks.created]
+            # `originals` are the existing objects that were changed for the operator, as they were
+            # before. One that is newer than the test's namespace belongs to this test.
             for resource, obj in webhooks.originals:
                 if resource in ADMISSION and _revision(obj) > self._namespace.revision > 0:
                     refs.append(ObjectRef(resource, obj["metadata"]["name"]))
@@ -179,7 +188,8 @@ class _Teardown:
         crds = await self._client.list_raw(CRDS)
         if not self.operators:
             return [_resource_of_crd(crd) for crd in crds if crd["metadata"]["name"] in self._crds]
-        rules = self.operators[0].operator.proxy.log.rules()  # all operators share one log
+        # All operators share one request log. Its RBAC rules name the resources that they used.
+        rules = self.operators[0].operator.proxy.log.rules()
         used = {(rule["apiGroups"][0], rule["resources"][0]) for rule in rules}
         resources = {}
         for entry in await self._client.preferred_resources():
@@ -208,7 +218,7 @@ class _Teardown:
 
     async def _let_finalize(self, refs: Sequence[ObjectRef]) -> None:
         """Wait until the objects are gone, or no operator is working on them."""
-        with suppress(AssertionError):  # the remaining finalizers are removed instead
+        with suppress(AssertionError):  # after a timeout, the caller removes the finalizers
             if any(started.operator.is_running for started in self._cluster.operators):
                 await first_of(self._wait_until_deleted(refs, FINALIZE_S), self._wait_until_idle())
             elif not self.operators:
@@ -264,6 +274,7 @@ def _resource_of_crd(crd: Json) -> Resource:
     The storage version needs no conversion webhook, and has every stored field.
     """
     spec = crd["spec"]
+    # The preferred version sorts first, and `max` returns the first of equal candidates.
     versions = sorted(spec["versions"], key=lambda entry: rank(entry["name"]))
     version = max(versions, key=lambda entry: (entry["served"], entry["storage"]))["name"]
     names = spec["names"]

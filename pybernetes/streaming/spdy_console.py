@@ -46,21 +46,31 @@ _CHANNELS = {
     "error": OUTCOME,
     "resize": RESIZE,
 }
+"""The channel number for each value of a stream's `streamtype` header.
+
+The stream that the protocol calls "error" carries the command's outcome, even a successful one.
+"""
 
 
 class SpdyConsole:
-    """A `Console` over SPDY; `run` must be running concurrently."""
+    """The connection to the client of an exec or attach session. Implements `Console`.
+
+    `run` must be running in another task while the other methods are used.
+    """
 
     def __init__(self, opening: Opening, start: pb.ExecStart, offered: Sequence[str]) -> None:
-        """Accept the upgrade. Raises Forbidden if there is no common protocol."""
+        """Accept the upgrade request `opening`. Raises Forbidden if there is no common protocol.
+
+        `start` says which streams the session needs. `offered` lists the client's protocols.
+        """
         protocol = next((name for name in PROTOCOLS if name in offered), "")
         if offered and not protocol:
             raise Forbidden(
                 f"unable to upgrade: unable to negotiate protocol: client supports "
                 f"[{' '.join(offered)}], server accepts [{' '.join(PROTOCOLS)}]"
             )
-        self._has_status = protocol == V4
-        self._expected = {OUTCOME}
+        self._sends_status_object = protocol == V4
+        self._required_channels = {OUTCOME}
         for channel, is_requested in (
             (STDIN, start.stdin),
             (STDOUT, start.stdout),
@@ -68,12 +78,14 @@ class SpdyConsole:
             (RESIZE, start.tty and protocol in (V3, V4)),
         ):
             if is_requested:
-                self._expected.add(channel)
+                self._required_channels.add(channel)
         headers = [(PROTOCOL_HEADER, protocol)] if protocol else []
         self._session = SpdySession(opening.raw(headers), streams_max=STREAMS_MAX)
         self._streams: dict[int, SpdyStream] = {}
         self._inputs: asyncio.Queue[Input | None] = asyncio.Queue(QUEUED_INPUTS_MAX)
+        """The client's input. None follows the last item, once the client has disconnected."""
         self._changed = asyncio.Event()
+        """Set when the client opens a stream or disconnects."""
         self._disconnected = asyncio.Event()
 
     async def run(self) -> None:
@@ -96,7 +108,7 @@ class SpdyConsole:
         """Wait until the client has opened all required streams. Raises Disconnected."""
         try:
             async with asyncio.timeout(STREAM_CREATION_TIMEOUT_S):
-                while not self._expected <= self._streams.keys():
+                while not self._required_channels <= self._streams.keys():
                     if self._disconnected.is_set():
                         raise Disconnected("the client disconnected")
                     self._changed.clear()
@@ -115,7 +127,7 @@ class SpdyConsole:
 
     async def finish(self, status: Json) -> None:
         """Send the exit status, then wait for the client to disconnect. Raises Disconnected."""
-        payload = outcome_bytes(status, has_status=self._has_status)
+        payload = outcome_bytes(status, has_status=self._sends_status_object)
         for channel in (STDOUT, STDERR, OUTCOME):
             stream = self._streams.get(channel)
             if stream is not None:
@@ -129,5 +141,6 @@ class SpdyConsole:
     async def _read(self, channel: int, stream: SpdyStream) -> None:
         while data := await stream.read():
             await self._inputs.put(Input(channel, data))
+        # CLOSE reports a clean end of stdin. A stream is `broken` after a reset or a disconnect.
         if channel == STDIN and not stream.broken.is_set():
             await self._inputs.put(Input(CLOSE))

@@ -20,7 +20,10 @@ CONNECT_S = 30.0
 
 
 class Tunnel:
-    """One TCP connection; each direction can be closed independently."""
+    """One TCP connection, carried by a streaming `Forward` call to the node agent.
+
+    Each direction can be closed independently.
+    """
 
     def __init__(self, call: Any) -> None:
         self._call = call
@@ -43,7 +46,7 @@ class Tunnel:
             await self._send(pb.ForwardInput(data=data[start : start + MESSAGE_BYTES_MAX]))
 
     async def end(self) -> None:
-        """Half-close the connection. Raises Disconnected."""
+        """Send EOF to the other side, which can still send data to us. Raises Disconnected."""
         await self._send(pb.ForwardInput(closed=True))
 
     async def close(self) -> None:
@@ -66,6 +69,7 @@ async def tunnel(
     agent: "pb_grpc.NodeAgentAsyncStub", start: pb.ForwardStart
 ) -> AsyncGenerator[Tunnel, None]:
     """Open a tunnel for the block. Raises AioRpcError or ApiError if the agent cannot connect."""
+    # CALL_S is so long that it never expires in practice. The call is cancelled below.
     call: Any = agent.Forward(timeout=CALL_S)
     try:
         async with asyncio.timeout(CONNECT_S):

@@ -69,6 +69,7 @@ def read(path: Path, *, deployment: str = "", namespace: str) -> Deploy:
 
 def _render(path: Path, namespace: str) -> list[Json]:
     """Return the objects of a chart, a kustomization or plain manifests."""
+    # The path of a Chart.yaml or a kustomization.yaml stands for its directory.
     source = (path.parent if path.name in manifests.TEMPLATES else path).resolve(strict=True)
     kind = manifests.template_kind(source)
     if kind == "chart" or source.suffix == ".tgz":
@@ -76,7 +77,7 @@ def _render(path: Path, namespace: str) -> list[Json]:
         options = ["--include-crds", "--skip-tests", f"--namespace={namespace}"]
         command = _find_tool({"helm": ["template", *options, name or "release"]}, source)
         return _run_renderer(command, source)
-    if kind:
+    if kind == "kustomization":
         command = _find_tool({"kustomize": ["build"], "kubectl": ["kustomize"]}, source)
         try:
             return _run_renderer(command, source)
@@ -98,8 +99,8 @@ def _copy_with_upgraded_patches(source: Path, root: Path) -> Path:
     File names under `patches` move to `patchesStrategicMerge`, where kustomize 5 accepts them.
     """
     directories = [source]
-    texts = {}
-    for directory in directories:  # grows by the bases of each
+    upgraded_files = {}
+    for directory in directories:  # the loop appends each directory's bases, and visits them too
         copy = root / directory.relative_to("/")
         shutil.copytree(directory, copy, dirs_exist_ok=True, copy_function=shutil.copyfile)
         name = next(marker for marker in manifests.TEMPLATES if (directory / marker).is_file())
@@ -109,11 +110,11 @@ def _copy_with_upgraded_patches(source: Path, root: Path) -> Path:
                 *(tree.get("patchesStrategicMerge") or ()),
                 *tree.pop("patches"),
             ]
-            texts[copy / name] = yaml_values.dump(tree)
+            upgraded_files[copy / name] = yaml_values.dump(tree)
         for key in ("resources", "bases", "components"):
             bases = {(directory / str(entry)).resolve() for entry in tree.get(key) or ()}
             directories += filter(manifests.template_kind, bases.difference(directories))
-    for file, text in texts.items():
+    for file, text in upgraded_files.items():
         file.write_text(text, "utf-8")
     return root / source.relative_to("/")
 
@@ -153,7 +154,8 @@ def _is_project(directory: Path) -> bool:
 async def install(deploy: Deploy, connection: Connection, namespace: str) -> None:
     """Apply everything except the operator's pod and its webhooks, which `launch` adds.
 
-    `namespace` exists. Raises ValueError for an object that is refused, and otherwise ApiError.
+    `namespace` must already exist. Raises ValueError if an object is refused, and ApiError if the
+    server is unavailable or times out.
     """
     for tree in deploy.objects:
         title = f"deploy: {tree['kind']} {tree['metadata'].get('name', '')}"
@@ -173,9 +175,9 @@ async def install(deploy: Deploy, connection: Connection, namespace: str) -> Non
 async def inputs_of(
     deploy: Deploy, client: ObjectsClient, overrides: Mapping[str, str]
 ) -> containers.Inputs:
-    """Return the container's inputs, with the cluster's ConfigMaps and Secrets resolved.
+    """Return the arguments, environment and files of the operator's container.
 
-    Raises ValueError.
+    References to ConfigMaps and Secrets are resolved in the cluster. Raises ValueError.
     """
     pod = deploy.pod
     namespace = deploy.pod.metadata.namespace
@@ -185,6 +187,7 @@ async def inputs_of(
         view: Any = Secret if kind == "Secret" else ConfigMap
         with suppress(NotFound):
             by_kind[kind][name] = await client.get(view, name, namespace)
+    # The pod is never scheduled. Pretend that it is on the first node, for the downward API.
     nodes = (await client.list(Node)).items
     node = nodes[0] if nodes else Node()
     spec = msgspec.structs.replace(pod.spec, node_name=node.metadata.name)
@@ -193,6 +196,8 @@ async def inputs_of(
         by_kind["ConfigMap"], by_kind["Secret"], allocatable=node.status.allocatable
     )
     try:
+        # In the Secrets that `deploy.serving` names, the webhook's certificate is replaced by
+        # `certificate()`, which the API server trusts.
         return containers.resolve_inputs(
             pod, deploy.container, objects, overrides, certificate(), deploy.serving
         )

@@ -72,6 +72,7 @@ class ClientCertVerifier:
         self._strict.maximum_version = ssl.TLSVersion.TLSv1_2  # TLS 1.2 sends certificates in clear
         self._valid: ssl.SSLContext = self._context(_VerifiedContext, ca)
         self._hello = b""
+        """The ClientHello that starts each in-memory handshake; made on first use."""
         self._verdicts: BoundedCache[tuple[bytes, ...], tuple[str, float]] = BoundedCache()
         """By chain, its verification error ("" if it is valid) and when that result expires."""
         self.initial_context: ReloadingContext = self._new_initial_context(ca)
@@ -86,6 +87,7 @@ class ClientCertVerifier:
         """Return the verification error for a certificate chain (DER), or "" if it is valid."""
         now_s = self._now_s()
         key = tuple(chain)
+        # A chain that is not in the cache counts as already expired.
         verdict, until_s = self._verdicts.get(key, ("", now_s))
         if now_s < until_s:
             return verdict
@@ -102,11 +104,12 @@ class ClientCertVerifier:
         load(context, self._key_pair.newest())
         context.set_ciphers("DEFAULT:@SECLEVEL=0")  # a weak key must not abort the handshake either
         context.refusal = rejection_reason
-        _trust(context, chain[0])
+        _trust_for_any_use(context, chain[0])
         return context
 
     def _new_initial_context(self, ca: bytes) -> _InitialContext:
         context: _InitialContext = self._context(_InitialContext, ca)
+        # Load the server's certificate into all three contexts, now and whenever it changes.
         context.follow(self._key_pair, self._strict, self._valid)
         context.verifier = self
         context.verify_flags |= _NO_CHECK_TIME
@@ -179,7 +182,7 @@ def chain_of(tls: ssl.SSLObject) -> list[bytes]:
     return sent or [tls.getpeercert(binary_form=True) or b""]
 
 
-def _trust(context: ssl.SSLContext, certificate: bytes) -> None:
+def _trust_for_any_use(context: ssl.SSLContext, certificate: bytes) -> None:
     """Trust one certificate unconditionally, which only the PEM trust format can express."""
     text = base64.encodebytes(certificate + _FOR_ANY_USE)
     marker = b"-----%s TRUSTED CERTIFICATE-----\n"
@@ -202,6 +205,7 @@ def _client_hello() -> bytes:
 def _certificate_message(chain: Sequence[bytes]) -> bytes:
     """Encode a chain as a TLS 1.2 Certificate message. Source: RFC 5246, section 7.4.2."""
     certificate_list = b"".join(_length_prefixed(certificate) for certificate in chain)
+    # The inner length is that of the certificate list, and the outer that of the message body.
     message = bytes([_CERTIFICATE]) + _length_prefixed(_length_prefixed(certificate_list))
     records = []
     for offset in range(0, len(message), _RECORD_BYTES_MAX):

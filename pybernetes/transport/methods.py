@@ -34,6 +34,8 @@ class Method:
             or handler.stream_stream
         )
         self.behaviour: Callable[..., Any] = behaviour
+        """The servicer's function that implements the method."""
+        # Numbers of calls. server_call.py increments `started`; `ended` counts the results.
         self.started = self.succeeded = 0
         self.failed: dict[grpc.StatusCode, int] = {}
         self._deserialize = _codec(handler.request_deserializer)
@@ -102,5 +104,5 @@ class _Details(grpc.HandlerCallDetails):
 
 
 def _codec(function: Any) -> Any:
-    """Return a serializer or deserializer, or None if it is the identity on bytes."""
+    """Return a serializer or deserializer, or None if it is `bytes` and need not be called."""
     return None if function is bytes else function

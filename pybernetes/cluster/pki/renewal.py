@@ -50,6 +50,7 @@ class Renewal:
         self._valid_between = certificates.valid_between(spec)
         if self._is_current():
             return
+        # Assume that the fork will fail. The delay is cleared above once it has succeeded.
         self._retry_at_s = time.monotonic() + min(RETRY_MAX_S, spec.certificate_lifetime_s / 10)
 
         def renew() -> int:
@@ -74,24 +75,27 @@ class Renewal:
 
 
 def expiry(spec: ClusterSpec) -> dict[str, str]:
-    """Return when the first certificate and the first CA expire; "" where one is unreadable."""
+    """Return the earliest expiry among the certificates, and the earliest among the CAs.
+
+    The keys are "expires" and "ca_expires". A value is a timestamp, or "" if a file is unreadable.
+    """
     leaves = (
         spec.pki / certificate.authority / f"{certificate.file_name}.crt"
         for certificate in subjects.certificates(spec)
     )
-    ca_directories = [""] if spec.worker else plan.CA_NAMES
+    ca_directories = [""] if spec.worker else plan.CA_NAMES  # "" stands for pki/ itself
     cas = (spec.pki / directory / "ca.crt" for directory in ca_directories)
     return {"expires": _earliest_expiry(leaves), "ca_expires": _earliest_expiry(cas)}
 
 
 def _earliest_expiry(files: Iterable[Path]) -> str:
-    import ssl  # with the transport, it would double the startup time of every command
+    import ssl  # imported here so that it does not slow the start of every command
 
     from pybernetes.formats.x509 import end_of
 
     def end(file: Path) -> datetime:
-        first = file.read_text().partition(ssl.PEM_FOOTER)[0] + ssl.PEM_FOOTER
-        return end_of(ssl.PEM_cert_to_DER_cert(first))
+        first_certificate = file.read_text().partition(ssl.PEM_FOOTER)[0] + ssl.PEM_FOOTER
+        return end_of(ssl.PEM_cert_to_DER_cert(first_certificate))
 
     try:
         return timestamps.format(min(map(end, files)))

@@ -1,4 +1,8 @@
-"""Computes the web console's health overview: the findings, and how many objects are healthy."""
+"""Computes the web console's health overview: the findings, and how many objects are healthy.
+
+A finding is a diagnosed problem. The `Model` holds the objects that the user may list. Each object
+is shown as a card, with a state such as "ok", "idle" or "error".
+"""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -86,7 +86,7 @@ def cell_text(cell: object) -> str:
 
 
 class Store(Protocol):
-    """Where a `Mirror` keeps the rows that it lists and watches."""
+    """Storage for rows. The console's `Mirror` fills it by listing and watching a resource."""
 
     @property
     def include(self) -> str:
@@ -142,5 +142,7 @@ class Objects:
         return set(self.objects)
 
     def only(self) -> Json | None:
-        """Return the object of a selection by name; None if it does not exist."""
+        """Return the one object, for a store whose watch selects a single name; None if it is
+        absent.
+        """
         return next(iter(self.objects.values()), None)

@@ -1,7 +1,7 @@
-"""The tar headers of the files that a step copies or creates. They have no path yet.
+"""Builds tar headers for the files that a Dockerfile's COPY, ADD or WORKDIR puts into a layer.
 
-A step is a COPY, ADD or WORKDIR of a Dockerfile, whose files become a layer. In a build without
-namespaces, a file's owner comes from its "record", an extended attribute.
+The headers have no path; the caller sets it. A build without namespaces cannot change the real
+owners of files, so it keeps each file's owner in an extended attribute, the file's "record".
 """
 
 import os
@@ -27,6 +27,7 @@ def header_of_file(node: TreeNode, status: os.stat_result, owners: OwnerKeeping 
     `owners` says how the file's tree keeps owners: in records, or as real IDs. With None, the file
     belongs to root.
     """
+    # `entry` is only the input of `tar_header`. Its depth and name are placeholders.
     entry = tree_stream.FileHeader(
         depth=0,
         name=b"",

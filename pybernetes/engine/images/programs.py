@@ -1,4 +1,7 @@
-"""Runs `load` or `save` as a child process, which can enter a user namespace of its own."""
+"""Runs the program that loads or saves images as a child process.
+
+A child can enter a user namespace without affecting its parent.
+"""
 
 import subprocess
 from collections.abc import Sequence

@@ -61,7 +61,7 @@ class StoredImage:
     keys: tuple[str, ...] = ("",)
     """Hashes of the credentials that pulled it; "" means an anonymous pull."""
     built_at: datetime | None = None
-    """When a build last gave it the name by which it was found; only `built.py` sets this."""
+    """When a build last assigned the name under which the image was looked up; else None."""
 
     @property
     def configuration(self) -> Configuration:
@@ -88,7 +88,10 @@ class _NameRecord(TypedDict):
     keys: NotRequired[list[str]]
     built_at: NotRequired[str]
     implied: NotRequired[bool]
-    """Whether the name is a digest that only came with a tag, and so does not keep the image."""
+    """Whether the name is a `repo@sha256:...` that was only recorded along with a tag.
+
+    Such a name does not keep the image from being removed.
+    """
 
 
 def has_owners(layer: str) -> bool:
@@ -100,9 +103,10 @@ class Store:
     """The images in one directory. Methods block for milliseconds, unless noted otherwise."""
 
     def __init__(self, path: Path, *, borrowed_layers: LayerStore | None = None) -> None:
-        """With `borrowed_layers`, the images are only a cache: that store may drop their layers.
+        """Use the image records in `path`.
 
-        The exception is a `path` that is that store's own directory, whose images it always keeps.
+        With `borrowed_layers`, the images are only a cache: their layers are in that layer store,
+        which may remove them. It never does so if `path` is the layer store's own directory.
         """
         self.path = path
         self._is_cache = borrowed_layers is not None
@@ -196,6 +200,7 @@ class Store:
                 image,
                 names=tuple(sorted(record["name"] for record in name_records)),
                 used_at=datetime.fromtimestamp(used_at_s, UTC),
+                # Only a name that was pulled from a registry has a digest.
                 is_loaded=any(not record.get("digest") for record in name_records),
             )
 
@@ -210,7 +215,7 @@ class Store:
     def tag(self, image: StoredImage, names: Iterable[str]) -> None:
         """Point these fully qualified names at an image, replacing earlier targets."""
         names = list(names)
-        has_tag = any("@" not in name for name in names)
+        has_tag = any("@" not in name for name in names)  # a name with "@" is a digest
         with self.layers.exclusive():
             for name in names:
                 self._write_name(name, image, is_implied=has_tag and "@" in name)
@@ -219,7 +224,8 @@ class Store:
         keys = set(image.keys)
         earlier = self._read_name(name)
         if earlier and earlier.get("id") == image.id and earlier.get("digest") == image.digest:
-            # Earlier pulls still count: their credentials, and a request for the digest itself.
+            # The same image was pulled before. Its credentials stay valid, and a digest that was
+            # once requested explicitly does not become implied.
             keys.update(earlier.get("keys", []))
             is_implied = is_implied and earlier.get("implied", True)
         record = _NameRecord(
@@ -273,7 +279,7 @@ class Store:
             names_by_image = self._names_by_image()
             for image_id in self._image_ids():
                 name_records = names_by_image.get(image_id, [])
-                if all(record.get("implied") for record in name_records):
+                if all(record.get("implied") for record in name_records):  # or it has no name
                     released += self._forget(image_id, name_records) or []
         if released:
             self.layers.sweep(released)
@@ -309,7 +315,8 @@ class Store:
         """Remove an image's records and return its layers; None if it is in use."""
         record = read_record(self._image_path(image_id)) or {}
         layers: list[str] = record.get("layers", [])
-        if layers and self._is_in_use(layers[0]):  # lower layers may serve other images too
+        # Only the top layer is tested: containers of other images may have locked the lower ones.
+        if layers and self._is_in_use(layers[0]):
             return None
         for name_record in name_records:
             self._name_path(name_record["name"]).unlink(missing_ok=True)
@@ -320,7 +327,7 @@ class Store:
         if not self.layer(layer).exists():
             return False
         with directory_locks.locked(self.layer(layer), directory_locks.EXCLUSIVE) as lock:
-            return lock is None
+            return lock is None  # someone else holds a lock
 
     def _image_ids(self) -> list[str]:
         return sorted(f"sha256:{path.stem}" for path in (self.path / "images").glob("*.json"))
@@ -390,7 +397,10 @@ class UnpackingStore(Store):
         return layer not in (EMPTY_LAYER, current_name)
 
     def reuse(self, image: StoredImage, locks: ExitStack) -> bool:
-        """Lock the layers of a new image, if they are intact and of this process's kind."""
+        """Lock the existing layers of a new image; return whether they can be reused.
+
+        They must be intact, and unpacked in the way in which this process would unpack them.
+        """
         if not image.layers[0].startswith(kind(self.owners)):
             return False
         try:

@@ -4,6 +4,10 @@ These are firewall rules and routes that block pods, and hints for typical error
 log. Many of those come from a rootless cluster that was started without `--full`: its pods share
 the host's network, have one user ID, and may run on the host's files. "Traced" pods run under
 ptrace, because the host allows no namespaces.
+
+A `Restriction` is a limit of the host or the cluster, as a cause and a fix. USE_FULL and RESTART
+are such fixes. `on_host(advice, command)` builds the steps that a finding suggests. `finding.log`
+holds lines of a container's log, and `finding.wants_log` identifies that container.
 """
 
 import re
@@ -81,7 +85,9 @@ async def with_hint(spec: ClusterSpec, client: ObjectsClient, finding: Finding) 
 
 
 def _with_local_fix(finding: Finding, spec: ClusterSpec) -> Finding:
-    """Replace the general fix for forbidden namespaces with the one for this cluster."""
+    """Adapt a finding's fix to this cluster, if the fix is to allow Linux namespaces on the
+    host.
+    """
     if (fix := finding.host_fix) is None:
         return finding
     steps = on_host(fix.advice, _fix_with_restart(fix.restriction, spec))
@@ -94,20 +100,21 @@ def moved_ports(spec: ClusterSpec, service: Service) -> Iterator[str]:
 
     if not spec.has_rootless_network or service.spec.cluster_ip in ("", "None"):
         return
-    moved = high_ports.of(spec.run)
+    moved = high_ports.of(spec.run)  # the cluster's mapping to other host ports, if it has one
     load_balancer_ips = [ingress.ip for ingress in service.status.load_balancer.ingress]
     for host in load_balancer_ips or [service.spec.cluster_ip]:
         for port in service.spec.ports:
             host_port = port.port
             if moved:
                 host_port = moved.real(host, host_port, is_tcp=port.protocol != "UDP")
-            elif not rootless_network.failure(spec.run):
+            elif not rootless_network.failure(spec.run):  # setting up the pod network did not fail
                 host_port = rootless_network.port_on_host(host_port)
             if host_port != port.port:
                 yield f"Without root, the host reaches port {port.port} at {host}:{host_port}."
 
 
 def _fix_with_restart(restriction: Restriction, spec: ClusterSpec) -> str:
+    """Return the restriction's fix. If it is a command, it also restarts the cluster."""
     from pybernetes.cluster.host_isolation import with_restart
 
     return with_restart(restriction, spec).fix
@@ -126,16 +133,15 @@ async def _rootless_restriction(
         return None
     is_about_users = _USER_ERROR.search(log)
     is_about_files = _OWNER_ERROR.search(log)
-    traced_because = finding.wants_log.traced_because
+    traced_because = finding.wants_log.traced_because  # None unless the container was traced
     if _ADDRESS_ERROR.search(log):
         if traced_because and spec.has_rootless_network:
             return Restriction(
                 "its traced pods have loopback addresses", _fix_with_restart(traced_because, spec)
             )
         return _loopback_restriction(spec)
-    if traced_because or not (
-        is_about_users or is_about_files
-    ):  # the tracer needs no subordinate IDs
+    # The remaining causes concern subordinate user IDs, which traced containers do not need.
+    if traced_because or not (is_about_users or is_about_files):
         return None
     from pybernetes.cluster.host_isolation import user_id_restriction
 
@@ -174,6 +180,7 @@ def _owner_restriction(spec: ClusterSpec, status: ContainerStatus) -> Restrictio
     if not spec.is_rootless_full:
         return Restriction("without --full, an image's files lose their owners", USE_FULL)
     image = Store(spec.image_store).find(status.image_id)
+    # A layer's name says how it was unpacked. Layers for traced pods keep the owners in xattrs.
     if image is None or has_owners(image.layers[0]) or image.layers[0].startswith(TRACED_KIND):
         return None
     cause = f'image "{status.image}" was stored without the owners of its files'

@@ -51,8 +51,9 @@ async def run_probes(spec: ClusterSpec, extra_targets: Targets, *, has_dns: bool
         image = await asyncio.to_thread(_provide_image, spec, runtime)
         probe_run = _ProbeRun(connection, f"doctor-{secrets.token_hex(4)}", image)
         try:
-            service, server_ip = await probe_run.serve(spec.node_name(spec.nodes))
-            targets = {"pod-to-pod": (server_ip, probe.PORT), "service": (service, probe.PORT)}
+            last_node = spec.node_name(spec.nodes)  # the client runs on the first node
+            cluster_ip, server_ip = await probe_run.serve(last_node)
+            targets = {"pod-to-pod": (server_ip, probe.PORT), "service": (cluster_ip, probe.PORT)}
             if has_dns:
                 targets |= {"dns": (probe_run.name, 0), "api": (spec.kubernetes_address, 443)}
             return await probe_run.probe(spec.node_name(1), {**targets, **extra_targets})
@@ -87,15 +88,20 @@ class _ProbeRun:
 
     async def serve(self, node: str) -> tuple[str, str]:
         """Start the server; return its Service's ClusterIP and its pod IP."""
-        pod = await self._create_pod("server", node, "serve")
-        owner = {"apiVersion": "v1", "kind": "Pod", "name": pod["name"], "uid": pod["uid"]}
+        pod_meta = await self._create_pod("server", node, "serve")
+        owner = {
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "name": pod_meta["name"],
+            "uid": pod_meta["uid"],
+        }
         labels = {LABEL: self.name}
         service = {
             "metadata": {"name": self.name, "labels": labels, "ownerReferences": [owner]},
-            "spec": {"selector": pod["labels"], "ports": [{"port": probe.PORT}]},
+            "spec": {"selector": pod_meta["labels"], "ports": [{"port": probe.PORT}]},
         }
         service = await self._client.create_raw(Service.resource, service, NAMESPACE)
-        server = await self._wait_for_pod(pod["name"], "Running")
+        server = await self._wait_for_pod(pod_meta["name"], "Running")
         selector = f"kubernetes.io/service-name={self.name}"
         if not await self._wait(EndpointSlice, selector, _has_ready_endpoint):
             raise PodError("the Service got no endpoint", "pybernetes status --verbose")
@@ -133,7 +139,8 @@ class _ProbeRun:
         if diagnosis.findings:
             finding = diagnosis.findings[0]
             details = " ".join([finding.summary, *finding.evidence, *finding.log])
-            # Advice that names this pod is useless, since the pod is about to be deleted.
+            # `finding.next` is the suggested next step. It is useless if it names this pod, which
+            # is about to be deleted.
             fix = "pybernetes why" if name in finding.next else finding.next
             raise PodError(details, fix)
         raise PodError(f"a pod did not start within {TIMEOUT_S} s", "pybernetes status --verbose")
@@ -154,6 +161,11 @@ class _ProbeRun:
 
 
 def _pod_spec(node: str, image: str, arguments: Sequence[str]) -> Json:
+    """Return the spec of a pod that runs `probe.py` with these arguments.
+
+    If `image` is empty, the pod runs on the host's files: it needs no volumes, and its image name
+    is a placeholder.
+    """
     paths = [path for path in dict.fromkeys(PYTHON_PATHS) if image and os.path.exists(path)]
     volumes = {f"host-{number}": path for number, path in enumerate(paths)}
     program = Path(probe.__file__).read_text()

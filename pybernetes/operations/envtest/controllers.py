@@ -23,7 +23,11 @@ async def start(
     """
     directory = resources.enter_context(temporary_directory(prefix="pybernetes-envtest-"))
     client = issue(
-        make_ca(directory), "system:kube-controller-manager", ("system:masters",), (), directory
+        make_ca(directory),
+        name="system:kube-controller-manager",
+        organizations=("system:masters",),
+        sans=(),
+        directory=directory,
     )
     bundle = directory / "client-cas.crt"
     bundle.write_bytes(b"\n".join(ca.read_bytes() for ca in (config.tls_ca, client.ca) if ca))
@@ -36,7 +40,7 @@ async def start(
             leader_elect=False,
             emulated_version=config.emulated_version,
             feature_gates=config.feature_gates,
-            tls_ca=config.tls_cert,
+            tls_ca=config.tls_cert,  # trust the server's own certificate
             tls_cert=client.cert,
             tls_key=client.key,
         )

@@ -41,7 +41,10 @@ WantedBy=multi-user.target
 
 
 def format_unit(python: str, directory: Path) -> str:
-    """Return the unit of a data directory. Raises ClusterError for a path that it cannot hold."""
+    """Return the unit file that runs the cluster in a data directory with this Python executable.
+
+    Raises ClusterError if either path has characters that systemd does not accept.
+    """
     for path in (python, str(directory)):
         if not path.isprintable():
             raise ClusterError(f"{path!r}: a systemd unit cannot name a path with such characters")
@@ -59,7 +62,7 @@ def format_unit(python: str, directory: Path) -> str:
 
 
 def identity(directory: Path) -> str:
-    """Return the line that only the unit of this data directory has."""
+    """Return the line by which a unit file is recognized as belonging to this data directory."""
     return f"RequiresMountsFor={_quote(str(directory))}"
 
 

@@ -30,7 +30,7 @@ log = get_logger("grpc")
 
 
 def refuse(stream: ServerStream) -> StreamHandler:
-    """End a call with UNAUTHENTICATED."""
+    """End a call with UNAUTHENTICATED, and return a handler that ignores its further events."""
     stream.respond(_UNAUTHENTICATED, end=True)
     return CLOSED_HANDLER
 
@@ -43,13 +43,14 @@ def authenticated(
     """Wrap `grpc` so that it gets only streams with a client certificate or other credentials.
 
     An `Accept` takes a new HTTP/2 stream and returns the handler of its events. `check` verifies
-    the credentials in the headers, in a task that `run` starts.
+    the credentials in the headers, in a task that `run` starts. It returns the authenticated peer,
+    or None if they are invalid.
     """
 
     async def decide(stream: ServerStream, buffer: _BufferedStream) -> None:
         try:
             peer = await check(stream.peer, stream.path.decode("latin-1"), stream.headers)
-            buffer.task = None
+            buffer.task = None  # the check is done, so closing the stream must not cancel this task
             stream.checked_peer = peer
             handler = grpc(stream) if peer is not None and stream.is_open else refuse(stream)
             buffer.release(handler)
@@ -79,6 +80,7 @@ class _BufferedStream:
         """The pending authentication check."""
 
     def release(self, handler: StreamHandler) -> None:
+        """Pass the buffered events, and all later ones, to `handler`."""
         self._handler = handler
         chunks = self._chunks
         self._chunks = []

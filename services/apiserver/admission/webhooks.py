@@ -2,6 +2,9 @@
 
 The matching resources are computed when a configuration changes, so requests that no webhook
 matches skip these plugins.
+
+`Attributes` describes the request under admission. An `Invocation` is a webhook whose rules match
+it, with the API version in which that webhook wants the object. A `Verdict` is its response.
 """
 
 from collections.abc import Iterable, Sequence
@@ -50,18 +53,19 @@ _ANNOTATION = "mutation.webhook.admission.k8s.io/"
 
 
 class _Webhooks:
-    """Base class of both webhook plugins."""
+    """Base class of both webhook plugins. `stage` labels the plugin's metrics."""
 
     def __init__(self, settings: WebhookSettings, configurations: Resource, stage: str) -> None:
         self._settings = settings
         self._stage = stage
         self._configurations = settings.objects.of(configurations)
         self._hooks = Summary(settings.objects, configurations, self._read, settings.manifests)
+        """Caches the result of `_read` until a configuration changes or `forget` is called."""
         # When a CRD changes, the webhooks may match other versions of its resource.
         settings.resources.custom.listeners.append(lambda before, after: self._hooks.forget())
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Match requests against the webhooks' rules."""
+        """Return whether the rules of any webhook match such requests."""
         return bool(self._invocations(RequestTarget(verb, resource, subresource)))
 
     def cache_key(self, _: Attributes) -> None:
@@ -72,7 +76,7 @@ class _Webhooks:
         from .webhook_calls import WebhookCalls
 
         calls = WebhookCalls(self._settings, self._stage)
-        self._configurations.listen(calls.forget)
+        self._configurations.listen(calls.forget)  # a change drops the compiled match conditions
         return calls
 
     def _read(self, configurations: Iterable[Json]) -> "Hooks | None":
@@ -88,6 +92,7 @@ class _Webhooks:
 
     def _invocations(self, target: RequestTarget) -> "Sequence[Invocation[Hook]]":
         hooks = self._hooks.get()
+        # `equivalents` finds a resource's other versions, for `matchPolicy: Equivalent`.
         return () if hooks is None else hooks.invocations(target, self._calls.views.equivalents)
 
 
@@ -106,7 +111,7 @@ class MutatingWebhooks(_Webhooks):
         webhooks with `reinvocationPolicy: IfNeeded` after whose call the object has changed.
         """
         rounds = attributes.rounds
-        state = rounds.of(self.name)
+        state = rounds.of(self.name)  # tracks which webhooks are due in the second round
         state.begin(attributes.new, is_second=rounds.is_second)
         target = RequestTarget(attributes.verb, attributes.resource, attributes.subresource)
         for invocation in self._invocations(target):
@@ -118,7 +123,7 @@ class MutatingWebhooks(_Webhooks):
             with request_notes.waiting(monotonic):  # this time is not the API server's latency
                 verdict = await self._calls.invoke(invocation, attributes, hook.index)
             has_changed = False
-            if verdict is not None:
+            if verdict is not None:  # None if the call failed, with `failurePolicy: Ignore`
                 has_changed = await self._apply_patch(invocation, attributes, verdict)
             if has_changed:
                 rounds.needs_reinvocation = True
@@ -143,7 +148,7 @@ class MutatingWebhooks(_Webhooks):
         if not verdict.patch:
             return False
         name = invocation.hook.name
-        target = invocation.resource
+        hook_resource = invocation.resource
         new = attributes.new
         if new is None:
             raise internal_error(
@@ -152,16 +157,16 @@ class MutatingWebhooks(_Webhooks):
             )
         calls = self._calls
         # The patch refers to the object as the webhook got it: in its API version, and with nulls.
-        before = await calls.convert_object(new, attributes, attributes.resource, target)
-        before = calls.views.with_nulls(before, attributes.subresource, target)
+        before = await calls.convert_object(new, attributes, attributes.resource, hook_resource)
+        before = calls.views.with_nulls(before, attributes.subresource, hook_resource)
         try:
             patched = apply_json_patch(before, verdict.patch)
-            tree: Json = orjson.loads(orjson.dumps(patched))
-            type_ = calls.views.type_of(target, attributes.subresource)
+            tree: Json = orjson.loads(orjson.dumps(patched))  # a deep copy
+            type_ = calls.views.type_of(hook_resource, attributes.subresource)
             tree = normalised(tree, type_, FieldValidation.IGNORE).tree
         except ApiError as error:
             raise internal_error(error.message) from None
-        after = await calls.convert_object(tree, attributes, target, attributes.resource)
+        after = await calls.convert_object(tree, attributes, hook_resource, attributes.resource)
         assert after is not None
         if equal(after, new):
             return False

@@ -32,7 +32,10 @@ HEAD_S = 3600.0
 
 
 class Proxying:
-    """One proxied request. Subclasses change how it connects, and whom it identifies."""
+    """One proxied request.
+
+    A subclass can override how it connects, and send the user's identity.
+    """
 
     def __init__(self, upstream: Upstream, nodes: Nodes) -> None:
         self._upstream = upstream
@@ -41,16 +44,17 @@ class Proxying:
     async def run(self, opening: Opening) -> None:
         """Forward the request and relay the response. Raises ApiError if there is no response."""
         request = opening.request
-        target = split_target(request.target).decode("latin-1")
+        target = split_target(request.target).decode("latin-1")  # only the path and the query
         prefix, path, query = self.split(target)
         if not path and request.method in ("GET", "HEAD") and not opening.upgrade:
+            # Redirect ".../proxy" to ".../proxy/".
             await opening.reply.respond(301, [("Location", f"{prefix}/{query}")])
             return
         path = path or "/"
         is_upgrade = bool(opening.upgrade)
         fields = proxying.request_fields(
             request.headers,
-            peer=request.peer.address.rpartition(":")[0].strip("[]"),
+            peer=request.peer.address.rpartition(":")[0].strip("[]"),  # the IP, without the port
             uri=f"{prefix}{path}",
             scheme="https" if opening.is_secure else "http",
             is_upgrade=is_upgrade,
@@ -90,7 +94,8 @@ class Proxying:
         """Send the upstream's response, with its redirects and HTML links pointing to the proxy."""
         hosts = (*self._upstream.authorities, opening.request.header("host"))
         rewrite_url = partial(proxying.location, prefix=prefix, hosts=hosts)
-        page = page_of(head.status, head.fields, rewrite_url)  # None if the body stays as it is
+        # `page` rewrites the links of an HTML body as it streams by. It is None for other bodies.
+        page = page_of(head.status, head.fields, rewrite_url)
         reply = opening.reply
         fields = proxying.response_fields(head.fields, prefix, hosts)
         reply.start(head.status, fields, head.size if page is None else None)
@@ -109,7 +114,10 @@ class Proxying:
         reply.end()
 
     def split(self, target: str) -> tuple[str, str, str]:
-        """Split a request target into the proxy prefix, the upstream path and the query."""
+        """Split a request target into the proxy prefix, the upstream path and the query.
+
+        "/api/v1/nodes/a/proxy/logs?x=1" becomes ("/api/v1/nodes/a/proxy", "/logs", "?x=1").
+        """
         return proxying.split_target(target)
 
     def identity(self) -> proxying.Fields:
@@ -135,7 +143,10 @@ async def _send_body(opening: Opening, pipe: Pipe) -> None:
 
 
 async def _relay_upgraded(opening: Opening, head: Head, rest: bytes, pipe: Pipe) -> None:
-    """Copy bytes in both directions after an upgrade, until either side closes."""
+    """Accept the client's upgrade, and copy bytes in both directions until either side closes.
+
+    `rest` holds the bytes that were already read from the upstream after its response headers.
+    """
     fields = [
         (name, value) for name, value in head.fields if name.lower() not in ("upgrade", "date")
     ]

@@ -8,7 +8,7 @@ revision waits in `wait_for`. Meanwhile `poll_progress` asks the store how far t
 and reopens a watch that stays silent.
 
 An object is *unreadable* if it cannot be decrypted or decoded, or is stored in a version that its
-CRD no longer has. To *expire* a cache makes its watchers list again.
+CRD no longer has. A `fault` is the reason. *Expiring* a cache makes its watchers list again.
 """
 
 import asyncio
@@ -102,8 +102,11 @@ class Caches:
         self.unreadable = UnreadableObjects()
         """Objects that cannot be read; a cache keeps their last readable state, if any."""
         self.budget = Budget()
+        """The memory limit that the event histories of all caches share."""
         self.lag = Lag()
+        """How far the caches are behind this server's own writes."""
         self.barrier = ReadBarrier(etcd)
+        """Asks the store for its current revision, on behalf of consistent reads."""
         self._etcd = etcd
         self._layout = layout
         self._versions: dict[Owner, StoredVersions] = {}
@@ -112,6 +115,7 @@ class Caches:
         """Whether the watch was abandoned in order to reload objects that became decryptable."""
         self._is_stopping = False
         self._clock = Clock()
+        """Shares `revision` with every cache. It does not measure time."""
         self._empty_since = 0
         """The revision since which every resource without a cache is known to have no objects."""
         self._caches = {owner: WatchCache(self._clock, 0, self.budget) for owner in self.loaded}
@@ -184,14 +188,17 @@ class Caches:
                 expired_revision = revision
         if expired_revision:
             cache.expire(expired_revision)
-        self.unreadable.report()
+        self.unreadable.report()  # logs the objects that have become unreadable
 
     def forget_versions(self, resource: Resource) -> None:
         """Drop the versions of a deleted CRD."""
         self._versions.pop((resource.group, resource.plural), None)
 
     def expire_history(self, revision: int) -> set[Owner]:
-        """Drop old events, and the caches of CRDs deleted by then; return those resources."""
+        """Drop the events up to a revision, and the unused caches of CRDs deleted before it.
+
+        Return the resources whose caches were dropped.
+        """
         deleted = set()
         for owner, cache in list(self._caches.items()):
             history = cache.history
@@ -200,6 +207,7 @@ class Caches:
             if is_defined or history.newest > revision or not cache.is_unused:
                 continue
             history.shrink_to(0)
+            # `floor` is the revision up to which events were dropped.
             self._empty_since = max(self._empty_since, history.floor)
             del self._caches[owner], self._fields[owner]
             self.loaded.pop(owner, None)
@@ -231,9 +239,9 @@ class Caches:
             raise not_attempted(STOPPING if self._is_stopping else NO_QUORUM)
 
     async def load(self) -> None:
-        """Load the whole registry. The first load uses an older revision; `follow` catches up.
+        """Load all objects from the store. Raises Unavailable if the store is unreachable.
 
-        Raises Unavailable if the store is unreachable.
+        The first load reads the state of REPLAYED_REVISIONS ago, and `follow` replays the rest.
         """
         self.newest = newest = await self._etcd.current_revision()
         is_first_load = not self.revision
@@ -266,7 +274,7 @@ class Caches:
         self.claims = claims
         self._empty_since = revision
         for owner, entries in loaded.items():
-            if owner not in self._caches:  # it expired meanwhile
+            if owner not in self._caches:  # `expire_history` dropped it during the scan
                 self._add_cache(owner)
             self._caches[owner].refill(entries, revision)
             self.loaded[owner] = self.loaded.get(owner, 0) + len(entries)
@@ -307,7 +315,7 @@ class Caches:
                 _, fault = await vault.open(entry.key, entry.ciphertext)
                 if not fault and self._watch is not None:
                     self._needs_reload = True
-                    self._watch.abandon()
+                    self._watch.abandon()  # the watch fails in `follow`, which then reloads
                     break
 
     async def _reload_decrypted(self) -> None:
@@ -327,7 +335,8 @@ class Caches:
                 try:
                     async with asyncio.timeout(wait_s):
                         await self._advanced.wait()
-                    # clear only now: the revision may advance during the request
+                    # Clear after waiting, not before: an advance during `request_progress` below
+                    # must not be missed.
                     self._advanced.clear()
                     silent_s = 0.0
                     wait_s = PROGRESS_AFTER_S
@@ -429,7 +438,7 @@ class Caches:
         was_unreadable = self.unreadable.discard(owner, change.key)
         if owner in self._listeners:
             self._listeners[owner].changed(change.key, entry)
-        if was_unreadable:  # watchers' state is unknown: expire them
+        if was_unreadable:  # watchers may have missed changes of this object, so they must relist
             cache.replace(change.key, entry)
             cache.expire(change.revision)
         else:

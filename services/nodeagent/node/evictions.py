@@ -1,8 +1,9 @@
 """The eviction manager: evicts pods one at a time under memory, disk or PID pressure.
 
-Each cycle updates the node's pressure conditions and collects unused images if that is due. It
-evicts the pods that exceed their own storage limits; if there are none, it evicts one pod for a
-threshold that is met. The decisions are in `core/resources/pressure.py` and `eviction.py`.
+Each cycle updates the node's pressure conditions and removes unused images if that is due. It
+evicts the pods that exceed their own storage limits. If there are none, it evicts one pod if the
+node has crossed an eviction threshold. The decisions are in `core/resources/pressure.py` and
+`eviction.py`. A `PodWorker` runs one pod, and terminates it when its `fail` is called.
 
 Source: Kubernetes, pkg/kubelet/eviction/eviction_manager.go.
 """
@@ -77,7 +78,8 @@ class Evictions:
         self._storage_check_at_s = 0.0
         self._reclaim_at_s = 0.0
         self._evicted: Sequence[PodWorker] = ()
-        self._evicted_until_s = 0.0
+        self._cleanup_deadline_s = 0.0
+        """Until this time, further evictions wait for the pods in `_evicted` to terminate."""
         self.counts: Counter[str] = Counter()
         """Evictions, by signal."""
         self.on_change: Callable[[], None] = lambda: None
@@ -118,7 +120,7 @@ class Evictions:
         """
         availability = await self._update_pressure()
         terminating = [worker for worker in self._evicted if not worker.terminated.is_set()]
-        if terminating and self._clock.monotonic_s() < self._evicted_until_s:
+        if terminating and self._clock.monotonic_s() < self._cleanup_deadline_s:
             return terminating
         await self._images.collect_if_due()
         workers = {
@@ -130,7 +132,7 @@ class Evictions:
         for decision in evictions:
             self._evict(workers[decision.pod.metadata.uid], decision)
         self._evicted = [workers[decision.pod.metadata.uid] for decision in evictions]
-        self._evicted_until_s = self._clock.monotonic_s() + CLEANUP_TIMEOUT_S
+        self._cleanup_deadline_s = self._clock.monotonic_s() + CLEANUP_TIMEOUT_S
         return self._evicted
 
     async def _update_pressure(self) -> Mapping[str, Availability]:
@@ -179,7 +181,7 @@ class Evictions:
 
         Kubernetes: `reclaimNodeLevelResources`.
         """
-        due = self._pressure.due
+        due = self._pressure.due  # the thresholds that require an eviction, most urgent first
         if not due or self._clock.monotonic_s() < self._reclaim_at_s:
             return ()
         resource = eviction.RESOURCES.get(due[0].signal, eviction.STORAGE)
@@ -210,7 +212,7 @@ class Evictions:
             if worker.observed and eviction.has_dead_containers(worker.pod, worker.observed):
                 with contain_errors("container removal", pod=worker.pod.metadata.name):
                     await self._images.remove_containers(worker.pod.metadata.uid)
-                worker.poke()
+                worker.poke()  # requests a sync of the pod
 
     def _evict(self, worker: PodWorker, decision: Eviction) -> None:
         """Have a pod's worker terminate it, and report that.
@@ -243,5 +245,5 @@ class Evictions:
 
 
 def _is_active(worker: PodWorker) -> bool:
-    """Return whether a pod may still be using resources."""
+    """Return whether a pod may be using resources: it has not ended, and was not rejected."""
     return not (is_terminal(worker.pod) or worker.refusal)

@@ -35,7 +35,14 @@ PROC: Final = Path("/proc")
 
 
 class Statistics:
-    """Measures a node and its pods."""
+    """Measures a node and its pods.
+
+    `groups` manages the pods' cgroups, and `pods` lists the node's pods. `cached` takes a pod's UID
+    and returns the last observed state of its containers. A *run* is one execution of a container.
+
+    `Usage`, `Node`, `Container` and `PodMeasurements` hold raw counters, and are not API objects.
+    `node_stats` and `pod_stats` convert them to the format of `/stats/summary`.
+    """
 
     def __init__(
         self,
@@ -69,13 +76,15 @@ class Statistics:
         return node_stats(await in_thread(self._read_node, used), self._clock.now())
 
     async def _sum_pod_usage(self) -> Usage | None:
-        """Add up the containers' usage if no cgroup has their total and a memory limit needs it.
+        """Add up the usage of all containers, or return None if the sum is not needed.
 
-        Such a limit is the node's configured size, or what is left after reserved memory.
+        It is needed if no cgroup reports the total, and the pods may use only part of the machine's
+        memory: either `--node-memory` is set, or some memory is reserved for the system.
         """
         # Without reserved memory, the machine runs out of memory before the pods reach their limit.
         has_reserve = self._cgroups.memory_bytes < self._cgroups.capacity_bytes
-        if self._cgroups.size.memory_bytes and await in_thread(self.meter.cgroup_usage) is None:
+        has_node_memory_limit = bool(self._cgroups.size.memory_bytes)
+        if has_node_memory_limit and await in_thread(self.meter.cgroup_usage) is None:
             measurement = await self.meter.measure({pod.metadata.uid for pod in self._pods()})
             return total(measurement.usage.values())
         if has_reserve and not self._runtime.uses_pod_cgroups:
@@ -100,6 +109,7 @@ class Statistics:
             cpu_ns=round(measurement.node.cpu_s * NANOS),
             image_bytes=image_bytes,
             network=_network(os.getpid(), self._clock.now()),
+            # Pressure stall information (PSI): how long tasks have waited for each resource.
             stalls=stalls_of({kind: _read_optional(PROC / "pressure" / kind) for kind in KINDS}),
         )
         pod_stats_list = await self._pod_stats_of(pods, measurement, with_storage=with_storage)
@@ -174,6 +184,7 @@ class Statistics:
             network=_network(pid, now) if has_network else None,
             stalls=self._cgroups.stalls(pod) if self._runtime.uses_pod_cgroups else {},
             volumes=volumes,
+            # The disk usage of the files in /etc that the pod's containers share.
             shared=(storage or {}).get(SHARED, Storage()).layer,
             in_memory=frozenset(volume.name for volume in in_memory),
         )
@@ -189,7 +200,8 @@ class Statistics:
         pids, pids_max = machine.pid_usage()
         data_dir = self._config.data_dir
         runtime_dir = self._runtime.image_folder or self._runtime.folder
-        size_bytes = self._cgroups.size.memory_bytes
+        size_bytes = self._cgroups.size.memory_bytes  # `--node-memory`; 0 means the whole machine
+        # The sum stands in for the cgroup of all pods only in these two cases.
         is_summed = size_bytes or not self._runtime.uses_pod_cgroups
         summed_usage = containers if is_summed else None
         return Node(

@@ -20,7 +20,8 @@ async def stop_pods(data_dir: Path, runtime: ContainerRuntime) -> None:
     """Stop all containers at once and then their sandboxes. Their records and logs are kept."""
     running = {uid: (await runtime.inspect(uid)).running() for uid in await runtime.pods()}
     grace_s = dict.fromkeys(running, GRACE_S)
-    # All containers are marked before any gets a signal, since one exit may cause another.
+    # Record on disk that the shutdown interrupted these containers. All are marked before any gets
+    # a signal, since one exit may cause another.
     for uid, runs in running.items():
         try:
             termination.mark_interrupted(files.root_of(data_dir, uid), runs)

@@ -3,8 +3,10 @@
 Before each start of a container, `set_up` makes all volumes of its pod available on the node, and
 `bind` returns that container's mounts. `refresh` updates the volumes of a running pod.
 
-A *content* describes one volume (`core/volumes/kinds.py`). A `Written` volume is one whose files
-the agent writes, such as a ConfigMap's.
+A `Content` describes one volume. It is `Written` if the agent writes its files, as for a ConfigMap,
+`Local` for a local PV, and `Remote` for NFS. Its `name` is the volume's name in the pod, and its
+`volume` is the name of the PV. `References` holds the API objects that a pod refers to.
+`runtime.owners` says how files must get their owners for containers to see them.
 
 Several nodes can share one host. So a path that a volume names on the *node* may be elsewhere on
 the *host*; `NodePaths` translates it.
@@ -48,6 +50,7 @@ class ReadyVolumes:
     """A pod's volumes, once they are set up on the node."""
 
     declared: Sequence[Content]
+    """The volumes with the paths that the pod or the PV names."""
     resolved: Sequence[Content]
     """The same volumes, with the node's paths translated to the host's."""
     paths: Mapping[str, Path]
@@ -163,6 +166,7 @@ class PodVolumes:
         )
         for text in warnings:
             self._recorder.event(pod, "Warning", "NoMountPropagation", text)
+        # If the node has extra mounts below a volume's path, the container gets them too.
         if self._node_paths.applies_to(volumes.declared):
             bound = await in_thread(
                 self._node_paths.add_nested, bound, container_mounts, volumes.declared
@@ -198,7 +202,10 @@ class PodVolumes:
         return files.pods(self._config.data_dir)
 
     async def release(self, uid: str) -> None:
-        """Tear down the volumes of a terminated pod. Raises OSError."""
+        """Tear down the volumes of a terminated pod. Raises OSError.
+
+        Unlike `remove`, this keeps the termination messages of the pod's containers.
+        """
         root = files.root_of(self._config.data_dir, uid)
         await self._csi.unmount_all(root)
         await in_thread(files.release, root)
@@ -220,7 +227,8 @@ class PodVolumes:
     ) -> list[Content]:
         """Describe each volume of a pod, using the objects that it references.
 
-        Raises NotMounted.
+        Raises NotMounted if a volume is not available. But if the volumes are mounted already, a
+        `Written` volume is returned with its `error` set, and keeps its old files.
         """
         resolved: list[Content] = []
         try:
@@ -228,12 +236,12 @@ class PodVolumes:
                 pod, references, self._config.node_ip, ip, is_mounted=is_mounted
             ):
                 if isinstance(content, Written) and content.error:
-                    self.metrics.record_unresolved(pod, len(resolved))
+                    self.metrics.record_unresolved(pod, index=len(resolved))
                     text = str(setup_error(content.name, ConfigError(content.error)))
                     self._recorder.event(pod, "Warning", "FailedMount", text)
                 resolved.append(content)
         except NotMounted:
-            self.metrics.record_unresolved(pod, len(resolved))
+            self.metrics.record_unresolved(pod, index=len(resolved))
             raise
         finally:
             self.metrics.record_resolved(pod, resolved)
@@ -263,11 +271,13 @@ class PodVolumes:
             content, is_new = await in_thread(create, content)
         except (ConfigError, OSError) as error:
             raise setup_error(label(content), error) from error
+        # A PV that is older than this agent may have had data, for example before the cluster was
+        # restored from a backup. So warn if its directory was missing.
         created_at = volume.metadata.creation_timestamp
         predates_agent = created_at is not None and created_at < self._started
         if is_new and predates_agent:
             text = f'Volume "{label(content)}" starts empty: this node has never had its directory'
-            self._recorder.event(pod, "Warning", "EmptyVolume", text)  # as after a restore
+            self._recorder.event(pod, "Warning", "EmptyVolume", text)
         return content
 
     async def _prepare(self, pod: Pod, resolved: Sequence[Content]) -> dict[str, Path]:
@@ -310,6 +320,7 @@ class PodVolumes:
         is_new = not await in_thread(layers.is_mounted, target, self._runtime.owners)
         names = [secret.name for secret in pod.spec.image_pull_secrets]
         logins = logins_of(secret_data(references, name, optional=True) for name in names)
+        # No container is started: this config only tells the runtime which image to pull, and how.
         config = ContainerConfig(
             name=volume.name,
             attempt=0,
@@ -334,12 +345,16 @@ class PodVolumes:
     async def _mount_csi_or_nfs(
         self, pod: Pod, volume: Csi | Remote, *, again: bool = False
     ) -> Path:
-        """Mount a CSI or NFS volume and return its path. Raises NotMounted or ApiError."""
+        """Mount a CSI or NFS volume and return its path. Raises NotMounted or ApiError.
+
+        With `again`, a mounted CSI volume is republished if its driver has `requiresRepublish`.
+        """
         root = self._root(pod)
         try:
             if isinstance(volume, Remote):
                 return await remote.mount(volume, root / volume.name)
             if self.driver(volume.driver) is None:
+                # The pod is tried again as soon as the driver registers.
                 self._waiting.setdefault(volume.driver, set()).add(pod.metadata.uid)
             path = await self._csi.mount(pod, volume, root, again=again)
             if await self._csi.grow(pod, volume, root):

@@ -47,10 +47,12 @@ class Tokens:
         self._client = client
         self._clock = clock
         self._cache: dict[str, dict[TokenKey, _CachedToken]] = {}
+        """The tokens by pod UID, and then by audience and lifetime."""
         self._generation = ""
         self._outdated: set[str] = set()
         """The UIDs of running pods that still need tokens of this generation."""
         self.on_refreshed: Callable[[], None] = lambda: None
+        """Called when the last outdated pod has received tokens of this generation."""
 
     def follow(self, node: Node, running: Callable[[], Iterable[Pod]]) -> set[str]:
         """Check the Node for a request to refresh all tokens; return the UIDs of pods to sync."""
@@ -59,6 +61,7 @@ class Tokens:
         self._generation = generation
         if is_new or self._outdated:
             uids = {pod.metadata.uid for pod in running() if token_keys(pod)}
+            # A new generation outdates every pod. Otherwise only drop the pods that have stopped.
             self._outdated = uids if is_new else self._outdated & uids
         return set(self._outdated)
 
@@ -98,7 +101,7 @@ class Tokens:
         return token.generation == self._generation
 
     async def _request(self, pod: Pod, key: TokenKey, requested_at: datetime) -> _CachedToken:
-        generation = self._generation
+        generation = self._generation  # read first: it may change during the request
         status = await request(self._client, pod, key)
         expires_at = timestamps.parse(status["expirationTimestamp"])
         refresh_in = min((expires_at - requested_at) * REFRESH_AT, AGE_MAX)

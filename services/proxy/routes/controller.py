@@ -1,6 +1,6 @@
 """The loop that recompiles changed Ingresses and Gateway API objects, in batches.
 
-`trigger` creates it when the cluster first needs one of the two.
+trigger.py creates the `Controller` when the cluster first needs Ingresses or the Gateway API.
 """
 
 import asyncio
@@ -15,7 +15,10 @@ from .writer import Writer
 
 PAUSE_MIN_S = 0.02
 PAUSE_FACTOR = 4
-"""The pause after a batch, relative to its duration: requests keep four fifths of the CPU."""
+"""After a batch, the loop pauses this many times as long as the batch took.
+
+That leaves four fifths of the CPU time for proxying requests.
+"""
 
 
 class Source(Protocol):
@@ -27,7 +30,12 @@ class Source(Protocol):
 
 
 class Controller:
-    """The sync loop, lookups, publisher and writer that Ingresses and Gateways share."""
+    """The sync loop, and the helpers that Ingresses and Gateways share.
+
+    `Lookups` finds the objects that routes refer to, and wakes the loop when one changes.
+    `Publisher` provides the Services and ports on which routes are served. `Writer` sends the API
+    writes.
+    """
 
     name = "routes"
 
@@ -68,5 +76,5 @@ class Controller:
             started_s = loop.time()
             for source in self._sources:
                 source.sync()
-            self._proxy.client.progress.moved()
+            self._proxy.client.progress.moved()  # wakes whoever waits for the proxy to be idle
             await asyncio.sleep(max(PAUSE_MIN_S, PAUSE_FACTOR * (loop.time() - started_s)))

@@ -26,7 +26,7 @@ SLICE_BYTES = 64 << 10
 """Limits per frame, exceeded by at most one record: about 0.1 ms of work."""
 
 FRAME_BYTES_MAX = 256 << 20
-"""A larger frame is corrupt. The header holds all leases; a slice may overshoot by one record."""
+"""A frame that claims to be larger is corrupt. The limit is high, as the header has all leases."""
 
 _FRAME = Struct("<II")  # payload bytes, crc32
 
@@ -70,9 +70,10 @@ _decoder: msgspec.msgpack.Decoder[Head | Slice | End] = msgspec.msgpack.Decoder(
 
 
 def encode(state: State, index: int, term: int) -> Generator[bytes, None, None]:
-    """Yield the chunks of a snapshot of the state as of the first iteration.
+    """Yield the chunks of a snapshot of the state, as it is when the first chunk is requested.
 
-    Writes may continue meanwhile; compaction frees nothing until the last chunk or `close`.
+    `index` and `term` are the state's position in the Raft log. Writes may continue meanwhile.
+    Compaction frees nothing until this generator is exhausted or closed.
     """
     leases = tuple((lease.id, lease.ttl_s, lease.deadline_ms) for lease in state.leases.all())
     mvcc = state.mvcc
@@ -88,7 +89,7 @@ def encode(state: State, index: int, term: int) -> Generator[bytes, None, None]:
         members=state.members.all(),
         removed=state.members.removed(),
     )
-    base, history = mvcc.hold()
+    base, history = mvcc.hold()  # protects these records from compaction until `release`
     try:
         yield MAGIC
         yield _encode_frame(head)

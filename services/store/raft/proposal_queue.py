@@ -30,7 +30,11 @@ With None for the error, the proposer may try again.
 
 
 class ProposalQueue:
-    """The proposals that wait for the leader to append them. It is empty on a follower."""
+    """The proposals that wait for the leader to append them. It is empty on a follower.
+
+    `engine` runs the Raft protocol, and `journal` writes the log to disk. `request_flush` asks
+    `Node` to call `flush` soon.
+    """
 
     def __init__(
         self,
@@ -45,6 +49,7 @@ class ProposalQueue:
         self.regular: list[Proposal] = []
         self.changes: list[Proposal] = []
         self.change_queued = asyncio.Event()
+        """Wakes the timer loop of an idle `Node`, which also clears this event."""
         # Commands are opaque bytes here, so `Store` supplies the checks of a membership change.
         self.validate_change: Callable[[bytes], StoreError | None] = lambda command: None
         self.is_self_removal: Callable[[bytes], bool] = lambda command: False
@@ -87,12 +92,13 @@ class ProposalQueue:
 
     def flush(self) -> None:
         """Append queued proposals to the log; while the disk is busy, let them accumulate."""
-        if not self._membership.may_append():
+        if not self._membership.may_append():  # for example, during a leadership transfer
             return
         if self.changes and self._membership.may_change():
             batch = Batch(self._now_ms(), [self.changes.pop(0)])
             self._engine.append(self._membership.encode(batch))
         while self.regular and not self._journal.is_busy:
+            # Count the commands that fit in one entry. The first is taken whatever its size.
             size_bytes = 0
             count = 0
             for _, _, command in self.regular[:BATCH_COMMANDS]:
@@ -102,6 +108,7 @@ class ProposalQueue:
                 count += 1
             batch = Batch(self._now_ms(), self.regular[:count])
             del self.regular[:count]
+            # REGULAR is the first byte of an entry that holds regular commands.
             self._engine.append(REGULAR + self._encoder.encode(batch))
 
     def refuse_all(self) -> None:

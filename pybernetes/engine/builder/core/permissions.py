@@ -1,4 +1,4 @@
-"""The modes and IDs of --chmod, --chown and --mount. Pure.
+"""Parses the file modes and IDs in a Dockerfile's --chmod, --chown and --mount. Pure.
 
 Source: chmod(1).
 """
@@ -14,6 +14,7 @@ CLAUSE = re.compile(r"(?P<classes>[ugoa]*)(?P<actions>(?:[-+=](?:[ugo]|[rwxXst]*
 """A part of a symbolic mode, such as `go+r-w`."""
 ACTION = re.compile(r"(?P<operator>[-+=])(?P<letters>\w*)")
 CLASS_BITS: Final = {"u": 0o4700, "g": 0o2070, "o": 0o1007, "a": 0o7777}
+"""The bits of user, group, others and all: rwx, plus the setuid, setgid or sticky bit."""
 CLASS_SHIFTS: Final = {"u": 6, "g": 3, "o": 0}
 PERMISSION_BITS: Final = {"r": 0o444, "w": 0o222, "x": 0o111, "s": 0o6000, "t": 0o1000}
 
@@ -58,6 +59,7 @@ def _named_bits(letters: str, permissions: int, *, is_directory: bool) -> int:
     if letters in CLASS_SHIFTS:  # `o=g` copies the group's permissions
         copied = (permissions >> CLASS_SHIFTS[letters]) & 0o7
         return sum(copied << shift for shift in CLASS_SHIFTS.values())
+    # `X` means `x`, but only for a directory or a file that someone may already execute.
     is_executable = is_directory or permissions & PERMISSION_BITS["x"]
     letters = letters.replace("X", "x" if is_executable else "")
     return _combine_bits(PERMISSION_BITS, letters)

@@ -35,7 +35,7 @@ GROUP_SHIFT = 3
 
 
 def join_halves(low: int, high: int) -> int:
-    """Return a set of capabilities, without the bits that name none."""
+    """Join two 32-bit halves into a set of capabilities, and drop the undefined bits."""
     return (low | high << HALF_SET_BITS) & ALL_CAPABILITIES
 
 
@@ -70,6 +70,7 @@ class ProgramPrivileges(NamedTuple):
         capabilities = None
         if capability_attribute:
             capabilities = FileCapabilities.parse(capability_attribute)
+        # The kernel ignores the setgid bit unless the group may execute the file.
         is_setgid = file.mode & stat.S_ISGID and file.mode & stat.S_IXGRP
         return cls(
             setuid=file.uid if file.mode & stat.S_ISUID else None,
@@ -159,6 +160,7 @@ class Credentials(NamedTuple):
         effective = self.effective
         permitted = self.permitted
         ambient = self.ambient
+        # The thread gives up root: none of its real, effective and saved UIDs is 0 any more.
         if 0 in old.held and 0 not in new.held:
             ambient = 0
             if not self.secure_bits & SECBIT_KEEP_CAPS:
@@ -202,7 +204,9 @@ class Credentials(NamedTuple):
             permitted = (file.permitted & self.bounding) | (file.inheritable & self.inheritable)
             is_effective = file.is_effective
             if is_effective and file.permitted & ~permitted:
-                return None  # such a program does not check whether it got its capabilities
+                # A program with the effective flag assumes that it has all its capabilities, so
+                # the kernel refuses to start it with fewer.
+                return None
 
         # A setuid-root program that also has file capabilities gets only those.
         is_root = self.uids.real == 0 or (uid == 0 and not program.capabilities)

@@ -75,9 +75,10 @@ class ExtensionServers:
         self._outages = parts.outages
         """How often each APIService has become unavailable, by its name and the reason."""
         self._update_discovery = parts.documents.describe
+        # The API server calls this to include the extension servers in its own OpenAPI v2 document.
         parts.documents.swaggers = self.swaggers
         resource_path = (API_SERVICES.group, API_SERVICES.version, API_SERVICES.plural)
-        self._served = parts.resources.find(*resource_path)
+        self._apiservice_resource = parts.resources.find(*resource_path)
         self._states: dict[str, _State] = {}
         self._discoveries: dict[str, GroupVersionDiscovery] = {}
         self._swaggers: dict[str, tuple[float, Json]] = {}
@@ -105,13 +106,14 @@ class ExtensionServers:
             await asyncio.sleep(DEBOUNCE_S)
 
     async def swaggers(self) -> dict[str, Json]:
-        """Return the OpenAPI v2 document of each available server, by its root path."""
+        """Return the OpenAPI v2 document of each available server, by `apis/GROUP/VERSION`."""
         documents = {}
         now_s = self._clock.monotonic_s()
         for name, discovery in list(self._discoveries.items()):
             entry = self._caches.of(API_SERVICES).get(paths.key(API_SERVICES, "", name))
             if entry is None or not discovery.is_current:
                 continue
+            # A document that was never fetched counts as expired.
             fetched_s, document = self._swaggers.get(name, (-SWAGGER_TTL_S, {}))
             if now_s - fetched_s >= SWAGGER_TTL_S:
                 spec = trees.members(entry.tree(), "spec")
@@ -165,11 +167,15 @@ class ExtensionServers:
         return None if service is None else service.tree(), [entry.tree() for entry in slices]
 
     def _is_overwritten(self, apiservice: Json) -> bool:
-        """Return whether the condition is missing, or contradicts the Service's state."""
+        """Return whether the stored condition is missing, or contradicts the Service's state.
+
+        Someone else may have overwritten it, so the server must be checked again.
+        """
         reference = trees.members(apiservice, "spec.service")
         failure = conditions.check_service(reference, *self._service_and_slices(apiservice))
         if failure is None:
             return not trees.items(apiservice, "status.conditions")
+        # `with_condition` returns None if the APIService already has this condition.
         return conditions.with_condition(apiservice, failure, self._clock.now()) is not None
 
     def _inputs(self, apiservice: Json) -> CheckInputs:
@@ -235,7 +241,10 @@ class ExtensionServers:
     async def _get_optional(
         self, spec: Json, path: str, shape: object, accept: str = JSON_TYPE
     ) -> Json:
-        """Return a document; {} if the server has none, or an invalid one."""
+        """Fetch a JSON document; return {} if the server has none, or an invalid one.
+
+        `shape` describes the fields to keep and their types.
+        """
         try:
             document: Json = unmarshal(orjson.loads(await self._get(spec, path, accept)), shape)
         except (ApiError, ValueError):
@@ -243,6 +252,10 @@ class ExtensionServers:
         return document
 
     async def _get(self, spec: Json, path: str, accept: str) -> bytes:
+        """GET a path from the server of an APIService's `spec`. Raises Unavailable.
+
+        The webhook client makes the request, since webhooks are reached through Services too.
+        """
         config = {"service": spec["service"], "caBundle": spec.get("caBundle")}
         identity = Identity(
             cert=None if self._tls is None else self._tls.cert,
@@ -272,7 +285,7 @@ class ExtensionServers:
             return
         try:
             await self._registry.update(
-                self._served, "", name, tree, Options(), subresource="status"
+                self._apiservice_resource, "", name, tree, Options(), subresource="status"
             )
         except ApiError as error:  # a concurrent write wakes the loop again
             log.info("cannot update the APIService condition", name=name, why=error.message)

@@ -19,6 +19,7 @@ LISTS = (
     "requestheader-group-headers",
     "requestheader-username-headers",
 )
+"""The keys whose values are JSON lists of strings."""
 
 _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.DOTALL)
 
@@ -70,9 +71,9 @@ def _unique_headers(names: Iterable[str]) -> list[str]:
 def combined(
     data: Mapping[str, str], local: Mapping[str, str], is_valid: Callable[[str], bool]
 ) -> dict[str, str]:
-    """Merge our data into the existing ConfigMap data: each server may have its own CAs.
+    """Merge this server's data, `local`, into the ConfigMap's existing `data`.
 
-    Invalid certificates and malformed values are dropped.
+    Each server may have its own CAs. Invalid certificates and malformed values are dropped.
     """
     trust_data = {}
     for key in (CLIENT_CA, REQUEST_HEADER_CA):

@@ -32,7 +32,12 @@ _STATUS = "status"
 
 
 class Structural:
-    """Implements `pybernetes.schema.custom.Handling` with a structural schema."""
+    """Prunes, defaults and validates custom resources by their CRD's structural schema.
+
+    Implements `pybernetes.schema.custom.Handling`. A `tree` is an object's JSON, which is changed
+    in place. Pruning and defaulting collect `Violation`s, which the caller receives as `Problem`s.
+    Validation yields `Cause`s, the field errors of a Status.
+    """
 
     def __init__(self, schema: Json) -> None:
         self._schema = schema
@@ -51,7 +56,10 @@ class Structural:
             self._restore(tree, [])
 
     def prune(self, tree: Json) -> list[Problem]:
-        """Prune a converted object to this version's schema, without defaulting."""
+        """Prune a converted object to this version's schema, without defaulting.
+
+        Unknown fields are dropped silently. All other problems are returned.
+        """
         problems = _normalise_metadata(tree)
         violations: list[Violation] = []
         if self._prune is not None:
@@ -76,10 +84,14 @@ class Structural:
         schema_errors = tuple(self._schema_errors(obj))
         yield from schema_errors
         if self._rules is not None:
+            # The CEL rules are skipped if the `known` errors show that the structure is wrong.
             yield from self._rules.validate(obj, known=schema_errors)
 
     def validate_update(self, new: Json, old: Json, *, is_status: bool) -> Iterator[Cause]:
-        """Validate an update, with ratcheting for unchanged values."""
+        """Validate an update, with ratcheting: an invalid value is accepted if it is unchanged.
+
+        A CEL rule that such a value violates adds a warning to the response.
+        """
         schema_errors = tuple(self._update_schema_errors(new, old, is_status=is_status))
         yield from schema_errors
         if self._rules is not None:
@@ -114,6 +126,7 @@ class Structural:
 
     @cached_property
     def _restore(self) -> Coerce | None:
+        """The function for stored objects. Being lenient, it drops malformed embedded metadata."""
         return coercion.compile_schema(self._schema, Mode(is_lenient=True), is_root=True)
 
     @cached_property
@@ -139,17 +152,19 @@ class Structural:
 
     @cached_property
     def _embedded_check(self) -> list_and_embedded_checks.Check | None:
+        """The check of the objects that are marked `x-kubernetes-embedded-resource`."""
         return list_and_embedded_checks.compile_embedded(self._schema)
 
     @cached_property
     def _uniqueness_check(self) -> list_and_embedded_checks.Check | None:
+        """The check for duplicates in lists whose `x-kubernetes-list-type` is `set` or `map`."""
         return list_and_embedded_checks.compile_uniqueness(self._schema)
 
 
 def _run_check(check: list_and_embedded_checks.Check | None, obj: Any) -> list[Cause]:
     causes: list[Cause] = []
     if check is not None:
-        check(obj, "", causes)
+        check(obj, "", causes)  # "" is the path of the root; errors are appended to `causes`
     return causes
 
 
@@ -173,6 +188,7 @@ def _metadata_message(problem: Problem) -> str:
 
 
 def _as_problems(violations: list[Violation]) -> list[Problem]:
+    """Convert violations to problems. A violation without a `fault` is a pruned unknown field."""
     unknown = sorted(violation.path for violation in violations if not violation.fault)
     problems = [Problem(path, "unknown", f'unknown field "{path}"') for path in unknown]
     for violation in violations:

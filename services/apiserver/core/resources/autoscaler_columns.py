@@ -17,6 +17,7 @@ _METRICS_SHOWN_MAX = 2
 
 def _targets(hpa: Json) -> str:
     """Return the Targets cell, which shows the first few metrics."""
+    # An autoscaling/v1 object has no `spec.metrics`, so convert it to the stored version.
     if hpa.get("apiVersion") == convert.OLD_AUTOSCALERS.api_version:
         hpa = convert.to_storage(hpa, convert.OLD_AUTOSCALERS)
     texts = list(_metric_texts(hpa))

@@ -1,5 +1,8 @@
 """Validation of Job specs, in Jobs and in the templates of CronJobs.
 
+Each validator yields `Causes`, the errors that it finds. `field` is the path of the validated
+value, for those errors. `trees.indexed` pairs each item of a list with its own path.
+
 Source: Kubernetes pkg/apis/batch/validation/validation.go (validateJobSpec and what it calls).
 """
 
@@ -29,11 +32,12 @@ _NON_NEGATIVE_FIELDS = (
 )
 _MODES = ("NonIndexed", INDEXED)
 _INDEXES_MAX = 100_000
-_HIGH_COMPLETIONS_MAX = 10_000
-"""The limit on parallelism and maxFailedIndexes under the condition that follows."""
-_HIGH_COMPLETIONS = (
-    f"when completions are above {_INDEXES_MAX} and used with backoff limit per index"
-)
+_LARGE_JOB_LIMIT = 10_000
+"""The limit on parallelism and maxFailedIndexes for a very large Job.
+
+It applies if the Job has more than _INDEXES_MAX completions, and sets backoffLimitPerIndex.
+"""
+_LARGE_JOB_TEXT = f"when completions are above {_INDEXES_MAX} and used with backoff limit per index"
 _MANAGER_BYTES_MAX = 63
 _RULES_MAX = 20
 _EXIT_CODES_MAX = 255
@@ -115,8 +119,8 @@ def _validate_indexed(spec: Json, field: str) -> Causes:
         text = f"must be specified when completions is above {_INDEXES_MAX}"
         yield checks.required(max_failed_path, text)
     for path, number in ((f"{field}.parallelism", parallelism), (max_failed_path, max_failed or 0)):
-        if number > _HIGH_COMPLETIONS_MAX:
-            text = f"must be less than or equal to {_HIGH_COMPLETIONS_MAX} {_HIGH_COMPLETIONS}"
+        if number > _LARGE_JOB_LIMIT:
+            text = f"must be less than or equal to {_LARGE_JOB_LIMIT} {_LARGE_JOB_TEXT}"
             yield checks.invalid(path, number, text)
 
 

@@ -30,7 +30,7 @@ class StorageVersionMigrations(Strategy):
     skips_schema_validation = True
     needs_resource_version = True
     has_status = True
-    status_preserves = OBJECT_METADATA
+    status_preserves = OBJECT_METADATA  # a status update cannot change labels, finalizers and so on
     columns = (
         dataclasses.replace(cols.NAME, format=""),
         cols.computed(
@@ -63,22 +63,24 @@ class StorageVersionMigrations(Strategy):
             detail = f"resource version is not well formed: {version}"
             yield checks.invalid(_VERSION, version, detail)
         yield from condition_rules.conditions(_CONDITIONS, conditions, is_declarative=True)
-        yield from checks.immutable(_VERSION, version, trees.text(old, _VERSION) or version)
-        if _OUTCOMES.keys() <= set(_states(new)):
+        expected_version = trees.text(old, _VERSION) or version  # any value may be set at first
+        yield from checks.immutable(_VERSION, version, expected_version)
+        has_both_outcomes = _OUTCOMES.keys() <= set(_true_conditions(new))
+        if has_both_outcomes:
             detail = "Both success and failed conditions cannot be true at the same time"
             yield checks.invalid(_CONDITIONS, conditions, detail)
         for kind, outcome in _OUTCOMES.items():
-            if kind in _states(old) and kind not in _states(new):
+            if kind in _true_conditions(old) and kind not in _true_conditions(new):
                 detail = f"{outcome} condition cannot be set to false once it is true"
                 yield checks.invalid(_CONDITIONS, conditions or None, detail)
 
 
 def _status_cell(obj: Json) -> str:
-    states = _states(obj)
+    states = _true_conditions(obj)
     return states[-1] if states else "Unknown"
 
 
-def _states(obj: Json) -> list[str]:
+def _true_conditions(obj: Json) -> list[str]:
     """Return which of the conditions Running, Succeeded and Failed are true."""
     return [
         condition["type"]

@@ -17,7 +17,7 @@ class Outcome(NamedTuple):
     """The outcome of one call to a webhook."""
 
     plural: str
-    """The resource of the object that configures the webhook."""
+    """The resource of the object that configures the webhook, e.g. "customresourcedefinitions"."""
     name: str
     """The name of that object."""
     webhook: str
@@ -41,7 +41,10 @@ Record = Callable[[Outcome], None]
 
 
 def event_of(outcome: Outcome, configuration: Json, now: datetime) -> Json:
-    """Return the event for a failed call."""
+    """Return the Event for a failed call.
+
+    `configuration` is the object that defines the webhook.
+    """
     involved = {key: configuration[key] for key in ("apiVersion", "kind")}
     involved |= {key: configuration["metadata"][key] for key in ("name", "uid", "resourceVersion")}
     if outcome.webhook:

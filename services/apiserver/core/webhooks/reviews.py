@@ -27,7 +27,7 @@ REFUSED_CODE_MIN: Final = 400
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """The kind of a request's objects; subresources have their own."""
+    """The group, version and kind of a request's object. For `deployments/scale`, it is a Scale."""
 
     group: str
     version: str
@@ -125,7 +125,7 @@ def refusal(name: str, status: Json) -> ApiError:
         "message": f"{text}: {reason}" if reason else f"{text} without explanation",
         "code": max(status.get("code", 0), REFUSED_CODE_MIN),
     }
-    return errors.Quoted(failure)
+    return errors.Quoted(failure)  # the client gets this Status unchanged
 
 
 def _check_envelope(uid: str, body: Json, response: Json) -> None:
@@ -160,7 +160,7 @@ def _check_patch(response: Json, *, is_mutating: bool) -> None:
 def _parse_patch(version: str, response: Json) -> Sequence[Json]:
     try:
         document = orjson.loads(response.get("patch") or b"null")
-        operations: list[Json] = unmarshal(document, [{str: object}])
+        operations: list[Json] = unmarshal(document, [{str: object}])  # must be a list of objects
     except ValueError as error:
         raise ValueError(f"received undecodable patch in webhook response: {error}") from None
     if operations and version == "v1" and response["patchType"] != JSON_PATCH:

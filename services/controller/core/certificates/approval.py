@@ -1,6 +1,9 @@
 """Auto-approves the CSRs of nodes for their own certificates, if they are authorized.
 
-Differs: renewals of a node's serving certificate and of a proxy's certificate are approved too.
+For each CSR that `is_pending`, the controller's loop checks whether the requester has one of the
+`sufficient_permissions`, and passes the result to `reconcile`. Unlike Kubernetes, it also approves
+renewals of a node's serving certificate and of a proxy's certificate.
+
 Source: Kubernetes pkg/controller/certificates/approver/sarapprove.go.
 """
 
@@ -94,7 +97,10 @@ def sufficient_permissions(request: CertificateSigningRequest, ca: bytes = b"") 
 
 
 def _was_issued_before(request: CertificateSigningRequest, ca: bytes) -> bool:
-    """Whether the CA has issued a certificate, possibly expired, for this subject and SANs."""
+    """Whether the CA has issued a certificate, possibly expired, for this subject and SANs.
+
+    The requester proves this by putting its previous certificate into an annotation of the CSR.
+    """
     from cryptography import x509
     from cryptography.exceptions import InvalidSignature
 

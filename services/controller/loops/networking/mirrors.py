@@ -10,6 +10,7 @@ from ...core.networking import endpointslice, mirroring
 from ..parts import ControllerContext, Loop, on_change
 
 INDEX = "mirrored"
+"""The index of mirrored EndpointSlices by the "namespace/name" of their Endpoints."""
 
 
 def endpoint_mirrors(context: ControllerContext, _: Config) -> Loop:
@@ -33,6 +34,8 @@ def endpoint_mirrors(context: ControllerContext, _: Config) -> Loop:
     )
 
     def service_changed(old: Service | None, new: Service | None) -> None:
+        # Only the Endpoints of a Service without a selector are mirrored. None stands for a missing
+        # Service, so that its creation and deletion count as changes too.
         had_selector = bool(old.spec.selector) if old else None
         has_selector = bool(new.spec.selector) if new else None
         obj = new or old
@@ -55,7 +58,7 @@ def endpoint_mirrors(context: ControllerContext, _: Config) -> Loop:
 
 
 def _endpoints_of(endpoint_slice: EndpointSlice) -> tuple[str, ...]:
-    """Return the key of the Endpoints that a slice mirrors, if it does."""
+    """Return a slice's keys in INDEX: one for the Endpoints that it mirrors, or else none."""
     meta = endpoint_slice.metadata
     if meta.labels.get(endpointslice.MANAGED_BY) != mirroring.MANAGER:
         return ()

@@ -90,12 +90,14 @@ def resolver_of(pod: Pod, node: Resolver, dns_address: str, cluster_domain: str)
 def _reachable_servers(servers: tuple[str, ...], dns_address: str) -> tuple[str, ...]:
     """Replace servers on the host's loopback with cluster DNS, which forwards to them.
 
-    Differs: the kubelet passes them on, although a pod has its own loopback.
+    The kubelet differs: it passes such servers on, although a pod cannot reach the host's loopback.
     """
     if not dns_address or not any(map(_is_loopback, servers)):
         return servers
     replaced = [dns_address if _is_loopback(server) else server for server in servers]
-    if _is_loopback(dns_address):  # rootless pods may use the host's network, without cluster DNS
+    if _is_loopback(dns_address):
+        # Rootless pods may be on the host's network, without cluster DNS. So the host's own
+        # servers stay, as a fallback.
         return _unique((*replaced, *servers))[:SERVERS_MAX]
     return _unique(replaced)
 
@@ -116,7 +118,9 @@ def _fit_to_limits(resolver: Resolver) -> ResolverResult:
     searches = tuple(
         domain for domain in resolver.searches[:SEARCHES_MAX] if len(domain) <= DOMAIN_CHARS_MAX
     )
-    ends = accumulate(len(domain) + 1 for domain in searches)  # a space follows each domain
+    # Keep the domains that fit on the search line. `ends` is the line's length after each domain
+    # and the space that follows it.
+    ends = accumulate(len(domain) + 1 for domain in searches)
     searches = tuple(
         domain for domain, end in zip(searches, ends, strict=True) if end - 1 <= SEARCH_CHARS_MAX
     )

@@ -21,7 +21,11 @@ _BY_CONTENT: Final[dict[type, str]] = {Host: "host-path", Local: "local-volume",
 
 
 def plugin_of(volume: Volume, content: Content | None = None) -> str:
-    """Return a volume's plugin; "" if there is none, or for a PVC without its `content`."""
+    """Return the name of a volume's plugin, such as "kubernetes.io/secret"; "" if it is unknown.
+
+    `content` is what the volume resolves to on the node. It is needed for a PVC, whose plugin
+    depends on the PV behind it.
+    """
     csi = content if isinstance(content, Csi) else volume.csi
     if csi is not None:
         return f"{CSI}:{csi.driver}"

@@ -36,7 +36,11 @@ class ExitWatcher:
         return True
 
     def add_started(self, uid: str, run: Container) -> None:
-        """Watch a run that has just started, now or in a later `watch_pending`."""
+        """Watch a run that has just started.
+
+        If that fails, the run stays pending. The runtime calls `watch_pending` to try again
+        whenever it inspects the pod.
+        """
         self._pending[run] = uid
         with suppress(OSError):  # the start has succeeded all the same
             self.watch_pending(uid)

@@ -7,6 +7,9 @@ no part here: `ingress_hosts` combines those that share a host.
 Rules start as copies of `settings.template`, which holds what the annotations say. A rule with a
 `status` is *closed*: it responds with that error and forwards nothing. A *protected* rule restricts
 access, so its requests must never fall through to another rule.
+
+A `Rank` orders the entries of one host: lower ranks are tried first. An entry is *implied* if the
+Ingress does not name its host and path, so another Ingress may override it without a conflict.
 """
 
 import re
@@ -135,7 +138,9 @@ class RuleBuilder:
             rule = self._forwarding_rule(path.backend, path.path)
             rule = replace(rule, match=match, rewrite_path=rewrite)
         else:
-            # If the Ingress is closed or protected, all that the path may mean gets an error.
+            # The regex is invalid. If the Ingress is closed or protected, its requests must not
+            # fall through. So an error is returned for every path that begins with the regex's
+            # *stem*, its literal start: `/api/v` for `/api/v[0-9`. Otherwise the entry is left out.
             template = settings.template
             status = template.status
             if template.is_protected and not status:
@@ -160,7 +165,7 @@ class RuleBuilder:
 
         Literal paths are checked too: they become regexes if another Ingress of their host says so.
         """
-        if not is_regex and ingress_paths.is_plain(path.path):
+        if not is_regex and ingress_paths.is_plain(path.path):  # it is certainly a valid regex
             return True
         self._regex_count += 1
         try:
@@ -179,7 +184,7 @@ class RuleBuilder:
         rule = replace(self._forwarding_rule(spec.default_backend, "/"), is_default=True)
         rank = Rank(Tier.DEFAULT_BESIDE_RULES if spec.rules else Tier.DEFAULT_WITHOUT_RULES)
         if spec.default_backend is None:
-            rule = replace(rule, invalid_status=404)
+            rule = replace(rule, invalid_status=404)  # the status for a target without a Service
         else:
             for host in dict.fromkeys((*self._hosts, DEFAULT_HOST)):
                 self._entries.append(self._entry(host, rank, rule))
@@ -210,7 +215,9 @@ class RuleBuilder:
         return replace(template, targets=(target,), policy=policy)
 
     def _resolve_backend(self, backend: IngressBackend | None) -> Target:
-        """Return a backend's target. That of a missing or invalid backend has no Service."""
+        """Return a backend's target, whose `service` is None if the backend is missing or
+        invalid.
+        """
         if backend is None or self._destinations is None:
             return Target(service=None)
         backend_key = _backend_key(self._ingress, backend)
@@ -229,6 +236,7 @@ class RuleBuilder:
         backends.extend(location.backend for location in self._locations)
         return NginxView(
             age=age(ingress.metadata),
+            # Unlike `is_canary`, ingress-nginx reads an invalid value as false.
             is_canary=is_annotation_true(ingress, "canary"),
             backends=tuple(backend for backend in backends if backend is not None),
             locations=tuple(self._locations),
@@ -270,7 +278,12 @@ def _backend_key(ingress: Ingress, backend: IngressBackend | None) -> Backend | 
 
 
 def _with_host_annotations(compiled: Compiled, ingress: Ingress) -> Compiled:
-    """Add the annotations that apply to whole hosts. They hold even if others are invalid."""
+    """Add the annotations that apply to whole hosts, even if other annotations are invalid.
+
+    A *restricting* annotation is one that would limit access, but that we do not support. To be
+    safe, the requests that it covers get 403. `closes_hosts` names such an annotation that covers
+    all paths, and `closes_tls_backends` one that covers the paths with an HTTPS backend.
+    """
     annotations = ingress.metadata.annotations
     restricting_keys = ingress_annotations.restricting(annotations)
     aliases: tuple[str, ...] = ()

@@ -1,4 +1,8 @@
-"""Compiles the matches of HTTPRoutes and GRPCRoutes, and ranks them by Gateway API's precedence."""
+"""Compiles the matches of HTTPRoutes and GRPCRoutes, and ranks them by Gateway API's precedence.
+
+A `tree` is the JSON of one item of a rule's `matches`. `checked_path` and `checked_regex` return a
+valid path or pattern, and raise Invalid for any other.
+"""
 
 import re
 from collections.abc import Iterable
@@ -62,6 +66,7 @@ def grpc_match(tree: object) -> tuple[Rank, Match]:
     method = spec.method.method
     headers = _header_matches(spec.headers)
     is_regex = spec.method.type == "RegularExpression"
+    # A gRPC request has the path /<service>/<method>. An omitted service or method matches any.
     if is_regex or (method and not service):
         to_pattern = checked_regex if is_regex else re.escape
         service_pattern = to_pattern(service) or "[^/]+"
@@ -72,8 +77,9 @@ def grpc_match(tree: object) -> tuple[Rank, Match]:
         match = Match(path=checked_path(f"/{service}/{method}"), path_type="exact", headers=headers)
     else:
         match = Match(path=checked_path(f"/{service}"), headers=headers)
-    # An HTTPRoute may have the same host name. Ranked like a regular expression, a named service or
-    # method goes before that route's path prefixes, such as "/".
+    # An HTTPRoute may have the same host name, and a prefix such as "/" that matches every request.
+    # A match that names a service or method must be tried first, so it ranks as a regular
+    # expression. A match that names neither is tried last.
     kind = _REGEX if service or method else _GRPC
     return (kind, -len(service), -len(method), -len(headers)), match
 

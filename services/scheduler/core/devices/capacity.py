@@ -17,6 +17,9 @@ def consumption(
 ) -> dict[str, str] | None:
     """Return a request's consumption of each capacity; None if it cannot be satisfied.
 
+    `requests` and the result map names to quantities, as in `{"memory": "1Gi"}`. `used` is what
+    other allocations already take of the device.
+
     Kubernetes: `CmpRequestOverCapacity`.
     """
     requested = requests or {}
@@ -53,7 +56,9 @@ def _round_up(requested: str | None, capacity: DeviceCapacity) -> str:
             return policy.valid_range.min
         if (step := quantity.value(policy.valid_range.step or "0")) <= 0:
             return requested
-        steps = -((int(minimum) - quantity.value(requested)) // step)  # rounds up
+        # Round up to the next `minimum + n * step`. `quantity.value` gives a whole number.
+        above_minimum = quantity.value(requested) - int(minimum)
+        steps = (above_minimum + step - 1) // step
         return quantity.format_like(minimum + steps * step, policy.valid_range.min)
     sufficient = (valid for valid in policy.valid_values if amount <= quantity.parse(valid))
     return next(sufficient, requested)
@@ -72,6 +77,6 @@ def _is_allowed(amount: str, policy: CapacityRequestPolicy | None) -> bool:
             return False
         minimum = quantity.value(allowed.min or "0")
         step = quantity.value(allowed.step or "0")  # a stored slice may have a step of 0
-        return step <= 0 or not (int(value) - minimum) % step
+        return step <= 0 or (int(value) - minimum) % step == 0
     values = policy.valid_values
     return not values or any(value == quantity.parse(valid) for valid in values)

@@ -1,7 +1,8 @@
-"""Handles the calls about capabilities, secure bits and no_new_privs.
+"""Emulates the system calls for capabilities, secure bits and no_new_privs.
 
-The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
-call's result, a `Rewrite` of the call, or None to let it run.
+The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns an
+`Action`: here, the call's result (a negative errno on failure), or None to let the kernel run the
+call. A set of capabilities is a 64-bit mask, which the kernel's structures split in two halves.
 
 Source: capget(2), prctl(2); Linux, security/commoncap.c.
 """
@@ -45,7 +46,7 @@ def _capget(thread: Thread) -> Action:
         return None  # the program probes the version, or asks about a process of the host
     credentials = subject.credentials
     sets = (credentials.effective, credentials.permitted, credentials.inheritable)
-    low_halves = [as_unsigned(mask) for mask in sets]
+    low_halves = [as_unsigned(mask) for mask in sets]  # keeps the low 32 bits
     high_halves = [mask >> HALF_SET_BITS for mask in sets]
     data = HALF_SETS.pack(*low_halves) + HALF_SETS.pack(*high_halves)
     thread.write(data_address, data[: DATA_BYTES_BY_VERSION[version]])

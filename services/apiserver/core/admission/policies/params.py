@@ -25,8 +25,11 @@ def params_of(
 ) -> Sequence[Json | None]:
     """Return the param objects for a request in a namespace; the policy runs once for each.
 
-    Without a paramKind or paramRef, the policy runs once with no params. `find` yields the objects
-    in a namespace (or cluster-wide), filtered by name if one is given. Raises ParamFault.
+    `kind` is the policy's paramKind, and `reference` the binding's paramRef. If either is missing,
+    the result is `[None]`: the policy runs once without params.
+
+    `find(kind, namespace, name)` yields objects. The namespace is "" for a cluster-scoped kind, and
+    the name "" matches all objects. Raises ParamFault.
     """
     if kind is None or reference is None:
         return [None]
