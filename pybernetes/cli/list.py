@@ -13,8 +13,8 @@ from .arguments import Commands
 
 def add_command(commands: Commands) -> None:
     help = "List all clusters."
-    add = commands.add("list", _list, help).add_argument
-    add("--json", action="store_true", help="print JSON")
+    parser = commands.add("list", _list, help)
+    parser.add_argument("--json", action="store_true", help="print JSON")
 
 
 def _list(arguments: argparse.Namespace) -> int:
@@ -34,6 +34,7 @@ def _list(arguments: argparse.Namespace) -> int:
         return 0
     lines = []
     for row in rows:
+        # For example, "2+100" means 2 real nodes and 100 simulated ones.
         nodes = "+".join(str(count) for count in (row["nodes"], row["simulated_nodes"]) if count)
         cells = (row["name"], row["state"], nodes or "0", row["api"], row["data_dir"])
         lines.append([str(cell or "-") for cell in cells])
@@ -42,6 +43,11 @@ def _list(arguments: argparse.Namespace) -> int:
 
 
 def _state_of(cluster: data_dirs.Found) -> str:
+    """Return `up`, `down`, `damaged` or `unsupervised`.
+
+    The supervisor is the process that starts and watches a cluster's services. The cluster is
+    unsupervised if that process is dead while the services, or their Docker container, still run.
+    """
     if cluster.supervisor or not data_dirs.is_in_docker(cluster.directory):
         return cluster.state
     from pybernetes.operations.in_docker import container
@@ -50,4 +56,5 @@ def _state_of(cluster: data_dirs.Found) -> str:
 
 
 def _api_of(spec: ClusterSpec | None) -> str:
+    """Return the API server's address; "" if the spec is unreadable or is a worker machine's."""
     return f"{spec.api_address}:{spec.api_port}" if spec and not spec.worker else ""

@@ -20,6 +20,7 @@ KEYS = ("ca", "store-ca", "service-account-key")
 
 def add_command(commands: Commands) -> None:
     help = "Replace the CAs and the service account key without downtime."
+    # A subcommand is required, so `rotate` alone never runs the handler that is given here.
     steps = Commands(commands.add_for_cluster("rotate", _start, help))
     help = "Sign with new keys, and reissue certificates and tokens. The old keys stay trusted."
     start = steps.add_for_cluster("start", _start, help, is_nested=True)
@@ -54,11 +55,12 @@ def _start(arguments: argparse.Namespace) -> int:
 
     spec = _rotatable_cluster(arguments)
     requested_keys = tuple(key for key in KEYS if key in (arguments.only or ()))
+    # `keys_of` returns the keys that this cluster can rotate. Only store-ca can be missing.
     if not set(requested_keys) <= set(rotation_state.keys_of(spec)):
         raise ClusterError("--only store-ca: this cluster uses an external etcd, with its own CA")
 
     async def start(procedure: "Procedure") -> int:
-        state = await procedure.start(requested_keys, rotation_state.keys_of(spec))
+        state = await procedure.start(requested_keys, default=rotation_state.keys_of(spec))
         print(f"The new keys are in use: {', '.join(state.keys)}. The old ones are still trusted.")
         print("\nNext:")
         if phases.CA in state.keys:
@@ -77,6 +79,7 @@ def _start(arguments: argparse.Namespace) -> int:
                     f", or were copied from the Secrets {dependents.format_names(secret_names)}"
                 )
             print(f"- Replace tokens that came from `kubectl create token`{copied}.")
+        # `for_cluster` adds the flag that selects this cluster to the quoted command.
         print(hints.for_cluster("- Run `pybernetes rotate finish`.", spec.data_dir))
         return 0
 
@@ -85,15 +88,17 @@ def _start(arguments: argparse.Namespace) -> int:
 
 def _finish(arguments: argparse.Namespace) -> int:
     async def finish(procedure: "Procedure") -> int:
-        dependents = "".join(f"\n- {dependent}" for dependent in await procedure.dependents())
-        if dependents and not arguments.force:
+        dependent_lines = "".join(f"\n- {dependent}" for dependent in await procedure.dependents())
+        if dependent_lines and not arguments.force:
             advice = "" if arguments.dry_run else "\nTo finish anyway, add --force."
-            raise ClusterError(f"the old keys may still be needed:{dependents}{advice}")
+            raise ClusterError(f"the old keys may still be needed:{dependent_lines}{advice}")
         if arguments.dry_run:
             print("Nothing in the cluster is known to depend on the old keys.")
             return 0
-        if dependents:
-            print(hints.for_cluster(f"These may stop working:{dependents}", data_dir(arguments)))
+        if dependent_lines:
+            print(
+                hints.for_cluster(f"These may stop working:{dependent_lines}", data_dir(arguments))
+            )
         state = await procedure.finish()
         print(f"The old keys are no longer trusted: {', '.join(state.keys)}. Take a new backup.")
         return 0
@@ -102,6 +107,7 @@ def _finish(arguments: argparse.Namespace) -> int:
 
 
 def _rotatable_cluster(arguments: argparse.Namespace) -> ClusterSpec:
+    """Return the spec of the selected running cluster. Raises ClusterError if a CA has expired."""
     spec = running_control_plane(arguments)
     if renewal.has_expired({"ca": renewal.expiry(spec)["ca_expires"]}):
         raise ClusterError("a CA has expired; replace the CAs offline (docs/security.md)")
@@ -111,6 +117,7 @@ def _rotatable_cluster(arguments: argparse.Namespace) -> ClusterSpec:
 def _run_step(
     spec: ClusterSpec, arguments: argparse.Namespace, step: Callable[["Procedure"], Awaitable[int]]
 ) -> int:
+    """Connect to the cluster, and call `step` with the `Procedure` that performs the rotation."""
     import asyncio
 
     from pybernetes.operations.rotation.procedure import connect

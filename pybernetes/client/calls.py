@@ -38,7 +38,7 @@ IMPERSONATE_KEY: Final = "impersonate-user"
 
 RETRY_INITIAL_S = 0.05
 RETRY_MAX_S = 1.0
-"""Maximum retry backoff: short enough for a restart, long enough for an outage."""
+"""The longest wait between retries, so that a restarted server is noticed soon."""
 
 WATCH_MIN_S = 300
 WATCH_MAX_S = 600
@@ -60,7 +60,10 @@ More would delay other calls, and the server closes a connection with too much q
 """
 
 _UNCOUNTED = frozenset({"leases", "subjectaccessreviews", "tokenreviews"})
-"""Heartbeats and reviews. They never stop, so `settle` does not count their writes as work."""
+"""The resources whose writes are not reported to the `wrote` callback of `Calls`.
+
+The callback serves to detect when a cluster has become idle, and these writes never stop.
+"""
 
 _UNFENCED = _UNCOUNTED | {"events"}
 """The resources that a standby replica may write, whatever the Fence says."""
@@ -125,6 +128,7 @@ def _is_down(error: errors.ApiError) -> bool:
 
 
 def _should_fail_over(error: errors.ApiError) -> bool:
+    """Whether this API server cannot serve, so that new calls should go to another one."""
     return _is_down(error) and error.message in (errors.NO_QUORUM, errors.STOPPING)
 
 
@@ -265,10 +269,11 @@ class Calls:
             metadata=self._metadata,
             wait_for_ready=True,
         )
-        self.requests.watched()
+        self.requests.watched()  # counts the watch in the request metrics
         event_count = 0
         try:
             async for message in call:
+                # A message is one event, and may carry a batch of later ones in `following`.
                 for event in (message, *message.following):
                     if event.type == "ERROR":
                         raise errors.from_status(orjson.loads(event.object))
@@ -313,7 +318,10 @@ class Calls:
         return (await self._call(self._stub.Ask, request, self._timeout_s)).object
 
     async def discover(self, non_empty_in: str = "") -> Sequence[pb.ApiResource]:
-        """Return the resources that the server offers."""
+        """Return the resources that the server offers.
+
+        If `non_empty_in` names a namespace, ask only for the resources that have objects in it.
+        """
         request = pb.DiscoverRequest(non_empty_in=non_empty_in)
         reply = await self._read(self._stub.Discover, request)
         return reply.resources
@@ -394,7 +402,9 @@ class Calls:
                 request, timeout=timeout_s, metadata=self._metadata, wait_for_ready=True
             )
         except grpc.aio.AioRpcError as error:
-            try:  # in a variable, the error would form a cycle with this frame and the request
+            # Raise and catch the converted error, since `except` unbinds its name afterwards. In an
+            # ordinary variable, it would form a reference cycle with this frame and the request.
+            try:
                 raise self._handle_failure(error) from None
             except errors.ApiError as failure:
                 self.requests.failed(request, failure.http_code, perf_counter() - started_s)

@@ -1,7 +1,9 @@
 """The autoscaler's provider of real nodes: marker files say which node agents should run.
 
-`node-N` asks for an agent. Renaming it to `node-N.removed` stops the agent, and stays until nothing
-of the node is left, so that a removal can resume after a crash.
+A real node, unlike a simulated one, has a node agent (the kubelet) on this machine. The first
+`minimum` nodes always run, and have no markers. For any other, a file `node-N` asks for an agent.
+Renaming the file to `node-N.removed` stops the agent. The renamed file stays until nothing of the
+node is left, so that a removal can resume after a crash.
 """
 
 import asyncio
@@ -56,7 +58,7 @@ class Agents(Protocol):
 
 
 class Supervised:
-    """The agents of a supervisor. A new supervisor reads the markers itself."""
+    """The `Agents` of a cluster whose processes are started by a supervisor process."""
 
     environ = os.environ
 
@@ -64,13 +66,18 @@ class Supervised:
         self._spec = spec
 
     def reload(self) -> None:
-        if supervisor := run_dir.locked_by(self._spec.run):
-            os.kill(supervisor, signal.SIGUSR1)
+        """Signal the supervisor, if one runs, to reread the markers.
+
+        A new one reads them anyway.
+        """
+        if supervisor_pid := run_dir.locked_by(self._spec.run):
+            os.kill(supervisor_pid, signal.SIGUSR1)
 
     async def wait_stopped(self, names: Collection[str]) -> None:
         await asyncio.to_thread(self._wait_stopped, names)
 
     def _wait_stopped(self, names: Collection[str]) -> None:
+        # The supervisor streams status updates, each with a list of its processes.
         for status in control.statuses(self._spec, STOP_TIMEOUT_S):
             if status["stopping"]:
                 break
@@ -103,7 +110,10 @@ class RealNodes:
         self._removal_requested = asyncio.Event()
 
     def groups(self) -> Sequence[NodeGroup]:
-        """Return the group; none until node-1, whose size new nodes share, has registered."""
+        """Return the only group, or no group until node-1 has registered.
+
+        New nodes have the size of node-1, so the group's template is made from that Node.
+        """
         spec = self._spec
         first_node = self._nodes.get("", self._spec.node_name(1))
         if first_node is None or not first_node.status.allocatable:
@@ -131,11 +141,12 @@ class RealNodes:
         """Have a node's agent stopped, and the node cleaned up. Raises OSError."""
         marker = self._directory / f"node-{number}"
         marker.rename(marker.with_suffix(REMOVED))
+        # This wakes `run`, which does the work.
         self._removal_requested.set()
 
     async def run(self) -> None:
         """Finish removals until cancelled."""
-        self._adopt()
+        self._sync_markers()
         while True:
             self._removal_requested.clear()
             try:
@@ -156,7 +167,7 @@ class RealNodes:
             number for number in marked_nodes(self._directory, REMOVED) if number > self._spec.nodes
         ]
 
-    def _adopt(self) -> None:
+    def _sync_markers(self) -> None:
         """Match the markers to the Nodes, after a restore or a change of --nodes."""
         spec = self._spec
         removed = self._pending_removals()
@@ -178,9 +189,11 @@ class RealNodes:
         if config.data_dir.exists():
             await cleanup(config, cluster_clock())
             await in_thread(container_files.remove, config.data_dir)
-        run_dir.forget(spec.run, name)  # left if a supervisor was killed
-        if run_dir.pid_of(spec.run, NETWORK):  # this process holds a rootless cluster's network
-            address = f"{config.node_ip}/{spec.pod_cidr.partition('/')[2]}"
+        run_dir.forget(spec.run, name)  # deletes the pid file that a killed supervisor leaves
+        # In a rootless cluster, a separate process named NETWORK holds the network.
+        if run_dir.pid_of(spec.run, NETWORK):
+            _, _, prefix_length = spec.pod_cidr.partition("/")
+            address = f"{config.node_ip}/{prefix_length}"
             if holder := RootlessNetwork.find(spec.run, spec.pod_cidr, spec.service_cidr):
                 await in_thread(partial(holder.call, "remove_node", address=address))
         with suppress(NotFound):
@@ -195,6 +208,7 @@ class RealNodes:
         self._wake()  # the group may have been full
 
     def _config(self, number: int) -> Config:
+        """Return the settings of a node's agent, parsed from the flags that it is started with."""
         plan = node_process(self._spec, number)
         return configuration.parse(Config, plan.program, plan.flags, self._agents.environ)
 
@@ -206,6 +220,7 @@ def _has_subnet(spec: ClusterSpec, node: Node, number: int) -> bool:
     within the range counts.
     """
     cidr = node.spec.pod_cidr
-    if "." in cidr and not spec.privileged:
+    is_ipv4 = "." in cidr
+    if is_ipv4 and not spec.privileged:
         cidr = relocate_subnet(cidr, IPv4Network(spec.pod_cidr))
     return cidr == spec.node_cidr(number)

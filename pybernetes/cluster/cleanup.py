@@ -1,6 +1,9 @@
 """Undoes the changes that a cluster's node agents and proxy made to the host.
 
 Each of these programs is run once more, with a flag that makes it clean up and exit.
+
+The supervisor, the parent of a cluster's processes, normally does this when the cluster stops.
+`spec.run` is the directory with the pid files of those processes.
 """
 
 from collections.abc import Callable, Iterable
@@ -13,8 +16,11 @@ from .plan import Process, node_flags, proxy_flags
 from .spec import NODES_MAX, ClusterError, ClusterSpec
 
 REMOVE = "--cleanup=true"
+"""Makes a node agent kill and remove its pods, and makes the proxy undo its changes."""
 STOP = "--stop-pods=true"
+"""Makes a node agent stop its pods gracefully."""
 KEEP_ADDRESS = "--keep-address=true"
+"""Makes a node agent leave its node's IP address in place."""
 
 
 def has_pods(spec: ClusterSpec) -> bool:
@@ -31,18 +37,21 @@ def clean(
     remove_pods: bool = False,
     has_networks: bool = True,
 ) -> None:
-    """Stop the pods, and undo the rest. Raises ClusterError with the failures.
+    """Stop the pods, and undo the changes to the host. Raises ClusterError with the failures.
 
-    The agents must have stopped. `stop_services` stops the remaining processes, once no pod has a
-    use for them. `close_inherited` closes this process's descriptors in a fork. Without
-    `has_networks`, the routes and rules for its CIDRs are another cluster's.
+    The node agents must have stopped. `stop_services` is called to stop the cluster's remaining
+    processes, once no pod needs them. `close_inherited` is called in each forked child, to close
+    the descriptors that it inherits.
+
+    `has_networks` is False if another cluster has taken this cluster's CIDRs. The routes and rules
+    for them then belong to that cluster, so the proxy's cleanup is skipped.
     """
-    proxy = Process("proxy", "pybernetes-proxy", (*proxy_flags(spec), REMOVE), "")
+    proxy = Process("proxy", "pybernetes-proxy", (*proxy_flags(spec), REMOVE), health="")
     flag = REMOVE if remove_pods or (spec.run / run_dir.DISCARD_PODS).exists() else STOP
     numbers = range(1, NODES_MAX + 1)
     agents = _agents(spec, numbers, flag)
     # Agents clean up while the other services still serve the pods, or afterwards, or both.
-    if flag == REMOVE:  # a killed pod needs nothing
+    if flag == REMOVE:  # the pods are killed, so they need no services while they shut down
         with_services = []
         after_services = agents
     elif spec.privileged and len(agents) > 1:
@@ -68,13 +77,14 @@ def clean(
 
 
 def clean_unsupervised(spec: ClusterSpec, grace_s: float, *, remove_pods: bool) -> None:
-    """Stop what a supervisor has left, in the order that it would have. Raises ClusterError."""
+    """Stop a cluster whose supervisor has died, in the usual order. Raises ClusterError."""
 
     def stop_services() -> None:
         run_dir.terminate_all(spec.run, grace_s)
         rootless.stop(spec)
 
     running = run_dir.running_pids(spec.run)
+    # First end the processes that would react to stopping pods, such as agents and controllers.
     run_dir.end(
         (pid for name, pid in running.items() if name.startswith(STOP_BEFORE_PODS)), grace_s
     )
@@ -83,7 +93,7 @@ def clean_unsupervised(spec: ClusterSpec, grace_s: float, *, remove_pods: bool) 
 
 def clean_nodes(spec: ClusterSpec, numbers: Iterable[int]) -> None:
     """Remove the pods of these nodes, whose agents have stopped. Raises ClusterError."""
-    _run_cleanups(spec, _agents(spec, numbers, REMOVE), lambda: None)
+    _run_cleanups(spec, _agents(spec, numbers, REMOVE), close_inherited=lambda: None)
 
 
 def _run_cleanups(
@@ -92,12 +102,12 @@ def _run_cleanups(
     """Run these processes concurrently, and wait for all. Raises ClusterError if any fails."""
     started = {}
     for process in processes:
-        programs.load(process.program)
+        programs.load(process.program)  # imported before the fork, so that the children share it
         log = spec.logs / f"{process.name}.log"
 
         def run(process: Process = process, log: Path = log) -> int:
             close_inherited()
-            rootless.enter(spec, process)
+            rootless.enter(spec, process)  # an agent may need a rootless cluster's namespaces
             return programs.run(process.name, process.program, process.flags, spec.data_dir, log)
 
         started[forks.fork(run)] = process, log
@@ -106,16 +116,18 @@ def _run_cleanups(
         code = forks.wait(pid)
         if code != 0:
             reason = programs.exit_reason(log, code)
-            flag = process.flags[-1].removesuffix("=true")
+            flag = process.flags[-1].removesuffix("=true")  # the last flag is REMOVE or STOP
             failures.append(with_log_path(f"{process.program} {flag}: {reason}", log))
     if failures:
         raise ClusterError("\n".join(failures))
 
 
 def _agents(spec: ClusterSpec, numbers: Iterable[int], *flags: str) -> list[Process]:
-    """Return the agents of all nodes that ever ran, including removed ones."""
+    """Describe an agent process, with extra `flags`, for each of these nodes that has ever run."""
     return [
-        Process(f"node-{number}", "pybernetes-nodeagent", (*node_flags(spec, number), *flags), "")
+        Process(
+            f"node-{number}", "pybernetes-nodeagent", (*node_flags(spec, number), *flags), health=""
+        )
         for number in numbers
         if (spec.data_dir / "nodes" / f"node-{number}").exists()
     ]

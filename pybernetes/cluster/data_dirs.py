@@ -1,4 +1,9 @@
-"""Cluster data directories: one per cluster, with named clusters under a home directory."""
+"""Finds clusters' data directories: one per cluster, by default under ~/.pybernetes.
+
+A data directory has the cluster's spec in cluster.json, which `load` reads, and pid files in
+`run/`. The supervisor is the process that runs a cluster's services. "Home directory" here means
+~/.pybernetes or its replacement, not the user's home.
+"""
 
 import hashlib
 import os
@@ -19,9 +24,9 @@ DEFAULT = "default"
 """The cluster that is used without --name. Its data directory is the home directory itself."""
 
 IN_DOCKER = "in-docker.json"
-"""The file that names a cluster's container.
+"""The file that names the container of a cluster that runs in Docker.
 
-It replaces cluster.json, so `load` rejects the directory.
+Such a directory has this file instead of cluster.json, so it must be read with `mirrored`.
 """
 MIRROR = "container"
 """For a cluster in Docker, the directory with a copy of the container's cluster.json."""
@@ -34,6 +39,7 @@ class Found:
     """An existing cluster."""
 
     name: str
+    """The cluster's name; "" for a cluster outside the home directory."""
     directory: Path
     spec: ClusterSpec | None
     """The cluster's spec; None if its cluster.json is unreadable."""
@@ -57,7 +63,10 @@ def home() -> Path:
 
 
 def is_in_scope(directory: Path) -> bool:
-    """Return whether a command may suggest a cluster: not one outside $PYBERNETES_DATA_DIR."""
+    """Return whether a command may suggest this cluster to the user.
+
+    If $PYBERNETES_DATA_DIR is set, only the clusters below it may be suggested.
+    """
     return not os.environ.get(VARIABLE) or directory.is_relative_to(home())
 
 
@@ -109,14 +118,15 @@ def exists(directory: Path) -> bool:
 def mirrored(directory: Path) -> ClusterSpec | None:
     """Return a cluster in Docker as the host sees it; None until it has started once.
 
-    Like an isolated rootless cluster, it has no routes or firewall rules on the host.
+    Such a cluster has no routes or firewall rules on the host. The returned spec expresses that by
+    describing it as unprivileged, with an isolated network.
     """
     spec = load(directory / MIRROR)
     return spec and replace(spec, data_dir=directory, privileged=False, rootless_network=ISOLATED)
 
 
 def cluster_in(directory: Path) -> ClusterSpec | None:
-    """Return the cluster of a data directory, for its clients. Raises ClusterError."""
+    """Return the spec of a directory's cluster, in Docker or not, or None. Raises ClusterError."""
     return mirrored(directory) if is_in_docker(directory) else load(directory)
 
 
@@ -132,7 +142,7 @@ def find() -> Iterator[Found]:
             yield _inspect(name, directory)
     for directory in sorted(run_dir.supervised() - seen):
         with suppress(FileNotFoundError, PermissionError):  # just deleted, or another user's
-            if exists(directory):  # not that of a supervisor in a container
+            if exists(directory):  # a supervisor in a container names a path that is not here
                 yield _inspect("", directory)
 
 
@@ -150,6 +160,7 @@ def networks_last_used() -> dict[str, float]:
     for directory in registered_directories():
         with suppress(ClusterError, OSError):  # not a cluster of `up`, or just removed
             if (spec := load(directory)) is not None:
+                # Starting and stopping changes the pid files, and so the mtime of `run/`.
                 used[spec.pod_cidr] = max(spec.run.stat().st_mtime, used.get(spec.pod_cidr, 0.0))
     return used
 

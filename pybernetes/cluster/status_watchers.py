@@ -26,9 +26,10 @@ class StatusWatchers:
         with suppress(BlockingIOError):
             watcher, _address = control.accept()
             watcher.setblocking(False)
-            self.publish()
+            self.publish()  # brings `_last_status` up to date before the new watcher gets it
             self.sockets.append(watcher)
-            # Watchers send nothing: one that is readable has disconnected.
+            # Watchers send nothing, so a readable one has disconnected. The supervisor's loop then
+            # calls `_drop` with it.
             self._selector.register(watcher, selectors.EVENT_READ, self._drop)
             self._send_status(watcher, self._last_status)
 

@@ -1,4 +1,8 @@
-"""Fills the snapshot for one diagnosis: with a cluster, a namespace, or what concerns one object.
+"""Reads the objects needed to diagnose a cluster, a namespace or a single object.
+
+The objects go into a `Snapshot`, which the diagnosis rules examine afterwards. A rule reports an
+object as missing only if `mark_read` has told the snapshot that its kind was listed completely.
+`KINDS` has the built-in kinds that the rules examine.
 
 The caller's RBAC permissions may not cover everything. A resource that cannot be read does not end
 the diagnosis; it becomes a `Gap`, which the report lists as not checked.
@@ -69,7 +73,8 @@ class Reader:
         self._failures: dict[type[Any], errors.ApiError] = {}
         self._read_in: dict[type[Any], set[str]] = {}
         """The namespaces in which each kind has been listed; "" stands for all."""
-        self._gaps: list[Gap] = []
+        self._secret_gaps: list[Gap] = []
+        """The gaps from reading Secrets. All other gaps are derived from `_failures`."""
 
     async def read_cluster(self, own_namespace: str) -> None:
         """Read all kinds. Kinds that are forbidden cluster-wide are read namespace by namespace.
@@ -86,6 +91,7 @@ class Reader:
         ]
         for name in namespaces:
             await run_concurrently(self._list(kind, name) for kind in refused)
+        # A kind is no gap after all if every namespace is known, and it was listed in each.
         for kind in refused:
             is_read_in_all = len(self._read_in.get(kind, ())) == len(namespaces)
             if self.snapshot.has_read(Namespace) and is_read_in_all:
@@ -126,8 +132,10 @@ class Reader:
         """Return the nodes that may explain a pod's problem; "" stands for an unscheduled pod."""
         snapshot = self.snapshot
         terminating_pods = (obj for obj in snapshot.terminating() if type(obj) is Pod)
+        # A suspect pod is one that is not plainly healthy.
         pods = [*snapshot.suspect_pods(), *terminating_pods]
-        if any(pod.spec.host_network for pod in pods):  # another node's pod may have its port
+        # For a hostNetwork pod, the nodes of all other such pods matter: one may be using its port.
+        if any(pod.spec.host_network for pod in pods):
             pods += (pod for pod in snapshot.list(Pod) if pod.spec.host_network)
         if snapshot.list(NetworkPolicy):  # any pod's node may fail to enforce the policies
             pods += snapshot.list(Pod)
@@ -164,10 +172,11 @@ class Reader:
                     name_list += f" and {more} more"
                 gap = gap._replace(reason=f"only read in namespace {name_list}")
             gap_list.append(gap)
-        return sorted(gap_list + self._gaps)
+        return sorted(gap_list + self._secret_gaps)
 
     async def _list(self, kind: type[Any], namespace: str = "", selector: str = "") -> None:
         """Add the objects of a kind. `selector` is a field selector."""
+        # FIELD_SELECTORS leaves out what no rule needs, namely Events that are not warnings.
         fields = ",".join(filter(None, (FIELD_SELECTORS.get(kind), selector)))
         with self._record_failure(kind):
             response = await self._client.list(kind, namespace, field_selector=fields)
@@ -185,26 +194,35 @@ class Reader:
             self.snapshot.mark_read(kind)
 
     async def _gateway_kinds(self) -> list[type[Any]]:
+        """Return a class for each Gateway API kind that the cluster serves and the rules
+        examine.
+        """
         resources = (resource.resource for resource in await self._client.preferred_resources())
         return [*map(gateway_objects.kind_of, filter(gateway_objects.is_examined, resources))]
 
     async def _read_dns_service(self) -> None:
-        with suppress(errors.NotFound, errors.Forbidden):  # its address then counts as allowed
+        """Read the cluster's DNS Service.
+
+        If it cannot be read, the rules assume that NetworkPolicies allow its address.
+        """
+        with suppress(errors.NotFound, errors.Forbidden):
             self.snapshot.put(await self._client.get(Service, dns.SERVICE, dns.NAMESPACE))
 
     async def _read_secrets(self, namespace: str = "") -> None:
         keys = ingress_problems.secrets_used(self.snapshot, namespace)
-        self._gaps += await read_secrets(self._client, self.snapshot, keys)
+        self._secret_gaps += await read_secrets(self._client, self.snapshot, keys)
 
     async def _read_nodes(self, names: set[str]) -> None:
         """Read the nodes with these names. The name "" comes from an unscheduled pod.
 
-        For an unscheduled pod, read all nodes if there are few, and the pods that may fill them.
+        Any node may explain an unscheduled pod, so all nodes are then read if there are few. If the
+        pod lacks resources, the pods of all namespaces are read too, since they use the resources.
         """
         if "" in names:
             with self._record_failure(Node):
                 if await self._list_nodes_if_few():
-                    if any(map(lacks_resources, self.snapshot.pods_on(""))):
+                    unscheduled_pods = self.snapshot.pods_on("")
+                    if any(map(lacks_resources, unscheduled_pods)):
                         await self._list_everywhere(Pod)
                     return
         await self._get(Node, names - {""})
@@ -235,6 +253,7 @@ class Reader:
 
     @contextmanager
     def _record_failure(self, kind: type[Any]) -> Iterator[None]:
+        """Suppress an ApiError that is not fatal, and keep it as the reason for the kind's gap."""
         try:
             yield
         except _FATAL:

@@ -26,7 +26,8 @@ def parse(text: str) -> list[Directive]:
     for line, token in _tokens(text):
         block = open_blocks[-1]
         if token == "{":
-            if not block or block[-1].block or len(open_blocks) > DEPTH_MAX:
+            follows_directive_without_block = bool(block) and not block[-1].block
+            if not follows_directive_without_block or len(open_blocks) > DEPTH_MAX:
                 raise ValueError(f"line {line}: unexpected {{")
             open_blocks.append(block[-1].block)
             unfinished = None
@@ -45,7 +46,8 @@ def parse(text: str) -> list[Directive]:
                 block.append(unfinished)
             unfinished.words.append(_unquote(token))
     if len(open_blocks) > 1:
-        unclosed = open_blocks[-2][-1]
+        enclosing_block = open_blocks[-2]
+        unclosed = enclosing_block[-1]
         raise ValueError(f"line {unclosed.line}: the {{ is not closed")
     return top_level
 
@@ -57,7 +59,7 @@ def _unquote(token: str) -> str:
 def _tokens(text: str) -> Iterator[tuple[int, str]]:
     """Yield each token but comments, with its line number."""
     line = 1
-    lines = text.removeprefix("\ufeff").splitlines()
+    lines = text.removeprefix("\ufeff").splitlines()  # without a byte order mark
     for token in _TOKEN.findall("\n".join(lines)):
         if token[0] == '"' and not token[1:].endswith('"'):
             raise ValueError(f"line {line}: the quote is not closed")

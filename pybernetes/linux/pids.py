@@ -44,6 +44,7 @@ def start_time(pid: int) -> str | None:
     stat = read_proc_file(pid, "stat")
     if stat is None:
         return None
+    # The format is `PID (NAME) STATE ...`, and NAME may contain anything. State Z is a zombie.
     state, *rest = stat.rpartition(")")[2].split()
     return None if state == "Z" else rest[_START_TIME]
 
@@ -64,8 +65,8 @@ def thread_states(pid: int) -> set[str]:
 def _identity_and_state(pid: int) -> tuple[str | None, str]:
     """Return a stand-in for a process's start time, and its state letter, without /proc.
 
-    The first is None after its exit, and the second is empty once it is reaped. macOS does not tell
-    a sleeping process from a running one.
+    The stand-in is None once the process has exited, and the state is "" once it has been reaped.
+    macOS does not tell a sleeping process from a running one, so both are "R".
     """
     import psutil
 
@@ -74,7 +75,8 @@ def _identity_and_state(pid: int) -> tuple[str | None, str]:
         state = {"zombie": "Z", "stopped": "T"}.get(process.status(), "R")
     except psutil.NoSuchProcess as error:
         return None, "Z" if isinstance(error, psutil.ZombieProcess) else ""
-    # The hash covers the start time as the kernel has it; `create_time` follows clock changes.
+    # psutil hashes the pid and the kernel's start time. `create_time()` would not do, because its
+    # result changes when the clock is set.
     return None if state == "Z" else str(hash(process)), state
 
 
@@ -91,7 +93,10 @@ def command_lines() -> Iterator[str]:
 
 
 def tree_cpu_ticks(pid: int) -> int:
-    """Return the CPU time of a process and its descendants, without /proc; 0 if one just exited."""
+    """Return the CPU time of a process and its descendants in clock ticks, without /proc.
+
+    The result is 0 if any of them exits meanwhile or cannot be inspected.
+    """
     import psutil
 
     try:
@@ -141,8 +146,10 @@ def _watch_in_thread(pid: int) -> int:
     read_end, write_end = os.pipe()
 
     def is_running() -> bool:
-        now = start_time(pid)  # None once the first thread has exited; others may still hold files
-        return now == started if now else bool(thread_states(pid) - {"Z", "X"})
+        if current_start := start_time(pid):
+            return current_start == started  # otherwise, the pid has been reused
+        # The main thread has exited, but other threads may still hold files open.
+        return bool(thread_states(pid) - {"Z", "X"})  # any that is neither a zombie nor dead
 
     def watch() -> None:
         if not _wait_for_child(pid):
@@ -191,9 +198,9 @@ async def terminate(pid: int, grace_s: float) -> None:
     """Send SIGTERM, then SIGKILL after `grace_s` seconds; return when the process has exited."""
     import asyncio
 
-    for number, wait_s in ((signal.SIGTERM, grace_s), (signal.SIGKILL, None)):
+    for signal_number, wait_s in ((signal.SIGTERM, grace_s), (signal.SIGKILL, None)):
         try:
-            os.kill(pid, number)
+            os.kill(pid, signal_number)
             async with asyncio.timeout(wait_s):
                 await wait_until_gone(pid)
         except ProcessLookupError:

@@ -3,6 +3,9 @@
 Our API is that of the latest release. An older one is emulated by leaving out its missing features.
 A feature is what a feature gate or a release adds; the table in `releases.toml` lists them all. A
 release is identified by its minor version: 31 is Kubernetes 1.31.
+
+Each feature has `lists`: under keys such as `resources`, `fields` and `warnings`, the parts of the
+API that belong to it, and under `needs`, the features that it depends on.
 """
 
 import re
@@ -27,6 +30,7 @@ class Release:
     """Kubernetes 1.`minor`, with the feature gates that differ from that release's defaults."""
 
     minor: int = 36
+    """The minor version. Its default defines DEFAULT, and deliberately does not follow LATEST."""
     switched: tuple[tuple[str, bool], ...] = ()
     """The name and the value of each gate that differs from its default."""
 
@@ -44,8 +48,8 @@ class Release:
     def keeps_gated_fields(self) -> bool:
         """Whether fields are stored although their gate is off. Differs: Kubernetes drops them.
 
-        Stored Deployments of 1.36 may have such fields, and a new ReplicaSet without them would
-        never equal its Deployment's template.
+        This holds only for 1.36 with default gates, whose stored Deployments may already have such
+        fields. If a new ReplicaSet lost them, it would never equal its Deployment's template.
         """
         return self.minor == 36 and not self.switched
 
@@ -77,7 +81,7 @@ class Release:
         }
 
     def without(self, key: str) -> list[str]:
-        """Return what the missing features list under a key of the table, such as `fields`."""
+        """Return the parts of the API that this release lacks, of one sort such as `fields`."""
         return [entry for feature in self.missing for entry in feature.lists.get(key, ())]
 
     def disables(self, gate: str) -> bool:
@@ -89,7 +93,8 @@ class Release:
 
     def serves(self, group: str, plural: str, version: str = "") -> bool:
         """Whether the API has a built-in resource, such as `pods` or `pods/resize`."""
-        # The table names a whole group, one version of a group, or one resource.
+        # The table names a whole group (`apps/`), a version (`apps/v1/`) or a resource
+        # (`apps/deployments`). A resource of the core group has no prefix.
         names = {f"{group}/", f"{group}/{version}/", f"{group}/{plural}"} if group else {plural}
         return names.isdisjoint(self.without("resources"))
 
@@ -134,8 +139,9 @@ def gate_problem(minor: int, gate: str, enabled: bool) -> str:
     if gate in table.unimplemented and enabled:
         return f"{subject} is not implemented"
     if fixed := table.fixed.get(gate):
-        # Pybernetes cannot switch this gate, so it accepts only the gate's default: in this
-        # release or, for one older than DEFAULT, in DEFAULT.
+        # Pybernetes cannot switch this gate, so it accepts only the gate's default value. For a
+        # release older than DEFAULT, it also accepts the value that the gate has in DEFAULT. An
+        # unimplemented gate gets here only if it is being disabled, which is always accepted.
         defaults = (fixed.is_on(minor), fixed.is_on(max(minor, DEFAULT.minor)))
         if enabled in defaults or gate in table.unimplemented:
             return ""
@@ -147,10 +153,12 @@ def gate_problem(minor: int, gate: str, enabled: bool) -> str:
         return ""
     if not feature.state(minor):
         return f"{subject} does not exist in Kubernetes 1.{minor}"
-    if feature.state(minor) == "!":
+    is_locked_on = feature.state(minor) == "!"
+    if is_locked_on:
         return f"{subject} is locked to true in Kubernetes 1.{minor}"
     if not enabled:
         return ""
+    # Try the gate out: even when it is on, it may need a feature or a resource that is missing.
     release = Release(minor, switched=((gate, enabled),))
     resources = set(feature.lists.get("resources", ()))
     if release.disables(gate) or resources.intersection(release.without("resources")):
@@ -179,7 +187,7 @@ def parse(version: str = "", feature_gates: Sequence[str] = ()) -> Release:
 
 @cache
 def _shared(release: Release) -> Release:
-    """Return one instance for equal releases, which computes its properties once."""
+    """Return the first instance seen of equal releases, so that they share cached properties."""
     return DEFAULT if release == DEFAULT else release
 
 

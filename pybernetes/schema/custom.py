@@ -12,7 +12,10 @@ from .types import Checker
 
 
 class Handling(Checker, Protocol):
-    """The schema operations for one version of a custom resource; all are synchronous."""
+    """The schema operations for one version of a custom resource; all are synchronous.
+
+    `Checker` contributes pruning, defaulting and the check of apply configurations.
+    """
 
     @property
     def shape(self) -> Shape:
@@ -39,12 +42,14 @@ class CustomType(ShapedType):
     """The type of one version of a custom resource. `make` compiles its schema on first use."""
 
     def __init__(self, resource: Resource, make: Callable[[], Handling]) -> None:
-        # `Type.__init__` reads a protobuf descriptor, so its attributes are set here instead.
+        # The inherited `__init__` reads a protobuf descriptor, which a custom resource lacks. It is
+        # not called, and the attributes are set here instead.
         self.short_name = resource.kind
         self.package = resource.api_version
         self.group = resource.group
         self.version = resource.version
-        self.json = ""
+        self.json = ""  # an ordinary JSON object, not a special form such as a quantity
+        # These describe a protobuf message. They stay empty, since `handling` has the schema.
         self.atomic = False
         self.kind = None
         self.own_fields = ()

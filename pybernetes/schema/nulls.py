@@ -3,6 +3,10 @@
 Go writes null for an unset time, and for an unset pointer, list or map without `omitempty`. Our
 stored trees have no nulls, and gRPC serves them as they are. The nulls are added wherever a client
 could notice their absence: in REST responses, JSON patches, admission requests and managedFields.
+
+A tree is parsed JSON. A `Type` describes one API message, and a `Field` one of its members.
+`field.json` is the member's JSON name, whereas `type_.json` names a special JSON form, such as
+"time", and is empty for an ordinary object.
 """
 
 from contextlib import suppress
@@ -17,7 +21,8 @@ from pybernetes.machinery.resource import Json
 from .types import Field, Type
 
 _NULL_WHEN_ZERO: Final = ("time", "microtime", "raw")
-_AS_JSON: Final = "apiextensions.k8s.io"
+"""The special JSON forms whose zero value Go writes as null."""
+_GROUP_STORED_AS_JSON: Final = "apiextensions.k8s.io"
 """The group that Kubernetes stores as JSON, which keeps empty lists."""
 _ENCODER: Final = msgspec.json.Encoder()
 
@@ -25,7 +30,8 @@ _ENCODER: Final = msgspec.json.Encoder()
 def with_nulls(type_: Type, tree: Any, *, is_stored: bool = False) -> Any:
     """Return a tree with its nulls; the unchanged parts are shared.
 
-    Kubernetes stores protobuf, so the empty lists of a stored object are null too.
+    With `is_stored`, the tree was read from storage, and empty lists in nullable fields become null
+    too. Kubernetes stores protobuf, which cannot tell an empty list from an unset one.
     """
     if tree.__class__ is not dict or not has_nulls(type_):
         return tree
@@ -40,20 +46,21 @@ def own_nulls(type_: Type) -> dict[str, None]:
 
 
 def in_json(type_: Type, raw: bytes, *, is_stored: bool = False) -> bytes:
-    """Like `with_nulls` for encoded JSON, but four times faster. Return `raw` if it is complete."""
+    """Like `with_nulls`, but for encoded JSON, and four times faster than parsing it first."""
     if not has_nulls(type_):
         return raw
-    # The fast way cannot turn the empty lists of a stored object into nulls.
+    # The fast way is a round trip through the class from `_struct`. It cannot turn the empty lists
+    # of a stored object into nulls.
     if not is_stored or b":[]" not in raw:
         with suppress(msgspec.ValidationError):  # a stored object that does not fit the schema
             encoded = _ENCODER.encode(_decoder(type_).decode(raw))
-            return raw if len(encoded) == len(raw) else encoded
+            return raw if len(encoded) == len(raw) else encoded  # the same length: no null added
     return orjson.dumps(_copy_with_nulls(type_, orjson.loads(raw), is_stored))
 
 
 def has_nulls(type_: Type) -> bool:
     """Return whether a value of the type can contain such a null."""
-    is_built_in = type_.handling is None
+    is_built_in = type_.handling is None  # only custom resources have a `handling`
     return is_built_in and _null_paths(type_) != ((), ())
 
 
@@ -73,24 +80,27 @@ def _null_paths(type_: Type) -> tuple[tuple[str, ...], tuple[tuple[Field, Type],
     if type_.json:  # a special JSON form, such as a quantity, has no members
         return (), ()
     fields = type_.fields.values()
-    inner = tuple(
+    fields_with_nulls = tuple(
         (field, field.type)
         for field in fields
+        # A field of the type itself is skipped, since it would recurse forever.
         if field.type and field.type != type_ and has_nulls(field.type)
     )
     nullable = tuple(field.json for field in fields if _is_nullable(field))
-    return nullable, inner
+    return nullable, fields_with_nulls
 
 
 def _copy_with_nulls(type_: Type, tree: Any, is_stored: bool) -> Any:
     if tree.__class__ is not dict:
         return tree
-    nullable, inner = _null_paths(type_)
+    nullable, fields_with_nulls = _null_paths(type_)
     result: Json = tree.copy()
     for name in nullable:
-        if name not in tree or (is_stored and tree[name] == [] and type_.group != _AS_JSON):
+        if name not in tree or (
+            is_stored and tree[name] == [] and type_.group != _GROUP_STORED_AS_JSON
+        ):
             result[name] = None
-    for field, child_type in inner:
+    for field, child_type in fields_with_nulls:
         if (value := result.get(field.json)) is None:
             continue
         if value.__class__ is list:
@@ -115,9 +125,9 @@ def _struct(type_: Type) -> Any:
 
     Only the values on the way to a nullable field are parsed; the others stay raw JSON.
     """
-    nullable, inner = _null_paths(type_)
+    nullable, fields_with_nulls = _null_paths(type_)
     fields: list[tuple[str, Any, Any]] = []
-    child_types = dict(inner)
+    child_types = dict(fields_with_nulls)
     kind_first = sorted(type_.fields.values(), key=lambda field: field.json != "kind")
     for field in kind_first:
         annotation: Any = msgspec.Raw

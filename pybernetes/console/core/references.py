@@ -32,13 +32,16 @@ def key_for(api_version: str, kind: str, namespace: str, name: str) -> Key:
 
 
 def of(obj: Any) -> Iterator[Key]:
-    """Yield the objects that an object refers to, besides its owners. A name may be empty."""
+    """Yield the keys of the objects that an object refers to, other than its owners.
+
+    An unset field, such as the nodeName of an unscheduled pod, yields a key with an empty name.
+    """
     namespace = obj.metadata.namespace
     if isinstance(obj, Pod):
         yield Key(obj.spec.node_name, "", "Node", "")
         yield from (Key(claim, namespace, "PersistentVolumeClaim", "") for claim in claims_of(obj))
         yield from _of_pod_spec(namespace, obj.spec)
-    elif isinstance(obj, WORKLOADS):
+    elif isinstance(obj, WORKLOADS):  # kinds with a pod template, such as Deployment
         yield from _of_pod_spec(namespace, template_of(obj).spec)
     elif isinstance(obj, Ingress):
         yield Key(obj.spec.ingress_class_name or "", "", "IngressClass", "networking.k8s.io")
@@ -58,6 +61,7 @@ def of(obj: Any) -> Iterator[Key]:
 
 
 def _of_pod_spec(namespace: str, spec: PodSpec) -> Iterator[Key]:
+    """Return the keys of the PVCs, ConfigMaps, Secrets and ServiceAccount that a pod spec names."""
     claims = filter(None, (volume.persistent_volume_claim for volume in spec.volumes))
     references = [("PersistentVolumeClaim", claim.claim_name) for claim in claims]
     references += [

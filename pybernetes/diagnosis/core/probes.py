@@ -5,6 +5,8 @@ A pod's status does not record probe results. The rules infer them from the time
 word of such a message: "Readiness", "Liveness" or "Startup".
 
 A `Cause` is one problem; its `chain` leads from the examined object to the one at fault.
+The `Inquiry` has the cluster's objects and the current time. `clamp_time` makes a timestamp safe
+for arithmetic, and turns a missing one into the epoch. `seconds` makes a timedelta.
 """
 
 import shlex
@@ -39,7 +41,7 @@ from .inquiry import (
 READINESS_GRACE_S: Final = 10
 """How long a readiness probe may fail after its initial delay before it is reported.
 
-This is extended if the probe's period allows no second attempt within it.
+The grace is longer if the probe's period and successThreshold need more time to pass.
 """
 SLACK_S: Final = 2
 """Tolerance for second-resolution timestamps and status update latency."""
@@ -88,7 +90,8 @@ def _check_liveness(inquiry: Inquiry, run: ContainerRun, started: datetime) -> C
     event = _failure_event(inquiry, run, "Liveness")
     if event is None:
         return None
-    # A container that ignores SIGTERM runs on for its whole termination grace period.
+    # A container that ignores SIGTERM runs on for its whole termination grace period. So it may
+    # still be stopping if the probe last failed no longer ago than that.
     stopping_s = run.pod.spec.termination_grace_period_seconds or 0
     since = max(started, inquiry.now - seconds(stopping_s + SLACK_S))
     is_current = first_seen(event) >= started and last_seen(event) >= since
@@ -108,10 +111,13 @@ def _check_readiness(inquiry: Inquiry, run: ContainerRun, started: datetime) -> 
     event = _failure_event(inquiry, run, "Readiness")
     if startup_probe := run.container.startup_probe:
         # Readiness is probed only after startup, and the status does not record when that ended.
+        # Use the first readiness failure, or else the latest time at which startup could end.
         if event is not None and last_seen(event) >= started:
             first_attempt = max(first_attempt, first_seen(event))
         else:
             first_attempt += seconds(_last_attempt_s(startup_probe))
+    # Give the probe time to pass, counted from its first attempt or the last change of the pod's
+    # Ready condition. Until `report_after`, the cause is only a warning.
     period_s = probe.period_seconds or _DEFAULT_PERIOD_S
     attempts_s = period_s * max(probe.success_threshold, 1) + SLACK_S
     report_after = max(first_attempt, last_transition(find_condition(run.pod, "Ready")))
@@ -141,6 +147,7 @@ def check_killed(
             continue  # the event is too old to explain this run
         # Events are rate-limited, so those of a later run may be missing.
         is_in_run = last_seen(event) >= clamp_time(end.started_at)
+        # A killed process dies of the signal, or handles SIGTERM and exits with 0.
         looks_killed_again = (
             end.exit_code in (0, *SIGNALLED_EXIT_CODES) and run.status.restart_count > 1
         )
@@ -171,9 +178,11 @@ def describe(probe: Probe) -> str:
 
 def _failure_event(inquiry: Inquiry, run: ContainerRun, kind: str) -> Event | None:
     """Return the newest event about a failure of a container's probe of this kind, or None."""
-    # A probe that errored keeps a container unready, but never kills it.
+    # The prefix "Readiness" also matches "Readiness probe errored". A probe that errors keeps a
+    # container unready but never kills it, so for the other kinds only "failed" counts.
     prefix = kind if kind == "Readiness" else f"{kind} probe failed"
     for event in inquiry.warning_events(run.pod, "Unhealthy"):
+        # The field path looks like `spec.containers{web}`.
         is_for_container = event.involved_object.field_path.endswith(f"{{{run.container.name}}}")
         if is_for_container and message_of(event).startswith(prefix):
             return event
@@ -192,16 +201,20 @@ def _is_consecutive(event: Event, probe: Probe) -> bool:
     span_s = (last_seen(event) - first_seen(event)).total_seconds()
     failures = event_count(event)
     has_enough_failures = failures >= (probe.failure_threshold or _DEFAULT_FAILURE_THRESHOLD)
-    return has_enough_failures and span_s <= (failures - 1) * attempt_s + 1
+    # N failures in a row span N - 1 attempts, plus a second because timestamps are rounded.
+    longest_consecutive_s = (failures - 1) * attempt_s + 1
+    return has_enough_failures and span_s <= longest_consecutive_s
 
 
 def _probe_cause(
     inquiry: Inquiry, run: ContainerRun, kind: str, probe: Probe, event: Event | None
 ) -> Cause:
+    """Build the `Cause` for a failing probe, with advice and a request for the container's log."""
     ref = Ref.of(run.pod)
     effect = "is not ready" if kind == "Readiness" else "is killed"
     state = run.status.state.running or run.status.last_state.terminated
     started = state.started_at if state else inquiry.now
+    # Where the host forbids namespaces, containers run under ptrace. This is None for all others.
     traced_because = tracer.why_traced(inquiry, run.pod, run.container.name, started)
     advice = f"Fix the application, or correct its {kind.lower()}Probe"
     if kind == "Startup":

@@ -4,8 +4,12 @@ Where the host forbids namespaces, a tracer emulates containers with ptrace. It 
 stores each file's owner in a "record", an extended attribute. If the node later gets namespaces,
 the records are "realized": applied with chown and chmod, and removed.
 
-A container with namespaces could forge a record, like any `user` attribute. So records count only
-in a PV that has a marker file outside its directory, and no such container gets a marked PV.
+A record is the attribute `STAT`, with the text `uid:gid:mode`. A file's capabilities are recorded
+in a second attribute. The names of both start with `PREFIX`.
+
+A container with namespaces could forge a record, as it can write any `user` attribute. So records
+are trusted only in a "marked" PV, which has a marker file outside its directory. A PV is realized
+and unmarked before a container with namespaces gets it.
 """
 
 import os
@@ -25,7 +29,10 @@ from . import container_files, directory_locks, privileges, user_namespace, volu
 from .owner_keeping import OwnerKeeping
 
 NEW_VOLUME_MODE: Final = 0o777
-"""The mode of a new PV. With it, recording root as the owner locks no user out of older data."""
+"""The mode of a new PV's directory.
+
+It lets every user in, so recording root as the owner locks nobody out of existing data.
+"""
 
 
 def marker(volume: Path) -> Path:
@@ -43,7 +50,7 @@ def mark(volume: Path) -> None:
 
 def adapt(volume: Path, owners: OwnerKeeping) -> None:
     """Prepare a provisioned PV for this node's containers; this may be slow. Raises OSError."""
-    if owners.are_recorded:
+    if owners.are_recorded:  # this node's containers run under the tracer
         _prepare_for_tracer(volume)
     elif marker(volume).exists():
         # Run `realize` as root, with the highest IDs that this node can give to a file.
@@ -65,10 +72,11 @@ def _prepare_for_tracer(volume: Path) -> None:
 
 
 def owners_mark(volume: Path) -> bytes:
-    """Return the value for the PV's attribute that says whether its files have their true owners.
+    """Return the value that `realize` stores in `volume_owners.ATTRIBUTE` of the PV's directory.
 
-    That is REAL_IDS if every file has a record, and otherwise ONE_OWNER. Files that were written
-    before records existed have none. This attribute is unrelated to the marker file.
+    The value is REAL_IDS if every file has a record, and so will belong to the user who wrote it.
+    It is ONE_OWNER if some file has none, because it was written before owners were recorded. The
+    attribute is unrelated to the marker file.
     """
     for path, info in _walk_bottom_up(volume):
         if can_have_record(info.st_mode) and not ownership_records.read(path, info.st_mode):
@@ -89,7 +97,8 @@ def realize(volume: Path, last: Ids) -> None:
         if has_several_users and volume_owners.ATTRIBUTE not in xattr_names(str(volume)):
             with suppress(OSError):  # without attributes, it has no records either
                 os.setxattr(volume, volume_owners.ATTRIBUTE, owners_mark(volume))
-        if os.geteuid() == 0:  # another user cannot apply the records, which lapse with the mark
+        # Only root can apply the records. Otherwise they stay, and are ignored without the marker.
+        if os.geteuid() == 0:
             for path, info in _walk_bottom_up(volume):
                 _realize_file(path, info, last)
         sync_file_system(volume)
@@ -105,7 +114,11 @@ def _realize_file(path: str, info: os.stat_result, last: Ids) -> None:
 
 
 def _recorded_ownership(path: str, info: os.stat_result) -> Ownership | None:
-    """Return a file's record. This user's symlinks, FIFOs and sockets take their directory's."""
+    """Return the ownership that is recorded for a file, or None.
+
+    Symlinks, FIFOs and sockets cannot have records. If such a file belongs to this process's user,
+    the record of its directory applies.
+    """
     if info.st_uid == os.geteuid() and not can_have_record(info.st_mode):
         directory = os.path.dirname(path)
         return ownership_records.read(directory, os.stat(directory).st_mode)
@@ -121,7 +134,8 @@ def _apply_ownership(path: str, info: os.stat_result, ownership: Ownership, last
         return
     mode = ownership.mode
     if had_owner and owner != Ids(uid=0, gid=0):
-        # An interrupted run's chown has cleared the setuid bit, which the stored text still has.
+        # The owner was already right, so an interrupted conversion has run chown, which clears the
+        # setuid bit. Take the mode from the record's raw text, which still has that bit.
         _uid, _gid, octal_mode, *_ = os.getxattr(path, STAT).split(b":")
         mode = int(octal_mode, 8)
     with suppress(OSError):  # most files have no capabilities
@@ -137,6 +151,7 @@ def _record_names(path: str, info: os.stat_result) -> list[str]:
 
 
 def _may_have_records(volume: Path) -> bool:
+    """Return whether a file has a record, or an unreadable directory could hide such a file."""
     for path, info in _walk_bottom_up(volume):
         hides_entries = stat.S_ISDIR(info.st_mode) and not os.access(path, os.R_OK | os.X_OK)
         if hides_entries or _record_names(path, info):
@@ -145,7 +160,7 @@ def _may_have_records(volume: Path) -> bool:
 
 
 def _walk_bottom_up(volume: Path) -> Iterator[tuple[str, os.stat_result]]:
-    """Yield the path and lstat of every entry, and of a directory after those in it."""
+    """Yield the path and lstat of everything in a PV; a directory comes after its entries."""
     for _, subdirectories, files, descriptor in os.fwalk(volume, topdown=False):
         for name in (*files, *subdirectories):
             path = f"/proc/self/fd/{descriptor}/{name}"

@@ -1,8 +1,12 @@
 """The host's process for `up --in-docker`: forwards the container's ports and copies credentials.
 
-The agent in the container reports its listening ports and its files through the `tunnel`. The
-forwarder holds the data directory's lock, as a supervisor does, and exits when the container stops.
-Its arguments are `DATA_DIR TUNNEL_PORT`.
+With `pybernetes up --in-docker`, the whole cluster runs in one container. All connections to it go
+through one published port, the tunnel. Each starts with a line that has a secret token and the
+wanted port in the container. On the pseudo-port `tunnel.REPORTS`, an agent in the container sends
+reports, one per line: `{"ports": [listening ports], "files": {name: content}}`.
+
+The forwarder holds the data directory's lock, which marks the cluster as running, and exits when
+the container stops. Its arguments are `DATA_DIR TUNNEL_PORT`.
 """
 
 import asyncio
@@ -52,6 +56,7 @@ class Forwarder:
         with closing(writer):
             await self._apply_report(first)
             print("ready", flush=True)
+            # This closes the pipe that `up` reads, and sends any later output to stderr.
             os.dup2(sys.stderr.fileno(), sys.stdout.fileno())
             async for line in reader:
                 try:
@@ -69,7 +74,7 @@ class Forwarder:
                     on_failure.callback(writer.close)
                     async with asyncio.timeout(FIRST_REPORT_TIMEOUT_S):
                         first = await reader.readline()
-                    if not first:  # an engine's proxy accepts before it can reach the container
+                    if not first:  # Docker's proxy accepts before it can reach the container
                         raise ConnectionError("the container has closed the connection")
                     on_failure.pop_all()
                     return (reader, writer), first
@@ -90,20 +95,23 @@ class Forwarder:
         self, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         with closing(writer), suppress(OSError):  # the container is stopping
-            # asyncio sets this only on sockets that were created with the protocol number.
+            # asyncio sets TCP_NODELAY itself only on sockets created with IPPROTO_TCP.
             writer.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             await tunnel.join((reader, writer), await self._connect(port))
 
     async def _apply_report(self, line: bytes) -> None:
+        """Copy the reported files if they have changed, and listen on the reported ports."""
         report = json.loads(line)
         if report["files"] != self._files:
             self._copy(report["files"])
+        # The API and Ingress ports stay open even while nothing in the container listens on them.
         desired_ports = [*ports.reserved_ports(self._spec), *report["ports"]]
         for port in self._servers.keys() - desired_ports:
             self._servers.pop(port).close()
         for port in desired_ports:
             if port not in self._servers:
-                listener = ports.listen(port, self._host_ports.get(port, port))
+                # If the same port is taken on the host, this falls back to another one.
+                listener = ports.listen(port, previous=self._host_ports.get(port, port))
                 self._host_ports[port] = listener.getsockname()[1]
                 self._servers[port] = await asyncio.start_server(
                     partial(self._forward, port), sock=listener, backlog=tunnel.BACKLOG
@@ -112,7 +120,9 @@ class Forwarder:
 
     def _copy(self, files: dict[str, str]) -> None:
         """Write the container's files to the host's data directory, and update the kubeconfig."""
-        before = data_dirs.mirrored(self._directory)
+        # The cluster's spec, cluster.json, is copied to the subdirectory MIRROR, from which
+        # `mirrored` loads it.
+        old_spec = data_dirs.mirrored(self._directory)
         for name in tunnel.FILES:
             path = self._directory / (
                 f"{data_dirs.MIRROR}/{name}" if name == "cluster.json" else name
@@ -124,12 +134,12 @@ class Forwarder:
                 path.unlink(missing_ok=True)
         self._spec = spec = data_dirs.mirrored(self._directory)
         if spec is not None:
-            has_same_endpoint = before and (before.api_port, before.context) == (
+            has_same_endpoint = old_spec and (old_spec.api_port, old_spec.context) == (
                 spec.api_port,
                 spec.context,
             )
             if has_same_endpoint:
-                kubeconfig.renew(spec)
+                kubeconfig.renew(spec)  # updates only the certificates, and keeps the user's edits
             else:
                 kubeconfig.write(spec)
         self._files = files

@@ -12,8 +12,9 @@ from pybernetes.cluster.spec import ClusterError
 from pybernetes.linux.files import replace_file
 
 RECORD: Final = ".pybernetes-monitoring.json"
-"""The SHA-256 digests that each file may have if it is unedited."""
+"""The file that lists, for each written file, the SHA-256 digests that count as unedited."""
 SPECIAL: Final = "$*?[\\"
+"""The characters that Prometheus or Grafana would interpret in a path."""
 
 
 def check_path(directory: Path) -> None:
@@ -56,26 +57,31 @@ class Directory:
             )
 
     def write(self, files: Mapping[str, bytes], private: str) -> list[Path]:
-        """Write files, of which only the owner may read `private`. Raises OSError.
+        """Write files by name, and return the paths skipped because the user has edited them.
 
-        Returns those that were left as they are, because the user has edited them.
+        `private` is the name of the one file that only its owner may read. Raises OSError.
         """
         edited = [name for name in files if self._is_edited(name)]
-        new = {name: [_digest(content)] for name, content in files.items() if name not in edited}
+        new_digests = {
+            name: [_digest(content)] for name, content in files.items() if name not in edited
+        }
         self._path.mkdir(parents=True, exist_ok=True)
         # Record both digests first, so that neither version looks user-edited after an
         # interruption.
-        self._record({name: [*self._digests.get(name, ()), *new[name]] for name in new})
-        for name in new:
+        self._record(
+            {name: [*self._digests.get(name, ()), *new_digests[name]] for name in new_digests}
+        )
+        for name in new_digests:
             path = self._path / name
             path.parent.mkdir(parents=True, exist_ok=True)
-            # a leftover file would keep its old mode
+            # `replace_file` writes NAME.partial first. A leftover one would keep its old mode.
             path.with_name(f"{path.name}.partial").unlink(missing_ok=True)
             replace_file(path, files[name], 0o600 if name == private else 0o666)
-        self._record(new)
+        self._record(new_digests)
         return [self._path / name for name in edited]
 
     def _is_edited(self, name: str) -> bool:
+        """Whether the user has changed a file, or replaced it with something such as a symlink."""
         path = self._path / name
         if path.is_symlink() or not path.is_file():
             return os.path.lexists(path)

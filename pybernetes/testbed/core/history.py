@@ -2,6 +2,9 @@
 
 Nothing tells the explorer that an operator has finished reacting to a step. It infers that from
 which changes are real progress, and from the pauses between them.
+
+`ignores.fields` flattens an object into a dictionary from each field's path to its values as JSON
+texts, and leaves out the fields that match an ignore pattern, which has the form `Kind:path`.
 """
 
 import re
@@ -14,10 +17,10 @@ from pybernetes.primitives.dataclass import dataclass
 
 from .states import Ignores, Key, Path, format_path
 
-_SECOND = re.compile(r'"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ"')
+_WHOLE_SECOND_TIMESTAMP = re.compile(r'"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ"')
 """Matches a timestamp with a resolution of one second, as JSON."""
 PERIODS_MIN = 4
-"""A field that changes after this many pauses of an endless step is periodic."""
+"""In a step that never settles, a field is periodic once it changes after this many pauses."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +37,7 @@ class Change:
 
     @property
     def begins_deletion(self) -> bool:
-        """Whether it marks the object as deleted, or removes it without that."""
+        """Whether the write sets the deletionTimestamp, or removes an object that had none."""
         return _is_live(self.old) and not _is_live(self.new)
 
     def is_idle(self, ignores: Ignores) -> bool:
@@ -53,12 +56,13 @@ class Change:
             return False
         differing = old.items() ^ new.items()
         return all(
-            path[0] == "status" and all(map(_SECOND.fullmatch, values))
+            path[0] == "status" and all(map(_WHOLE_SECOND_TIMESTAMP.fullmatch, values))
             for path, values in differing
         )
 
     def paths(self, ignores: Ignores) -> set[Path]:
-        """Return the fields that changed in more than a time or an address."""
+        """Return the paths of the changed fields, disregarding changes of times and addresses."""
+        # Passing `random_words`, even an empty one, masks values such as times and addresses.
         old = ignores.fields(self.key, self.old, random_words=()) if self.old else {}
         new = ignores.fields(self.key, self.new, random_words=()) if self.new else {}
         return {path for path, _ in old.items() ^ new.items()}
@@ -74,7 +78,7 @@ def progress_times(changes: Sequence[Change], ignores: Ignores) -> list[float]:
 
 
 def pauses(times: Sequence[float], least_s: float) -> list[float]:
-    """Return the intervals between some times that are longer than `least_s`."""
+    """Return the lengths of the gaps between consecutive times, where they exceed `least_s`."""
     return [end - start for start, end in pairwise(sorted(times)) if end - start > least_s]
 
 

@@ -1,6 +1,9 @@
 """Translates the steps of a kuttl test case into Python source that uses the `pyb` fixture.
 
 `pybernetes explore` prints this code with a finding, as a normal test that reproduces it.
+
+For each `step` of a case, `step.step` is kuttl's TestStep object, which lists the deletions and the
+commands. `step.applies` has the objects to create or update.
 """
 
 import json
@@ -34,6 +37,7 @@ def code_of(case: Case) -> Iterator[str]:
             lines.append(
                 _kubectl_code("delete", deleted, _selection(deleted), "--ignore-not-found")
             )
+            # Forget the deleted objects. A deletion without a name counts for its whole kind.
             applied -= {
                 (kind, name, namespace)
                 for kind, name, namespace in applied
@@ -58,6 +62,7 @@ def _selection(reference: Reference) -> str:
 
 
 def _string_literals(*texts: object) -> str:
+    """Return the texts as Python string literals with commas between them: `"a", "b"`."""
     return ", ".join(json.dumps(str(text), ensure_ascii=False) for text in texts)
 
 
@@ -67,9 +72,11 @@ def _kubectl_code(verb: str, reference: Reference, *arguments: str) -> str:
 
 
 def _apply_code(document: Document, *, exists: bool) -> str:
+    """Return the call that creates an object, or patches it if it `exists`."""
     reference = document.reference
     tree = document.tree
     if not exists:
+        # Name the file if the object is alone in it; otherwise write the object as a dictionary.
         manifest = _string_literals(document.path) if document.is_alone else tree
         return f"pyb.apply({manifest}, force=True)"
     if reference.namespace:
@@ -84,6 +91,8 @@ def _command_code(command: Command, directory: Path) -> str:
 
     Variables are looked up by the test, so that the report shows none of their values.
     """
+    # `command.arguments` expands variables and splits the command into words. Giving each variable
+    # its own marked name as its value shows where the variables end up in those words.
     possible_names = ["NAMESPACE", *re.findall(r"\w+", command.command)]
     marks = {name: f"{_VARIABLE_MARK}{name}{_VARIABLE_MARK}" for name in possible_names}
     words = command.arguments(marks)
@@ -95,7 +104,10 @@ def _command_code(command: Command, directory: Path) -> str:
 
 
 def _word_code(marked: str) -> str:
-    """Return the expression for one word of a command, in which variables are marked."""
+    """Return the expression for one word of a command, in which variables are marked.
+
+    For example, what was `--dir=$HOME` becomes `"--dir=" + env.get("HOME", "")`.
+    """
     terms = []
     for index, part in enumerate(marked.split(_VARIABLE_MARK)):
         is_variable = index % 2 == 1

@@ -5,8 +5,13 @@ reads are placed at the revision that they report. It remains to check that each
 at its revision, that each revision was caused by exactly one request, and that the order respects
 real time: no call is ordered before one that returned before it was invoked.
 
-The `World` has the store's content at every revision. Clients never write a value twice, so even a
-put whose outcome is unknown can be found there by its value.
+A `Call` is one etcd request with its `answer` and its outcome: OK, FAILED (the store refused it) or
+UNKNOWN (it may or may not have taken effect). The `World` has the store's content and events at
+every revision. Clients never write a value twice, so even a put whose outcome is unknown can be
+found there by its value.
+
+An `Evaluation` simulates a request at one revision of the `World`. Its `evaluate` returns the
+correct response, and collects in `events` the events that the request would cause.
 """
 
 from collections.abc import Iterable, Mapping
@@ -21,6 +26,7 @@ from ..etcd_model import Evaluation, Event, World, without_headers, writes
 from .history import Call, Outcome
 
 KV = (pb.RangeRequest, pb.PutRequest, pb.DeleteRangeRequest, pb.TxnRequest)
+"""The types of key-value requests. Calls of other types are not checked here."""
 EVENTS_SHOWN = 3
 _WRITE = 0
 _READ = 1
@@ -40,6 +46,7 @@ class Ordered:
 
     violations: list[str] = field(default_factory=list)
     reads: list[Call] = field(default_factory=list)
+    """The calls that wrote nothing and were answered correctly."""
 
     def add_violation(self, message: str) -> None:
         """Record a violation."""
@@ -89,6 +96,7 @@ def has_written(request: Any, response: Any) -> bool:
 
 
 def _oneof(union: Any, name: str) -> Any:
+    """Return the field that is set in the protobuf `oneof` with this name, or None."""
     kind = union.WhichOneof(name)
     return getattr(union, kind) if kind else None
 
@@ -103,6 +111,7 @@ def _check_response(ordered: Ordered, call: Call) -> None:
             f" {call}"
         )
         return
+    # A write reports the revision that it created, so it ran against the one before.
     evaluation = Evaluation(ordered.world, revision - 1 if is_write else revision)
     expected = evaluation.evaluate(call.request)
     if without_headers(call.answer) != expected:
@@ -159,22 +168,23 @@ def _attribute_by_value(
     Return False if none of them was written. The call may then still have deleted something.
     """
     if isinstance(call.request, pb.RangeRequest):
-        return True
+        return True  # a read causes no revision, so there is nothing to find
     puts = [write for write in writes(call.request) if isinstance(write, pb.PutRequest)]
     revisions = {revision_by_value[put.value] for put in puts if put.value in revision_by_value}
     if revisions:
         revision = min(revisions)
         evaluation = Evaluation(ordered.world, revision - 1)
-        evaluation.evaluate(call.request)
+        evaluation.evaluate(call.request)  # fills `evaluation.events`
         _attribute_revision(ordered, revision, call, evaluation)
     return bool(revisions)
 
 
 def _attribute_rest(ordered: Ordered, unattributed: list[Call]) -> None:
-    """Attribute the remaining revisions to lease expiries and indeterminate deletes.
+    """Attribute the remaining revisions to lease expiries and to deletes with unknown outcomes.
 
-    Revisions are processed in order, and each takes the earliest matching request: an earlier
-    request fits wherever a later one would.
+    `unattributed` is sorted by invocation time. Each revision takes the earliest call that would
+    cause its events. That choice is safe: if a later call was invoked in time to cause the
+    revision, then so was an earlier one.
     """
     for revision, events in ordered.world.events.items():
         if revision in ordered.writers:
@@ -203,6 +213,7 @@ def _expired_leases(world: World, revision: int, events: tuple[Event, ...]) -> t
     keys = {event.kv.key for event in events}
     if 0 in leases:  # one of the keys had no lease
         return ()
+    # An expiry deletes all keys of its lease, so none of them may have survived.
     if not all(world.leased(lease, revision - 1) <= keys for lease in leases):
         return ()
     return leases
@@ -229,6 +240,7 @@ def _check_real_time(ordered: Ordered) -> None:
 
 
 def _returned_s(call: Call) -> float:
+    """Return the latest time at which a call can have taken effect; infinity without an answer."""
     return call.returned_s if call.outcome is Outcome.OK else inf
 
 

@@ -25,7 +25,7 @@ from . import log_socket
 STREAM_S = 4 * 3600.0
 """Maximum duration of a followed log, as in the kubelet."""
 
-_OPTIONS = Resource("", "v1", "PodLogOptions", "podlogoptions", namespaced=True)
+_POD_LOG_OPTIONS = Resource("", "v1", "PodLogOptions", "podlogoptions", namespaced=True)
 _STREAMS = ("All", "Stderr", "Stdout")
 
 
@@ -44,7 +44,8 @@ async def respond(pod: Json, request: Request, nodes: Nodes) -> Answer:
 async def open_log(pod: Json, query: Query, nodes: Nodes) -> AsyncGenerator[bytes, None] | None:
     """Return the log that PodLogOptions select; None if the pod has no node yet."""
     if causes := list(_validate_options(query)):
-        raise errors.invalid(_OPTIONS, trees.name_of(pod), causes)
+        raise errors.invalid(_POD_LOG_OPTIONS, trees.name_of(pod), causes)
+    # Without a `container` parameter, `choose` picks the pod's default or only container.
     request = pb.LogsRequest(
         container=pb.ContainerRef(
             namespace=trees.namespace_of(pod),
@@ -94,12 +95,13 @@ def _validate_options(query: Query) -> list[Cause]:
 
 
 async def _chunks(nodes: Nodes, node: str, request: pb.LogsRequest) -> AsyncGenerator[bytes, None]:
+    """Yield the log as the node's agent streams it over gRPC."""
     async with nodes.agent(node) as agent:
         call = agent.Logs(request, timeout=STREAM_S)
         try:
             if request.follow:
-                # A log may have no output for a long time; send the response headers without
-                # waiting.
+                # A followed log may be silent for a long time. An empty first chunk lets `open_log`
+                # return, so that the client gets the response headers at once.
                 await call.wait_for_connection()
                 yield b""
             async for chunk in call:

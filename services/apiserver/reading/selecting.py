@@ -1,4 +1,8 @@
-"""Parses the label and field selectors of a request."""
+"""Parses the label and field selectors of a request.
+
+`served` is the resource in the API version that the request names, which may differ from the
+version in storage. Its `Strategy` holds the rules of the kind, such as the selectable fields.
+"""
 
 from dataclasses import replace
 
@@ -20,12 +24,13 @@ _NAMESPACE = "metadata.namespace"
 def selection(
     served: ResourceType, namespace: str, label_selector: str, field_selector: str, name: str = ""
 ) -> Selection:
-    """Return a request's selection. Raises BadRequest for invalid selectors."""
+    """Return which objects a request selects. Raises BadRequest for invalid selectors."""
     by_labels = labels.parse(label_selector) if label_selector.strip() else None
     by_fields: FieldSelector | None = None
     if field_selector:
         parsed = _to_stored_selector(fields.parse(field_selector), served)
-        # A required name is looked up directly, so it is taken out of the field selector.
+        # An object selected by `metadata.name=x` is looked up directly by its name, so that term is
+        # taken out of the field selector.
         name = name or parsed.required(_NAME) or ""
         terms = tuple(term for term in parsed.terms if term.field != _NAME or term.is_negated)
         by_fields = FieldSelector(terms) if terms else None
@@ -36,6 +41,7 @@ def _to_stored_selector(parsed: FieldSelector, served: ResourceType) -> FieldSel
     """Validate a field selector and translate its fields to the storage version's paths."""
     strategy = strategies.of(served)
     resource = served.resource
+    # Only the names of the fields are needed, not their values, so an empty object will do.
     supported = {_NAME, *strategy.selectable_fields({})}
     if resource.namespaced:
         supported.add(_NAMESPACE)
@@ -54,6 +60,7 @@ def _to_stored_selector(parsed: FieldSelector, served: ResourceType) -> FieldSel
 
 def _unsupported_field_message(field: str, strategy: Strategy, resource: Resource) -> str:
     """Return a kind's error message for an unsupported field selector."""
+    # A kind without selectable fields of its own inherits the mapping of the base class.
     has_only_default_fields = strategy.field_paths is Strategy.field_paths
     if has_only_default_fields:
         return f'"{field}" is not a known field selector: only "{_NAME}", "{_NAMESPACE}"'

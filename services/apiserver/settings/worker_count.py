@@ -24,6 +24,7 @@ def automatic() -> int:
 
 def for_cpus(cpus: int, cpu_max: str) -> int:
     """Return half of the usable CPUs; the store and the other components need the rest."""
+    # `cpu_max` is the text of CPU_MAX: "200000 100000" for two CPUs, "max 100000" for no limit.
     quota_us, _, period_us = cpu_max.partition(" ")
     if quota_us.isdigit():
         cpus = min(cpus, int(quota_us) // int(period_us))

@@ -22,10 +22,14 @@ NODES_MAX: Final = 200_000
 """Maximum values in one body; in memory each can take a hundred times its encoded size."""
 
 SCAN_STEPS_MAX: Final = 20_000
-"""Tokens that are scanned for Go's wording of an error; a later error is worded by orjson."""
+"""How many tokens are scanned to word a syntax error as Go does.
+
+An error further into the text is reported with orjson's message.
+"""
 ORDERED_FIELDS_MAX: Final = 10_000
-"""Fields whose strict errors are reported in the order of the text."""
+"""The most fields whose strict validation errors are reported in the order of the text."""
 PATH_CHARS_MAX: Final = 512
+"""The length at which a field's path is cut off in a message."""
 
 NODE_BYTES_MIN: Final = 2
 """The shortest encoding of a value with its separator; smaller bodies need no counting."""
@@ -42,15 +46,17 @@ def load(text: bytes) -> Any:
         return orjson.loads(text)
     except orjson.JSONDecodeError as error:
         syntax_message = syntax_error(text)
-        if syntax_message is None:
+        if syntax_message is None:  # the text is too long to scan
             raise JsonError(str(error)) from None
+        # An empty message means that the syntax is valid, so orjson rejected a value.
         raise JsonError(syntax_message or f"invalid UTF-8 or number: {error}") from None
 
 
 def check(value: Any, size: int) -> bytes:
-    """Re-encode a value parsed from `size` bytes. Raises JsonError if it exceeds a limit.
+    """Check the limits of a value parsed from `size` bytes, and re-encode it. Raises JsonError.
 
-    The result is wrapped in DEPTH_MARGIN pairs of brackets, which is how the depth is checked.
+    To check the depth, the value is wrapped in DEPTH_MARGIN lists: orjson refuses to encode it if
+    it is then too deep. The result includes those brackets, and is the input of `strict_errors`.
     """
     if size > NODES_MAX * NODE_BYTES_MIN and _count_nodes(value) > NODES_MAX:
         raise JsonError(f"more than {NODES_MAX} values")
@@ -90,10 +96,12 @@ def strict_errors(text: bytes, written: bytes) -> list[StrictError]:
     Kubernetes reports duplicate and unknown fields mixed, in the order of the text. The schema is
     not known here, so every field is listed as unknown, and the repeated ones also as duplicates.
     The caller picks the errors that apply. A text without duplicates gives [].
-    `written` is the output of `check`. Parsing drops duplicates, so if it has as many colons as the
-    text, there were none. Raises JsonError if the dropped fields exceed a limit.
+
+    `written` is the same body after parsing and re-encoding by `check`, which drops duplicates.
+    Raises JsonError if the text exceeds a limit once the duplicates are counted.
     """
-    # An escaped colon (\u003a) would upset the count.
+    # Each field has a colon, so equal counts mean that no field was dropped. That does not hold if
+    # the text may have an escaped colon (\u003a), which re-encoding turns into a plain one.
     if text.count(b":") == written.count(b":") and b"\\u003" not in text:
         return []
     fields = _Fields()
@@ -117,14 +125,14 @@ class _Fields:
         self.errors: dict[str, bool] = {}
         """For each message, in source order, whether the error is certain."""
         self.duplicates = 0
-        self._values = 0
+        self._value_count = 0
 
     def visit(self, value: Any, path: str) -> None:
         """Collect the errors below a value. Objects are lists too, of the type `_Pairs`."""
         if not isinstance(value, list):
             return
-        self._values += len(value)
-        if self._values > NODES_MAX:
+        self._value_count += len(value)
+        if self._value_count > NODES_MAX:
             raise JsonError(f"more than {NODES_MAX} values")
         if not isinstance(value, _Pairs):
             for index, inner in enumerate(value):
@@ -146,8 +154,12 @@ class _Fields:
 
 _SPACE: Final = re.compile(rb"[ \t\r\n]*")
 _STRING: Final = re.compile(rb'(?:[^"\\\x00-\x1f]+|\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4})){1,256}')
-"""Matches a part of a JSON string. It is bounded, since `re` keeps state for each repetition."""
-_ESCAPED: Final = re.compile(rb"u[0-9a-fA-F]{0,4}")
+"""Matches valid content of a JSON string: runs of ordinary characters, and escape sequences.
+
+One match covers at most 256 of them, since `re` keeps state for each repetition.
+"""
+_PARTIAL_UNICODE_ESCAPE: Final = re.compile(rb"u[0-9a-fA-F]{0,4}")
+"""Matches the valid start of an incomplete Unicode escape, after its backslash."""
 _DIGITS: Final = re.compile(rb"[0-9]*")
 _LITERALS: Final = {b"t": b"true", b"f": b"false", b"n": b"null"}
 
@@ -238,6 +250,7 @@ def _skip_scalar(text: bytes, offset: int) -> int:
 
 
 def _skip_string(text: bytes, offset: int) -> int:
+    """Return the position after the string whose opening quote is at `offset`."""
     offset += 1
     while match := _STRING.match(text, offset):
         offset = match.end()
@@ -246,7 +259,7 @@ def _skip_string(text: bytes, offset: int) -> int:
         return offset + 1
     if char != b"\\":
         raise _unexpected(text, offset, "in string literal")
-    escaped = _ESCAPED.match(text, offset + 1)
+    escaped = _PARTIAL_UNICODE_ESCAPE.match(text, offset + 1)
     if escaped is not None:
         raise _unexpected(text, escaped.end(), "in \\u hexadecimal character escape")
     raise _unexpected(text, offset + 1, "in string escape code")

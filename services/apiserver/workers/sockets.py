@@ -50,7 +50,7 @@ class CountedConnection(socket.socket):
         return super().detach()
 
     def _count(self) -> None:
-        if self.fileno() >= 0:
+        if self.fileno() >= 0:  # -1 once it is closed or detached, so it counts only once
             os.eventfd_write(self._closed_eventfd, 1)
 
 
@@ -66,7 +66,7 @@ class Inbox(socket.socket):
         message, descriptors, *_ = socket.recv_fds(self, bufsize=1, maxfds=1)
         if not message:  # the first worker has exited
             raise BlockingIOError
-        if not descriptors:  # this process is out of descriptors, so the kernel closed it
+        if not descriptors:  # we are out of descriptors, so the kernel closed the connection
             os.eventfd_write(self._closed_eventfd, 1)
             raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
         return CountedConnection(descriptors[0], self._closed_eventfd), None
@@ -79,7 +79,7 @@ class Inbox(socket.socket):
 def notify(control: socket.socket, state: str) -> None:
     """Send this worker's state to the first worker.
 
-    It is dropped if that one is paused or has exited; `listen` notices an exit.
+    The message is dropped if the first worker is paused or has exited. `listen` notices an exit.
     """
     with suppress(BlockingIOError, ConnectionError):
         control.send(state.encode())
@@ -100,20 +100,25 @@ async def ask(control: socket.socket, question: bytes, timeout_s: float = ANSWER
     except OSError as error:
         log.warning("a worker did not answer", question=question.decode(), why=repr(error))
     answer = b"".join(chunks)
-    is_complete = answer.endswith(b"\0")
+    is_complete = answer.endswith(b"\0")  # `_reply` ends every answer with a NUL byte
     return answer[:-1] if is_complete else b""
 
 
 async def listen(control: socket.socket, answer: Answer, note: Callable[[str], None]) -> None:
-    """Answer questions, and pass other messages to `note`, until the other end is closed."""
+    """Serve a control socket until the other end is closed.
+
+    A message that carries a descriptor is a question, and `await answer(question)` gives the reply.
+    Any other message is a worker's state, and is passed to `note`.
+    """
     loop = asyncio.get_running_loop()
     is_readable = asyncio.Event()
     async with TaskGroup() as replies:
         loop.add_reader(control.fileno(), is_readable.set)
         try:
-            while await is_readable.wait():
+            while True:
+                await is_readable.wait()
                 try:
-                    message, descriptors, *_ = socket.recv_fds(control, MESSAGE_BYTES_MAX, 1)
+                    message, descriptors, *_ = socket.recv_fds(control, MESSAGE_BYTES_MAX, maxfds=1)
                 except BlockingIOError:
                     is_readable.clear()
                     continue

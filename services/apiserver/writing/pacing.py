@@ -5,9 +5,9 @@ Clients' writes queue here before their expensive part, for two reasons:
 - An iteration of the event loop runs every request that has arrived. With hundreds of busy writers
   it would take a second, and a read or a watch event needs several iterations. So only a few
   writes start in each.
-- The watch cache must keep up. While it is late, no write starts; `core/watching/lag.py` decides.
+- The watch cache must keep up with the store. While it lags behind, no write starts.
 
-A write that has started holds nothing, so a slow webhook blocks no other.
+A write holds its place for only one iteration once it starts, so a slow webhook blocks no other.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ STALL_CHECK_S = 0.25
 _UNPACED_GROUPS = frozenset(
     {"coordination.k8s.io", "authentication.k8s.io", "authorization.k8s.io"}
 )
-"""Leases are heartbeats, and reviews store nothing."""
+"""API groups whose writes never wait: Leases are heartbeats, and reviews store nothing."""
 
 
 class Pacing:
@@ -41,6 +41,8 @@ class Pacing:
         loop = asyncio.get_running_loop()
         await self._starts.acquire()
         try:
+            # This is the revision that a lagging cache must reach. It is None if the cache keeps
+            # up, and also if it has stalled, so that writes do not wait forever.
             while revision := self._caches.lag.awaited_revision(now_s=loop.time()):
                 await self._caches.wait_for(revision, STALL_CHECK_S)
         finally:

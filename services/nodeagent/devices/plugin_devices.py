@@ -50,12 +50,15 @@ class _Resource:
     devices: dict[str, bool] = field(default_factory=dict)
     """Device health by ID, from the plugin's last device list; empty before the first list."""
     task: asyncio.Task[None] | None = None
+    """The task that runs `_watch` for the plugin."""
 
     def healthy(self) -> set[str]:
         return {id for id, is_healthy in self.devices.items() if is_healthy}
 
 
 class _Checkpoint(msgspec.Struct, frozen=True):
+    """What is saved to disk: the names of the resources, and the allocations by pod UID."""
+
     resources: tuple[str, ...] = ()
     pods: dict[str, tuple[Allocation, ...]] = {}
 
@@ -64,6 +67,7 @@ class PluginDevices:
     """Allocates each device to one pod, and checkpoints the allocations across restarts."""
 
     _tasks: asyncio.TaskGroup
+    """The group of the `_watch` tasks; `serve` sets it."""
 
     def __init__(self, checkpoint: Path, node: Node) -> None:
         self._path = checkpoint
@@ -111,7 +115,10 @@ class PluginDevices:
             yield assigned.container, allocation.health(assigned, healthy)
 
     async def allocate(self, pod: Pod) -> None:
-        """Give all containers of a pod their devices, or none. Raises Rejected, or StartError."""
+        """Give all containers of a pod their devices, or none.
+
+        Raises Rejected if the pod must fail, or StartError if it should wait and try again.
+        """
         uid = pod.metadata.uid
         needed = [*allocation.requests(pod, self._resources)]
         if not needed:
@@ -150,7 +157,7 @@ class PluginDevices:
         self._waiting.discard(uid)
         if self._pods.pop(uid, None) is not None:
             await self._save()
-            self._wake()
+            self._wake_waiting_pods()
 
     def _plugin(self, resource: str) -> Plugin:
         state = self._resources[resource]
@@ -176,12 +183,13 @@ class PluginDevices:
             plugin = plugins[request.resource]
             reusable = reusable_by_resource[request.resource]
             available = free[request.resource]
+            # The plugin is asked which devices it prefers only if the reusable ones are too few.
             preferred: Sequence[str] = ()
             if len(reusable) < request.count:
                 preferred = await plugin.preferred(request.count, reusable, available)
             ids = allocation.choose(request.count, reusable, preferred, available)
             available.difference_update(ids)
-            if request.is_temporary:  # an init container's
+            if request.is_temporary:  # an init container gives its devices back when it exits
                 reusable.update(ids)
             else:
                 reusable.difference_update(ids)
@@ -239,10 +247,11 @@ class PluginDevices:
 
     def _on_resource_change(self, name: str) -> None:
         self._node.on_capacity()
-        self._waiting.update(self._pods_using(name))  # their status shows the devices' health
-        self._wake()
+        # Wake the pods that use the resource too, since their status shows the devices' health.
+        self._waiting.update(self._pods_using(name))
+        self._wake_waiting_pods()
 
-    def _wake(self) -> None:
+    def _wake_waiting_pods(self) -> None:
         waiting = self._waiting
         self._waiting = set()
         for uid in sorted(waiting):
@@ -259,6 +268,7 @@ def _rejection(message: str) -> str:
 
 
 def _add_edits(edits: cdi.Edits, response: pb.ContainerAllocateResponse) -> None:
+    """Add what a plugin asks for to `edits`, the changes to make to a container's configuration."""
     edits.default_env.update(response.envs)
     edits.annotations.update(response.annotations)
     edits.devices.update({device.container_path: device.host_path for device in response.devices})

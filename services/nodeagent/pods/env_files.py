@@ -11,10 +11,14 @@ from ..core.pods.environment import ConfigError
 from ..volumes.sub_paths import open_inside
 
 BYTES_MAX = 1 << 20
+"""Only this much of a file is read; the rest is ignored."""
 
 
 def read(root: Path, container: Container) -> dict[tuple[str, str], str]:
-    """Return the contents of the existing files, by volume and path. Raises ConfigError."""
+    """Return the contents of the existing files, by volume and path. Raises ConfigError.
+
+    `root` is the directory that has a subdirectory for each of the pod's volumes.
+    """
     sources = [variable.value_from for variable in container.env if variable.value_from is not None]
     contents: dict[tuple[str, str], str] = {}
     for ref in (source.file_key_ref for source in sources if source.file_key_ref is not None):
@@ -30,6 +34,8 @@ def read(root: Path, container: Container) -> dict[tuple[str, str], str]:
 
 
 def _read_text(volume: Path, path: str) -> str:
+    # `open_inside` rejects paths that leave the volume. Its O_PATH descriptor cannot be read, so
+    # the file is reopened through the descriptor's path in /proc.
     descriptor = open_inside(volume, path)
     try:
         if not stat.S_ISREG(os.fstat(descriptor).st_mode):

@@ -1,7 +1,9 @@
-"""The files that a pod's containers share, for runtimes that are separate daemons.
+"""The files that a pod's containers share, for runtimes that are separate daemons, such as Docker.
 
-- `PODS/uid/{resolv.conf,hosts,hostname}`: mounted under /etc
-- `PODS/uid/sandbox.json`: the SandboxConfig, from which containers are configured
+Each pod has a directory below the `root` of `SandboxFiles`:
+
+- `UID/{resolv.conf,hosts,hostname}`: mounted under /etc
+- `UID/sandbox.json`: the SandboxConfig, from which containers are configured
 """
 
 from collections.abc import Iterator
@@ -64,7 +66,11 @@ class SandboxFiles:
         yield from config.mounts
 
     def storage(self, uid: str) -> dict[str, Storage]:
-        """Return the disk usage of the shared files, which containers can write to."""
+        """Return the disk usage of the shared files, which containers can write to.
+
+        Usage is reported by container name. These files belong to no container, so their key is
+        SHARED.
+        """
         return {SHARED: Storage(files_usage(self.folder(uid) / name for name in ETC))}
 
     def remove(self, uid: str) -> None:

@@ -31,8 +31,9 @@ def open_inside(volume: Path, relative: str) -> int:
 def open_or_create_inside(volume: Path, relative: str, owners: OwnerKeeping) -> int:
     """Like `open_inside`, but create missing directories, with the volume's mode.
 
-    `owners` says how this node keeps the owners of files. A node that cannot chown keeps a file's
-    owner and mode in an xattr, its *record*.
+    `owners` says how this node stores the owners of files. A node that cannot chown stores a file's
+    owner and mode in an xattr, called its *record*, and shows those to containers. On all other
+    nodes, `record_of` returns None.
     """
     record = record_of(volume, owners)
     mode = stat.S_IMODE(record.mode if record else volume.stat().st_mode)
@@ -50,6 +51,7 @@ def bind_descriptor(descriptor: int, target: Path) -> Path:
     """Bind-mount an open descriptor at `target`, replacing any mount there. Raises OSError."""
     target.parent.mkdir(parents=True, exist_ok=True)
     mounting.unmount_below(target)
+    # The mount point must be a directory if the source is one, and otherwise a file.
     if stat.S_ISDIR(os.fstat(descriptor).st_mode):
         if not target.is_dir():
             target.unlink(missing_ok=True)
@@ -58,6 +60,7 @@ def bind_descriptor(descriptor: int, target: Path) -> Path:
         if target.is_dir():
             target.rmdir()
         target.touch()
+    # `path_of` gives the descriptor's path in /proc, which always leads to the open file.
     mounting.mount(path_of(descriptor), target, flags=mounting.MS.BIND | mounting.MS.REC)
     return target
 
@@ -87,13 +90,15 @@ def _open_component(directory: int, name: str) -> int:
 
 
 def _create_component(directory: int, name: str, mode: int, owners: OwnerKeeping) -> int:
+    """Create a directory with `mode` inside an open directory, and return its descriptor."""
     os.mkdir(name, dir_fd=directory)
     fd = _open_component(directory, name)
     if stat.S_ISDIR(os.fstat(fd).st_mode):
         os.chmod(path_of(fd), mode)
-        # Under the system call tracer, containers see a record in place of the owner and mode.
+        # If the parent has a record, the new directory needs one too. It belongs to root, and
+        # inherits the group of a setgid parent.
         if parent := record_of(path_of(directory), owners):
             group = parent.gid if parent.mode & stat.S_ISGID else 0
-            record = ownership_records.Ownership(0, group, stat.S_IFDIR | mode)
+            record = ownership_records.Ownership(uid=0, gid=group, mode=stat.S_IFDIR | mode)
             ownership_records.write(path_of(fd), record)
     return fd

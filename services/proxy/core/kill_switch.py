@@ -2,7 +2,7 @@
 
 VPN clients install one, so that nothing leaves except through their interface. This module follows
 a new connection through the chain OUTPUT, once for each interface that the rules name. It skips the
-rules for particular addresses or ports. `openings` then applies the result to pods.
+rules for particular addresses or ports. `openings.py` then denies the same interfaces to pods.
 
 A *listing* is the output of `iptables -S`, line by line.
 """
@@ -23,9 +23,11 @@ _EXCEPTION: Final = (
 _NEW_CONNECTIONS: Final = r"(?:conntrack|state) --(?:ct)?state \S*NEW\S*"
 _COMMENT: Final = r'comment --comment (?:"(?:\\.|[^"\\])*"|\S+)'
 _GENERAL: Final = re.compile(
-    r"-A (?P<chain>\S+)(?: ! -d \S+)?(?: (?P<negated>! )?-o (?P<interface>[\w.+-]+))?"
+    r"-A (?P<chain>\S+)"
+    r"(?: ! -d \S+)?"  # an exempt destination
+    r"(?: (?P<negated>! )?-o (?P<interface>[\w.+-]+))?"  # one interface, or all but one
     rf"(?: -m (?:{_EXCEPTION}|{_NEW_CONNECTIONS}|{_COMMENT}))*"
-    r" -(?P<jump>[jg]) (?P<target>\S+)"
+    r" -(?P<jump>[jg]) (?P<target>\S+)"  # a jump or a goto
 )
 """Matches a *general* rule: one for all new connections through an interface, bar exceptions.
 
@@ -48,10 +50,14 @@ def denied_interfaces(listing: Sequence[str]) -> dict[str, bool]:
     denies = {
         name: (_verdict(chains, "OUTPUT", name) or policy) != "ACCEPT"
         for name in patterns_first
-        if name != "lo" and not name.startswith("pyb")
+        if name != "lo" and not name.startswith("pyb")  # the cluster's own interfaces are `pyb…`
     }
 
     def differs_from_default(name: str) -> bool:
+        """Whether an entry is needed, because it contradicts a pattern that covers it.
+
+        ANY_INTERFACE is needed only if it denies, since connections are allowed by default.
+        """
         if name == ANY_INTERFACE:
             return denies[name]
         return any(_covers(pattern, name) and denies[pattern] != denies[name] for pattern in denies)
@@ -73,7 +79,7 @@ def _general_rules(listing: Iterable[str]) -> dict[str, list[re.Match[str]]]:
 
 
 def _verdict(chains: Mapping[str, Sequence[re.Match[str]]], chain: str, interface: str) -> str:
-    """Return the target that ends a new connection's way through a chain; empty if it returns."""
+    """Return ACCEPT, DROP or REJECT for a new connection; "" if the chain returns undecided."""
     for rule in chains.get(chain, ()):
         is_covered = _covers(rule["interface"] or ANY_INTERFACE, interface)
         applies = not is_covered if rule["negated"] else is_covered
@@ -81,7 +87,9 @@ def _verdict(chains: Mapping[str, Sequence[re.Match[str]]], chain: str, interfac
             continue
         if (target := rule["target"]) in ("ACCEPT", "DROP", "REJECT"):
             return target
-        verdict = _verdict(chains, target, interface)  # the kernel refuses loops
+        # Any other target is followed as a chain; one such as RETURN or LOG has no rules, and gives
+        # "". The recursion ends, because the kernel refuses chains that form a loop.
+        verdict = _verdict(chains, target, interface)
         is_goto = rule["jump"] == "g"  # it does not come back to this chain
         if verdict or target == "RETURN" or is_goto:
             return verdict

@@ -1,5 +1,9 @@
 """Forwards DNS queries for external names to stub domains' servers or to the upstream servers.
 
+Cluster DNS has examined each query, and passes its `verdict`. With `Forward`, the client's message
+is passed on. With `Chase`, another name is looked up instead, such as a CNAME's target. A `Chase`
+may have a `fallback`: a ready response that is sent unless a server promptly gives an address.
+
 Identical queries share one exchange. That also ends a forwarding loop: the query that comes back
 waits for the original one, which times out.
 """
@@ -27,6 +31,9 @@ FALLBACK_TIMEOUT_S = 0.5
 FORWARDS_MAX = 1_000
 """Maximum forwarded queries in flight; further ones get SERVFAIL."""
 
+_ID_BYTES = 2
+"""The length of the ID with which every DNS message starts."""
+
 Send = Callable[[bytes], None]
 _Address = tuple[Any, ...]
 
@@ -44,7 +51,10 @@ class _Request(NamedTuple):
 
 
 class Resolvers:
-    """The host's name servers, read again when the file changes."""
+    """The name servers in the host's resolv.conf, without this proxy's `own_addresses`.
+
+    The file is read again when it changes.
+    """
 
     def __init__(self, path: Path, own_addresses: tuple[str, ...], port: int = DNS_PORT) -> None:
         self._path = path
@@ -85,16 +95,15 @@ class Forwarder:
         self._rng = rng
         self._network = network
         self._waiting: dict[_Request, list[tuple[Forward | Chase, Send]]] = {}
+        """For each running exchange, the client queries that wait for its response."""
         self._in_flight = 0
         self._probes: dict[bytes, bool] = {}
-        """The name of each running loop probe, and whether this server has received it."""
+        """The random names that `detects_loop` is querying, and whether each has come back to
+        us.
+        """
 
     def forward(self, verdict: Forward | Chase, message: bytes, send: Send) -> None:
-        """Forward a query and respond through `send`, possibly asynchronously.
-
-        `Forward` passes the client's message on. `Chase` asks for another name instead, such as a
-        CNAME's target.
-        """
+        """Forward a query, and respond through `send`, either at once or from a task."""
         query = verdict.query
         name = query.name
         timeout_s = RESOLVER_TIMEOUT_S
@@ -107,18 +116,18 @@ class Forwarder:
         if isinstance(verdict, Chase) and verdict.fallback:
             servers = servers[:1]
             timeout_s = FALLBACK_TIMEOUT_S
-        if name in self._probes:
+        if name in self._probes:  # our own query has come back, so there is a loop
             self._probes[name] = True
-            send(_client_response(verdict, None))
+            send(_client_response(verdict, response=None))
         elif not servers and isinstance(verdict, Forward):
             send(wire.build_answer(query, wire.REFUSED))
         elif not servers:
-            send(_client_response(verdict, None))
+            send(_client_response(verdict, response=None))
         elif self._in_flight >= FORWARDS_MAX:
             log.warning("too many forwarded queries", forwards=self._in_flight)
-            send(_client_response(verdict, None))
+            send(_client_response(verdict, response=None))
         else:
-            request = _Request(message[2:], query.by_tcp, servers, timeout_s)
+            request = _Request(message[_ID_BYTES:], query.by_tcp, servers, timeout_s)
             if request not in self._waiting:
                 self._waiting[request] = []
                 self._tasks.create_task(self._resolve(request), name="dns-forward")
@@ -130,8 +139,9 @@ class Forwarder:
         random_label = wire.encode_name(self._rng.randbytes(8).hex()).removesuffix(resolvers.ROOT)
         name = random_label + domain
         self._probes[name] = False
-        body = wire.build_query(b"", name, wire.TXT)
+        body = wire.build_query(b"", name, wire.TXT)  # without an ID, which `_exchange` adds
         request = _Request(body, by_tcp=False, servers=(server,), timeout_s=RESOLVER_TIMEOUT_S)
+        # The response does not matter: if the query comes back, `forward` notes it in `_probes`.
         await self._exchange(server, request)
         return self._probes.pop(name)
 
@@ -150,7 +160,7 @@ class Forwarder:
 
         The query has a random ID and a new source port, to resist spoofing.
         """
-        query = self._rng.randbytes(2) + request.body
+        query = self._rng.randbytes(_ID_BYTES) + request.body
         server_ip, _ = server
         kind = socket.SOCK_STREAM if request.by_tcp else socket.SOCK_DGRAM
         ask = _query_by_tcp if request.by_tcp else _query_by_udp
@@ -172,7 +182,7 @@ def _client_response(verdict: Forward | Chase, response: bytes | None) -> bytes:
     """Return what the client gets for an upstream response, which is None after a failure."""
     if response is not None:
         if isinstance(verdict, Forward):
-            return verdict.query.ident + response[2:]
+            return verdict.query.ident + response[_ID_BYTES:]
         try:
             return chase_response(verdict, response)
         except wire.Malformed as error:
@@ -183,7 +193,10 @@ def _client_response(verdict: Forward | Chase, response: bytes | None) -> bytes:
 
 
 def _address(server: Server) -> _Address:
-    """Return a socket address, with the scope of one such as `fe80::1%wlan0`. Raises OSError."""
+    """Return a server's socket address. Raises OSError.
+
+    In a link-local address such as `fe80::1%wlan0`, the interface is resolved to its scope ID.
+    """
     ip, port = server
     if "%" not in ip:
         return server

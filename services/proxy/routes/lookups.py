@@ -25,12 +25,15 @@ Key = tuple[str, str, str]
 
 
 class Lookups:
-    """Implements `references.Cluster` on informers, and collects the keys that are stale."""
+    """Answers the route compiler's lookups from informers, and collects the keys that are stale.
+
+    It calls `wake` whenever the controller may have something to recompile.
+    """
 
     def __init__(
         self, informers: Informers, tasks: asyncio.TaskGroup, wake: Callable[[], None]
     ) -> None:
-        # These two informers are set once Gateway API is in use.
+        # These two informers are assigned from outside, once Gateway API is in use.
         self.namespaces: Informer[Namespace] | None = None
         self.reference_grants: Informer[Object] | None = None
         self._tasks = tasks
@@ -40,10 +43,16 @@ class Lookups:
         self._reads: dict[Key, set[Key]] = {}  # what each reader has looked up
         self._readers: dict[Key, set[Key]] = {}  # the reverse: who has looked up each object
         self._unsynced: dict[Informer[Any], asyncio.Task[None]] = {}
+        """The informers that have not finished their first list, each with a task that waits for
+        it.
+        """
         self._parsed_tls_secrets: dict[Key, TlsSecret | str] = {}
         self._informers = informers
         self._auth_secrets: dict[Key, Informer[Secret]] = {}
-        """An informer for each Secret of basic auth; the proxy caches no others but TLS Secrets."""
+        """One informer for each Secret that basic auth uses.
+
+        Only TLS Secrets are cached in bulk.
+        """
         self.services = informers.of(Service)
         self._tls_secrets = informers.of(Secret, field_selector=f"type={well_known.TLS_SECRET}")
         self.follow(self.services, self.mark_dependents)
@@ -61,7 +70,7 @@ class Lookups:
             await informer.synced.wait()
             del self._unsynced[informer]
             for key, secret_informer in self._auth_secrets.items():
-                if secret_informer is informer:  # its readers got Unread so far
+                if secret_informer is informer:  # until now, `secret` raised Unread for it
                     self.mark_dependents(key)
             self._wake()
 
@@ -131,7 +140,7 @@ class Lookups:
         return self.services.get(namespace, name)
 
     def tls_secret(self, namespace: str, name: str) -> TlsSecret | str:
-        """Return a Secret's certificate, which is parsed once for each version, or the error."""
+        """Return a TLS Secret's parsed certificate, or an error message as a string."""
         key = ("Secret", namespace, name)
         self.depend_on(key)
         secret = self._tls_secrets.get(namespace, name)
@@ -143,7 +152,11 @@ class Lookups:
         return self._parsed_tls_secrets[key]
 
     def secret(self, namespace: str, name: str) -> Mapping[str, bytes] | None:
-        """Return the data of a Secret of any type. Raises Unread until its watch has started."""
+        """Return the data of a Secret of any type, or None if it does not exist.
+
+        The first call starts an informer for this Secret. Until that has synced, this raises
+        Unread, and afterwards the reader is marked for recompilation.
+        """
         key = ("Secret", namespace, name)
         self.depend_on(key)
         if key not in self._auth_secrets:
@@ -166,7 +179,7 @@ class Lookups:
 
     def grants(self, namespace: str) -> Iterable[Object]:
         """Return the ReferenceGrants of a namespace."""
-        self.depend_on(("ReferenceGrant", namespace, ""))
+        self.depend_on(("ReferenceGrant", namespace, ""))  # "" stands for all in the namespace
         return self.reference_grants.list(namespace) if self.reference_grants else ()
 
     def _secret_changed(self, key: Key) -> None:

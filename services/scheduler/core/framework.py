@@ -2,6 +2,9 @@
 
 A plugin is one file. It filters nodes, scores them, or both. In `wakes_on` it declares which
 cluster events can change its result (queueing hints), so that the queue retries nothing in vain.
+
+`Amounts` maps resource names, such as `cpu`, to integers. `PODS` is the resource name `pods`.
+
 Source: kube-scheduler framework/interface.go.
 """
 
@@ -77,7 +80,7 @@ class PodInfo:
     uid: str
     priority: int
     alike: Likeness
-    """The properties that other pods' affinity terms match against."""
+    """The pod's namespace, labels and whether it is terminating: all that affinity terms match."""
     requests: Amounts
     counted: Amounts
     """The requests for scoring, with non-zero defaults for missing ones."""
@@ -91,6 +94,8 @@ class PodInfo:
 
     @classmethod
     def of(cls, pod: Pod) -> "PodInfo":
+        # During an in-place resize, a pod holds the larger of its old and new requests on its node.
+        # `held_spec` returns the spec with those requests.
         needs = needs_of(held_spec(pod))
         namespace = pod.metadata.namespace
         claims = {  # a dict, to drop duplicates and keep the order
@@ -127,7 +132,7 @@ class PodInfo:
 
 @dataclass(slots=True)
 class NodeInfo:
-    """A node and its pods. Owned by Cluster; plugins only read it."""
+    """A node and its pods. The scheduler's cache, `Cluster`, updates it; plugins only read it."""
 
     name: str
     node: Node | None = None
@@ -139,17 +144,19 @@ class NodeInfo:
     pods: dict[str, PodInfo] = field(default_factory=dict)
     """The pods by uid."""
     priorities: dict[int, Amounts] = field(default_factory=dict)
-    """The pods' requests by priority; the key `pods` counts the pods."""
+    """For each priority, the summed requests of its pods, and under `PODS` their number."""
     ports: Counter[HostPort] = field(default_factory=Counter)
     """The hostPorts in use."""
 
     def set_node(self, node: Node) -> None:
-        """Update the Node object."""
+        """Update the Node object and the allocatable amounts, which are capped to fit in an
+        int64.
+        """
         self.node = node
         self.allocatable = capped(resources.amounts(node.status.allocatable))
 
     def add(self, pod: PodInfo) -> None:
-        """Put a pod on the node."""
+        """Put a pod on the node, replacing any earlier version of the same pod."""
         self.remove(pod.uid)
         self.pods[pod.uid] = pod
         at_priority = self.priorities.setdefault(pod.priority, {PODS: 0})
@@ -282,13 +289,17 @@ class Profile:
     devices: DynamicResourcesArgs | None = DynamicResourcesArgs()
     """The DRA settings; None if this profile does not allocate ResourceClaims."""
     deallocates: bool = True
-    """Whether DynamicResources is a PostFilter plugin, and so appears in messages."""
+    """Whether DynamicResources, which can deallocate ResourceClaims, is a PostFilter plugin.
+
+    If so, it appears in the messages about unschedulable pods.
+    """
     nominates_waiting: bool = True
     """Whether a pod that waits in PreBind gets a nominatedNodeName."""
     release: Release = DEFAULT
+    """The Kubernetes release that the cluster emulates."""
 
     def delay(self, pod: Pod) -> tuple[str, str] | None:
-        """Return the PreEnqueue plugin that holds a pod back, and its reason.
+        """Return the name and reason of the PreEnqueue plugin that holds a pod back, or None.
 
         Kubernetes: `runPreEnqueuePlugins`.
         """
@@ -302,8 +313,8 @@ class Profile:
 
         Kubernetes: `EventsToRegister`.
         """
-        first = {plugin.name: plugin.wakes_on for plugin in self.prefilters}
-        return first | {plugin.name: plugin.wakes_on for plugin in self.filters}
+        prefilter_hints = {plugin.name: plugin.wakes_on for plugin in self.prefilters}
+        return prefilter_hints | {plugin.name: plugin.wakes_on for plugin in self.filters}
 
 
 def scheduler_of(pod: Pod) -> str:
@@ -324,7 +335,7 @@ def hints_of(profiles: Iterable[Profile]) -> dict[str, frozenset[Change]]:
 
 
 def scaled(scores: Mapping[str, int], *, fewer_is_better: bool = False) -> dict[str, int]:
-    """Scale scores so that the largest becomes 100; all zeros remain equal.
+    """Scale scores so that the largest becomes 100. `fewer_is_better` then inverts the scale.
 
     Kubernetes: `DefaultNormalizeScore`.
     """
@@ -340,5 +351,5 @@ class Wake(Protocol):
     """Retries the unschedulable pods that a change may help."""
 
     def __call__(self, changes: frozenset[Change], *, claim: str = "") -> None:
-        """`claim` restricts the retry to the pods that use it."""
+        """With `claim`, the namespace/name of a PVC or ResourceClaim, retry only its pods."""
         ...

@@ -17,7 +17,12 @@ lists these guards; each has a test in which the stock library fails. The engine
 
 A write takes this path: the leader's `append` calls `_replicate`. The follower's `_on_append`
 stores the entry, and after fsync its `_release_ack` responds. The leader's `_on_ack` commits.
-Methods that this file calls but does not define, such as `_receive`, are in `library.py`.
+The inherited `_receive` passes a message to pysyncobj, and `_run_tick` lets it do what is due:
+start an election, commit entries or send heartbeats. `_progress` is a follower's match index and
+next index. The `Journal` is the Raft log, and the `Host` gets callbacks such as `on_leader`.
+
+A successful Ack says that the entries before its `next_index` are durable. A failed Ack asks the
+leader to retry from `next_index`; if that is 0, the Ack only reports its term and round.
 
 There is no I/O here: `Node` passes in messages, connections, syncs and clock ticks.
 """
@@ -70,11 +75,11 @@ class Engine(Library):
         # Elections.
         self._announced_leader: tuple[str, int] | None = None  # with its term
         self._votes: set[str] = set()
-        self._has_yielded = False  # to another member's PreVote; reset by our next PreVote
+        self._has_yielded = False  # whether we gave up our current PreVote for another member's
         self._election_reason: _ElectionReason | None = None  # set during `_start_election`
         self._leader_contact_s = -math.inf
 
-        # As a follower. A round is a pair here: a term, and a ReadIndex round in it.
+        # As a follower. The two rounds are pairs of (term, ReadIndex round).
         self._leader_round = (0, 0)  # the last round received from the leader
         self._echoed_round = (0, 0)  # the last round confirmed to the leader
         self._pending_ack: tuple[str, Ack] | None = None  # a leader, and its Ack awaiting fsync
@@ -110,6 +115,7 @@ class Engine(Library):
         elif old_voters != self._voters:
             if self.is_candidate:
                 self._step_down(self.term)  # pysyncobj counts votes without tracking who cast them
+            # A sole voter elects itself at once. One that gains rivals waits a full timeout.
             had_no_other_voters = old_voters in ((), (self.name,))
             if self.is_alone or had_no_other_voters:
                 self._reset_election_timer(is_due=self.is_alone)
@@ -251,7 +257,8 @@ class Engine(Library):
         if senders_term < self.term:
             self._reject_stale(peer)
         elif self.may_have_lost_data and last_index == FIRST_INDEX and request.last_term > 0:
-            return  # our log may have been wiped: do not vote until a leader has refilled it
+            # Our log is empty and the candidate's is not, so ours may have been wiped.
+            return  # do not vote until a leader has refilled it
         elif not request.is_pre_vote:
             self._receive(peer, request)
         elif (request.last_term, request.last_index) >= (last_term, last_index):
@@ -285,18 +292,20 @@ class Engine(Library):
         if append.term < self.term:
             self._reject_stale(peer)
             return
+        # An Append that only advances the commit index needs no response, if that would merely
+        # repeat our last Ack.
         is_commit_update = not append.entries and self.commit_index < append.commit_index
         expected_ack = Ack(
             append.term, append.previous_index + 1, is_success=True, read_round=append.read_round
         )
-        self._follow(peer, append)
+        self._follow(peer, append)  # on success, `_on_outgoing` sets `_pending_ack`
         repeats_last_ack = (
             is_commit_update
             and self.commit_index == append.commit_index
             and expected_ack == self._last_ack
         )
         if repeats_last_ack:
-            self._pending_ack = None  # only a commit index update: the leader needs no response
+            self._pending_ack = None
         self._release_ack()
         if not self._pending_ack:
             return
@@ -355,7 +364,10 @@ class Engine(Library):
             self._replicate(peer, is_heartbeat=True)
 
     def _replicate(self, peer: str, *, is_heartbeat: bool) -> None:
-        """Send a follower the entries that fit its window; a heartbeat is sent even if empty."""
+        """Send a follower as many entries as its window, the limit on unacknowledged ones, allows.
+
+        With `is_heartbeat`, a message is sent even if it has no entries.
+        """
         journal = self._journal
         match_index, next_index = self._progress(peer)
         last_sent = next_index - 1
@@ -373,7 +385,8 @@ class Engine(Library):
                 is_heartbeat = False
                 end = batch_end(journal, match_index, last_sent)
         elif is_heartbeat:
-            # Probe with one batch. Restoring the progress repeats it until it is acknowledged.
+            # Probe with one batch. Sending advances the next index, so it is set back: every
+            # heartbeat then repeats the batch until it is acknowledged.
             self._send_entries(peer, last_sent, batch_end(journal, last_sent, last_sent))
             self._set_progress(peer, match_index, next_index)
 
@@ -396,6 +409,7 @@ class Engine(Library):
             if new_match_index > max(match_index, self.commit_index):
                 self._tick()  # more entries may be committed now
         elif ack.next_index and (peer in self._pipelined or ack.next_index < next_index):
+            # A rejection. While probing, it counts only if it moves the probe further back.
             self._probe_after_mismatch(peer, ack, match_index, next_index)
         else:
             self._receive(peer, replace(ack, next_index=0))  # counts only as a heartbeat response

@@ -1,7 +1,10 @@
-"""The instructions that change files, with their variables substituted. Pure.
+"""Parses the Dockerfile instructions that change files into *steps*. Does no I/O.
 
-The `repr` of a step is a part of its cache key. So a new field cannot be forgotten there, but
-renaming a class or a field makes every stored step a miss.
+A step has its variables substituted. `Settings` is the state that instructions such as ENV, USER
+and WORKDIR have built up. A here-document's `opener` is the word that announces it: `<<EOF`.
+
+The `repr` of a step is part of its build cache key. A new field thus enters the key automatically,
+but renaming a class or a field invalidates the cached steps.
 """
 
 import posixpath
@@ -27,12 +30,12 @@ SCRIPT_PATH = "/dev/pipes/script"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Copy:
-    """COPY or ADD; with nothing to copy, the directory that WORKDIR creates."""
+    """A COPY or ADD. WORKDIR is also a `Copy`, without sources: it only creates the directory."""
 
     destination: str
     """An absolute path, which ends with a slash if it must be a directory."""
     sources: tuple[str, ...] = ()
-    """Paths or patterns in the origin."""
+    """The paths or patterns to copy from the build context, or from `origin`."""
     urls: tuple[str, ...] = ()
     texts: tuple[tuple[str, str], ...] = ()
     """The name and the content of each here-document."""
@@ -47,8 +50,11 @@ class Copy:
     is_linked: bool = False
     """Whether the step ignores the files of the layers below it (--link)."""
     keeps_parents: bool = False
+    """Whether the sources keep their parent directories at the destination (--parents)."""
     unpacks_sources: bool = False
+    """Whether local archives are extracted, as ADD does by default."""
     unpacks_urls: bool = False
+    """Whether downloaded archives are extracted (--unpack)."""
 
     @property
     def is_workdir(self) -> bool:
@@ -85,7 +91,10 @@ Step = Copy | Run
 
 
 def parse_step(instruction: Instruction, settings: Settings) -> Step | None:
-    """Return what an instruction does to files, given the settings after it. Raises ValueError."""
+    """Return an instruction's step, or None if it changes no files. Raises ValueError.
+
+    `settings` already includes the instruction's own effect, such as WORKDIR's new directory.
+    """
     match instruction.name:
         case "ADD" | "COPY":
             return _parse_copy(instruction, settings)
@@ -153,7 +162,7 @@ def _split_copy_arguments(instruction: Instruction) -> list[str]:
 
 
 def _absolute_destination(destination: str, working_dir: str) -> str:
-    path = clean_path(posixpath.join(working_dir, destination))
+    path = clean_path(posixpath.join(working_dir, destination))  # "" for the root
     must_be_directory = not path or posixpath.basename(destination) in ("", ".")
     return f"{path}/" if must_be_directory else path
 

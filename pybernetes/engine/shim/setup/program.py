@@ -1,7 +1,8 @@
 """Finds a container's program, and executes it.
 
-As with runc, a missing program is an error of the start. One that is there but cannot run, such as
-a script with CRLF or a binary for another processor, starts the container, which logs and exits.
+As with runc, the container fails to start if its program is missing. If the program exists but
+cannot run, such as a script with CRLF or a binary for another processor, the container does start,
+logs the error and exits.
 """
 
 import errno
@@ -53,10 +54,12 @@ def _require_executable(path: str) -> None:
     try:
         checked(libc.faccessat(AT_FDCWD, _encode(path), os.X_OK, AT_EACCESS))
     except OSError as error:
-        # With these two, a seccomp profile refuses the question. The exec then answers it.
+        # These errors mean that a seccomp profile blocks `faccessat`. Assume that the file is
+        # executable; `execute` fails later if it is not.
         if error.errno in (errno.EPERM, errno.ENOSYS):
             return
-        if os.statvfs(_encode(path)).f_flag & os.ST_NOEXEC:  # `why` recognises these words
+        if os.statvfs(_encode(path)).f_flag & os.ST_NOEXEC:
+            # The command `pybernetes why` looks for this wording.
             cause = f"{error.strerror}: its file system is mounted with noexec"
             raise PermissionError(errno.EACCES, cause) from error
         raise

@@ -16,6 +16,7 @@ from .. import trees
 ANY: Final = "*"
 EXACT: Final = "Exact"
 NAMESPACES: Final = ("", "namespaces")
+"""The API group and the plural name of the Namespace resource."""
 
 _EXEMPT: Final = frozenset(
     {
@@ -54,7 +55,7 @@ class Matcher:
         self._matches_all = not self._rules and not is_webhook
         self._excluded = trees.items(config, "excludeResourceRules")
         self._is_exact = config.get("matchPolicy") == EXACT
-        self._objects = labels.from_label_selector(config.get("objectSelector") or {})
+        self._object_selector = labels.from_label_selector(config.get("objectSelector") or {})
         self.namespaces = labels.from_label_selector(config.get("namespaceSelector") or {})
         """The namespaceSelector. Ignored for cluster-scoped resources other than namespaces."""
         self.has_names = any(map(_resource_names, (*self._rules, *self._excluded)))
@@ -69,6 +70,8 @@ class Matcher:
         Without `name`, the result tells whether the request could match for some name.
         """
         others = () if self._is_exact else equivalents
+        # While the name is unknown, a rule that excludes only certain names cannot exclude the
+        # request.
         excluded = [
             rule for rule in self._excluded if name is not None or not _resource_names(rule)
         ]
@@ -80,10 +83,12 @@ class Matcher:
 
     def selects(self, *objects: Json | None) -> bool:
         """Return whether the objectSelector selects the new object or the old one."""
-        if self._objects.is_everything:
+        if self._object_selector.is_everything:
             return True
         return any(
-            self._objects.matches(trees.labels_of(obj)) for obj in objects if obj is not None
+            self._object_selector.matches(trees.labels_of(obj))
+            for obj in objects
+            if obj is not None
         )
 
 
@@ -100,8 +105,8 @@ def namespace_labels(
 
     A namespace that is being created or updated is matched by its new labels.
     """
-    is_itself = (target.resource.group, target.resource.plural) == NAMESPACES
-    if is_itself and not target.subresource and target.verb in ("create", "update"):
+    is_request_for_namespace = (target.resource.group, target.resource.plural) == NAMESPACES
+    if is_request_for_namespace and not target.subresource and target.verb in ("create", "update"):
         return trees.labels_of(new)
     return trees.labels_of(namespace)
 
@@ -148,6 +153,7 @@ def _matches_value(rule: Json, key: str, value: str) -> bool:
 
 
 def _is_in_scope(scope: str, resource: Resource) -> bool:
+    """Return whether a rule's scope, which is `*`, `Namespaced` or `Cluster`, covers a resource."""
     return scope == ANY or (scope == "Namespaced") == resource.namespaced
 
 

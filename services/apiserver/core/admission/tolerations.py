@@ -21,6 +21,7 @@ _NO_EXECUTE: Final = "NoExecute"
 def missing(existing: Iterable[Json], seconds: int) -> list[Json]:
     """Return the default not-ready and unreachable tolerations that a pod lacks."""
     existing = list(existing)
+    # A toleration without a key matches every key, and one without an effect every effect.
     return [
         {"key": key, "operator": "Exists", "effect": _NO_EXECUTE, "tolerationSeconds": seconds}
         for key in NODE_FAILURE_TAINTS
@@ -59,6 +60,7 @@ def merged(first: Sequence[Json], second: Sequence[Json]) -> list[Json]:
     combined = [*first, *second]
     result = list[Json]()
     for index, toleration in enumerate(combined):
+        # Equal tolerations cover each other. Ignoring later copies keeps the first of them.
         later = (other for other in combined[index + 1 :] if other != toleration)
         if any(covers(other, toleration) for other in result):
             continue
@@ -93,11 +95,11 @@ def covers(wide: Json, narrow: Json) -> bool:
         return False
     if exists:
         return True
-    is_equal = (narrow.get("operator") or "Equal") == "Equal"
-    return is_equal and (narrow.get("value") or "") == (wide.get("value") or "")
+    narrow_uses_equal = (narrow.get("operator") or "Equal") == "Equal"
+    return narrow_uses_equal and (narrow.get("value") or "") == (wide.get("value") or "")
 
 
 def _identity(toleration: Json) -> tuple[str, ...]:
-    """Return the fields that identify a toleration."""
+    """Return the fields that identify a toleration, which are all but tolerationSeconds."""
     keys = ("key", "effect", "operator", "value")
     return tuple(toleration.get(key) or "" for key in keys)

@@ -1,4 +1,9 @@
-"""OpenAPI documents for the groups and versions that have CRDs."""
+"""Builds the OpenAPI documents for the groups and versions that have CRDs.
+
+Documents are generated from a `Scheme`, a registry of resources and their types. `scheme.only`
+returns a copy with exactly the given resources, and optionally more types. A `CustomResource` is
+one served version of a CRD, and its `definition` is that CRD.
+"""
 
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -62,12 +67,15 @@ def scheme_with(scheme: Scheme, custom: Iterable[CustomResource]) -> Scheme:
     for served in custom:
         definition = served.definition
         version = served.resource.version
-        selectable = next(
+        selectable_fields = next(
             crd_version.selectable
             for crd_version in definition.versions
             if crd_version.name == version
         )
-        kind, list_kind = published_kinds(served, partial(definition.schema, version), selectable)
+        # These are the OpenAPI types of the kind and of its list, such as Widget and WidgetList.
+        kind, list_kind = published_kinds(
+            served, partial(definition.schema, version), selectable_fields
+        )
         kinds += (kind, list_kind)
         resource_types.append(
             ResourceType(

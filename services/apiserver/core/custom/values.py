@@ -36,6 +36,7 @@ _CLASSES: Final[dict[str, type]] = {
 _TYPE_TESTS: Final = {name: _class_test(class_) for name, class_ in _CLASSES.items()}
 """Predicates that check only the type."""
 _EMPTY_RANGE: Final = (math.inf, -math.inf)
+"""A (low, high) range that contains no number."""
 
 
 def compile_schema(schema: Json) -> Test | None:
@@ -57,7 +58,9 @@ def compile_schema(schema: Json) -> Test | None:
     if not tests and not types and not formats.of(schema):
         return None
 
-    # A shortcut for integers that have no constraint but a range, which is then the only test.
+    # A shortcut accepts integers within the schema's range at once. An integer schema always has
+    # the number test, so a single test means that it has no other constraint. For all other schemas
+    # the range is empty, and the shortcut never applies.
     low, high = _integer_range(schema) if len(tests) == 1 else _EMPTY_RANGE
 
     def test(value: Any) -> bool:
@@ -71,7 +74,10 @@ def compile_schema(schema: Json) -> Test | None:
 
 
 def _compile_lazily(tests: dict[str, Test | None], name: str, schema: Json) -> Test | None:
-    """Return a stub that compiles a property's predicate on first use and replaces itself."""
+    """Return the predicate of the property `name`, or a stub for it if its schema is nested.
+
+    On its first call, the stub compiles the predicate, and replaces itself in `tests[name]`.
+    """
     if not (schema.get("properties") or schema.get("items") or schema.get("additionalProperties")):
         return compile_schema(schema)
 
@@ -83,6 +89,7 @@ def _compile_lazily(tests: dict[str, Test | None], name: str, schema: Json) -> T
 
 
 def _with_type_test(name: str, tests: list[Test]) -> Test:
+    """Return a predicate that requires the JSON type `name`, and then all of `tests`."""
     expected = _CLASSES[name]
     if not tests:
         return _TYPE_TESTS[name]
@@ -126,6 +133,7 @@ def _compile_string(schema: Json) -> Test | None:
     max_length = schema.get("maxLength")
     min_length = schema.get("minLength")
     pattern = schema.get("pattern")
+    # The format of a numeric type, such as int32, is left to `_compile_number`.
     format_ = "" if types_of(schema) in (("integer",), ("number",)) else formats.of(schema)
     if max_length is None and min_length is None and not pattern and not format_:
         return None
@@ -154,11 +162,12 @@ def _compile_string(schema: Json) -> Test | None:
 
 def _compile_number(schema: Json) -> Test | None:
     has_limits = any(schema.get(key) is not None for key in ("minimum", "maximum", "multipleOf"))
+    # Even without limits, a value must fit in its integer type or in a 32-bit float.
     has_bounded_type = types_of(schema) == ("integer",) or formats.of(schema) == "float"
     if not has_limits and not has_bounded_type:
         return None
     return lambda value: (
-        value.__class__ not in (int, float) or not numbers.faults(schema, value, "")
+        value.__class__ not in (int, float) or not numbers.faults(schema, value, path="")
     )
 
 
@@ -230,12 +239,13 @@ def _compile_object(schema: Json) -> Test | None:
     )
     if additional is False:
         additional_test = _never
-    is_open = additional_test is None and not any(tests.values())
-    if is_open and maximum is None and minimum is None and not required:
+    accepts_any_property = additional_test is None and not any(tests.values())
+    if accepts_any_property and maximum is None and minimum is None and not required:
         return None
     low = minimum or 0
     high = math.inf if maximum is None else maximum
-    # Properties with nothing but a type are checked by their class, which saves a call.
+    # For a property whose schema has only a type, `compile_schema` returned the very function in
+    # `_TYPE_TESTS`. Map such properties to their classes, so that checking them needs no call.
     classes = {
         name: _CLASSES[kind]
         for name, test in tests.items()

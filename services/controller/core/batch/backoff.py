@@ -31,6 +31,7 @@ class Failures:
     recent: tuple[tuple[datetime, str], ...] = ()
     """(finish time, pod uid) of the most recent failures, oldest first."""
     succeeded_at: datetime = _NEVER
+    """When a pod last succeeded. Only the failures after that count as consecutive."""
 
     def with_pod(self, spec: JobSpec, pod: Pod) -> "Failures":
         """Return the failures updated with a pod's result, if the pod has finished.
@@ -39,6 +40,7 @@ class Failures:
         """
         if pod.status.phase == "Succeeded":
             return Failures(self.recent, max(self.succeeded_at, finish_time(pod)))
+        # `was_removed` means that the Job controller deleted the pod as surplus.
         if not has_failed(spec, pod) or was_removed(pod):
             return self
         uid = pod.metadata.uid
@@ -47,7 +49,7 @@ class Failures:
         return Failures(tuple(failures[-COUNTED_MAX:]), self.succeeded_at)
 
     def until(self) -> datetime | None:
-        """Return when the backoff expires; None if the last pod succeeded.
+        """Return when the backoff expires; None if no pod has failed since the last success.
 
         Kubernetes: `getRemainingTime`.
         """
@@ -80,13 +82,15 @@ def finish_time(pod: Pod) -> datetime:
     )
     moments = [_finished_at(status) for status in statuses]
     finished = [timestamp for timestamp in moments if timestamp is not None]
-    if finished and len(finished) == len(moments):
+    have_all_containers_finished = finished and len(finished) == len(moments)
+    if have_all_containers_finished:
         return max(finished)
     ready = pods.condition(pod, "Ready")
     if ready is not None and ready.status == "False" and ready.last_transition_time:
         return ready.last_transition_time
     meta = pod.metadata
     if meta.deletion_timestamp is not None:
+        # The deletionTimestamp is the end of the grace period; go back to the deletion request.
         return meta.deletion_timestamp - timestamps.span(meta.deletion_grace_period_seconds or 0)
     return meta.creation_timestamp or _NEVER
 

@@ -61,7 +61,8 @@ def of(indexes: Iterable[int]) -> Ranges:
 
 def has(ranges: Ranges, index: int) -> bool:
     """Whether any range contains the index."""
-    # Find the last range that starts at or before the index.
+    # Find the last range that starts at or before the index. The tuple `(index + 1,)` sorts after
+    # all such ranges, and before all others.
     position = bisect_right(ranges, (index + 1,)) - 1
     if position < 0:
         return False
@@ -82,6 +83,7 @@ def common(left: Ranges, right: Ranges) -> int:
 def absent(ranges: Ranges, completions: int) -> Iterator[int]:
     """Yield the indexes below `completions` that are in no range, in order."""
     start = 0
+    # The extra range at `completions` makes the loop yield the gap after the last real range.
     for first, last in (*ranges, (completions, completions)):
         yield from range(start, min(first, completions))
         start = last + 1

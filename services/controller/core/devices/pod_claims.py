@@ -1,5 +1,7 @@
 """Creates a pod's ResourceClaims from their templates, and reserves those that it uses.
 
+An `entry` is an item of the pod's `spec.resourceClaims`. `tree_of` turns a typed object into JSON.
+
 Source: Kubernetes pkg/controller/resourceclaim/controller.go (syncPod). Differs: a terminated pod
 gets no new ResourceClaims.
 """
@@ -47,6 +49,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
             continue
         generated = _generated_claim(observed, entry)
         if generated is None:
+            # A later reconcile finds the new ResourceClaim, and records its generated name.
             yield _create(observed, entry, entry.resource_claim_template_name)
         else:
             claim_names[entry.name] = generated.metadata.name
@@ -62,13 +65,14 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 
 
 def _is_resolved(observed: Observed, entry: PodResourceClaim) -> bool:
-    """Whether the pod's status resolves this entry, and the ResourceClaim exists."""
-    name = device_claims.claim_name(observed.pod, entry)
+    """Whether the pod's status names an existing ResourceClaim of the pod, or says none is
+    needed.
+    """
+    name = device_claims.claim_name(observed.pod, entry)  # None if the status lacks the entry
+    if name == "":  # the status says that the entry needs no ResourceClaim
+        return True
     claim = observed.claims.get(name or "")
-    # An empty name means that the status says that the entry needs no ResourceClaim.
-    return name == "" or (
-        claim is not None and device_claims.is_usable_by(claim, observed.pod, entry)
-    )
+    return claim is not None and device_claims.is_usable_by(claim, observed.pod, entry)
 
 
 def _generated_claim(observed: Observed, entry: PodResourceClaim) -> ResourceClaim | None:
@@ -96,7 +100,8 @@ def _create(observed: Observed, entry: PodResourceClaim, name: str) -> Create | 
         return RecordEvent(
             pod, "Warning", FAILED, f'{text}: resource claim template "{name}": {error}'
         )
-    # The pod becomes the controller below; `controller=True` would also set blockOwnerDeletion.
+    # The pod is the controller, but must not get the blockOwnerDeletion that `controller=True`
+    # would add here. So the `controller` field is set by hand below.
     owner_ref = owners.reference(
         Pod.resource, pod.metadata.name, pod.metadata.uid, controller=False
     )
@@ -108,6 +113,7 @@ def _create(observed: Observed, entry: PodResourceClaim, name: str) -> Create | 
         "ownerReferences": [{**owner_ref, "controller": True}],
     }
     tree = {"metadata": meta, "spec": tree_of(template.spec.spec)}
+    # Only a failure records an Event. The API server's error then replaces `{error}`.
     failed = f"{text}: create ResourceClaim : {{error}}"
     events = WriteEvents(pod, reason="", message="", reason_failed=FAILED, message_failed=failed)
     return Create(ResourceClaim, tree, events)
@@ -130,12 +136,10 @@ def _reserve(observed: Observed) -> Iterator[Patch]:
     pod = observed.pod
     for entry in pod.spec.resource_claims:
         claim = observed.claims.get(device_claims.claim_name(pod, entry) or "")
-        if (
-            claim is None
-            or claim.status.allocation is None
-            or claim.metadata.deletion_timestamp is not None
-            or device_claims.is_reserved(claim, pod)
-            or not device_claims.is_usable_by(claim, pod, entry)
-        ):
+        if claim is None or claim.status.allocation is None:
+            continue
+        if claim.metadata.deletion_timestamp is not None or device_claims.is_reserved(claim, pod):
+            continue
+        if not device_claims.is_usable_by(claim, pod, entry):  # it was not generated for this pod
             continue
         yield Patch(claim, device_claims.reservation(claim, pod), subresource="status")

@@ -28,6 +28,7 @@ class Owners:
     def __init__(self, graph: Graph) -> None:
         self._graph = graph
         self._absent: dict[tuple[str, ...], None] = {}
+        """The references whose owners are known to be absent: an ordered set, oldest first."""
 
     def known(self, item: Object, ref: OwnerReference) -> Owner | None:
         """Return the state of an owner of `item`; None if only a live read can tell.
@@ -37,16 +38,18 @@ class Owners:
         if _key(item, ref) in self._absent:
             return Owner.ABSENT
         owner = self._graph.get(ref.uid)
-        if (
-            owner is None
-            or (owner.resource.kind, owner.metadata.name) != (ref.kind, ref.name)
-            or owner.metadata.namespace not in ("", item.metadata.namespace)
-        ):
+        if owner is None or (owner.resource.kind, owner.metadata.name) != (ref.kind, ref.name):
+            return None
+        # An owner is either cluster-scoped, or in the namespace of its dependent.
+        if owner.metadata.namespace not in ("", item.metadata.namespace):
             return None
         return Owner.WAITING if is_waiting(owner) else Owner.SOLID
 
     def record(self, item: Object, ref: OwnerReference, live_uid: str | None) -> Owner:
-        """Return an owner's state, given the UID of the object that has its name now, if any."""
+        """Return an owner's state after a read from the API server, and remember it if absent.
+
+        `live_uid` is the UID of the object with the referenced name, or None if there is none.
+        """
         if live_uid == ref.uid:
             return Owner.SOLID
         self._absent[_key(item, ref)] = None

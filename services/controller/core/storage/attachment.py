@@ -36,33 +36,33 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Attach the PV to the nodes that use it, and detach it once the others have unmounted it.
+    """Attach a CSI PV to the nodes that need it, and detach it from others once they unmount it.
 
     Kubernetes: `reconciler.reconcile`.
     """
     source = observed.volume.spec.csi
     assert source is not None
-    users = _users(observed)
+    pod_by_node = _nodes_needing_volume(observed)
     existing = {}  # only those with the name that this controller would give them
     for attachment in observed.attachments:
         name = attachment.metadata.name
         if name == name_of(source.volume_handle, source.driver, attachment.spec.node_name):
             existing[name] = attachment
     volume_id = f"kubernetes.io/csi/{source.driver}^{source.volume_handle}"
-    mounting = {
+    nodes_with_mount = {
         node.metadata.name: node
         for node in observed.nodes
         if volume_id in node.status.volumes_in_use
     }
     for attachment in existing.values():
         node_name = attachment.spec.node_name
-        if node_name not in users and attachment.metadata.deletion_timestamp is None:
-            yield from _detach(attachment, mounting.get(node_name), observed.now)
-    yield from _attach(observed, users, existing)
+        if node_name not in pod_by_node and attachment.metadata.deletion_timestamp is None:
+            yield from _detach(attachment, nodes_with_mount.get(node_name), observed.now)
+    yield from _attach(observed, pod_by_node, existing)
 
 
 def _attach(
-    observed: Observed, users: dict[str, Pod], existing: dict[str, VolumeAttachment]
+    observed: Observed, pod_by_node: dict[str, Pod], existing: dict[str, VolumeAttachment]
 ) -> Iterator[Action]:
     """Create the missing VolumeAttachments, as far as the PV's access modes allow.
 
@@ -72,9 +72,9 @@ def _attach(
     assert source is not None
     name = observed.volume.metadata.name
     is_attached = bool(existing)
-    for node, pod in sorted(users.items()):
-        attachment = name_of(source.volume_handle, source.driver, node)
-        if attachment in existing:
+    for node, pod in sorted(pod_by_node.items()):
+        attachment_name = name_of(source.volume_handle, source.driver, node)
+        if attachment_name in existing:
             continue
         if is_attached and not _MULTI_NODE_MODES.intersection(observed.volume.spec.access_modes):
             text = (
@@ -88,19 +88,21 @@ def _attach(
             "nodeName": node,
             "source": {"persistentVolumeName": name},
         }
-        yield Create(VolumeAttachment, {"metadata": {"name": attachment}, "spec": spec})
+        yield Create(VolumeAttachment, {"metadata": {"name": attachment_name}, "spec": spec})
         is_attached = True
 
 
-def _users(observed: Observed) -> dict[str, Pod]:
+def _nodes_needing_volume(observed: Observed) -> dict[str, Pod]:
     """Return the nodes that need the PV attached, each with one of its pods.
 
-    Only a Bound PV has users: the name in a released PV's claimRef may belong to a new PVC.
+    No node needs a PV that is not Bound: a released PV's claimRef may have the name of a new PVC.
 
     Kubernetes: `populateDesiredStateOfWorld`, `ProcessPodVolumes`.
     """
-    is_needed = observed.driver is None or observed.driver.spec.attach_required is not False
-    if not is_needed or observed.volume.status.phase != "Bound":
+    is_attach_required = (
+        observed.driver is None or observed.driver.spec.attach_required is not False
+    )
+    if not is_attach_required or observed.volume.status.phase != "Bound":
         return {}
     return {
         pod.spec.node_name: pod
@@ -109,15 +111,18 @@ def _users(observed: Observed) -> dict[str, Pod]:
     }
 
 
-def _detach(attachment: VolumeAttachment, mounting: Node | None, now: datetime) -> Iterator[Action]:
-    """Delete a VolumeAttachment, once its node has unmounted the volume or is given up.
+def _detach(
+    attachment: VolumeAttachment, node_with_mount: Node | None, now: datetime
+) -> Iterator[Action]:
+    """Delete a VolumeAttachment once its node has unmounted the volume.
 
-    `mounting` is the node if it still has the volume mounted.
+    `node_with_mount` is the node if it still has the volume mounted, and otherwise None. The detach
+    is forced if that node has the out-of-service taint, or has not been ready for UNMOUNT_MAX.
     """
-    if mounting is None or is_out_of_service(mounting):
+    if node_with_mount is None or is_out_of_service(node_with_mount):
         yield Delete(attachment)
         return
-    for condition in mounting.status.conditions:
+    for condition in node_with_mount.status.conditions:
         if condition.type == "Ready" and condition.status != "True":
             forced_at = (condition.last_transition_time or now) + UNMOUNT_MAX
             yield RecheckAt(forced_at) if now < forced_at else Delete(attachment)

@@ -26,9 +26,11 @@ from .rollback_inputs import QUOTE_CHARACTERS_MAX, Inputs
 CRASH_RESTARTS: Final = 2
 """A container that backs off after this many restarts has exited three times."""
 OOM_RESTARTS: Final = 1
+"""A container that is killed for lack of memory counts as failing after this many restarts."""
 MISSING_GRACE: Final = timedelta(seconds=20)
-"""How long an image, ConfigMap or Secret that is released with the workload may take to appear."""
+"""How long an image, ConfigMap or Secret may be missing, since it may still be on its way."""
 RECENT_CRASH: Final = timedelta(minutes=1)
+"""How long after its last exit a container that keeps crashing makes its pod unhealthy."""
 ROLLBACK_DEADLINE_MIN: Final = timedelta(minutes=1)
 """The shortest progress deadline for a restored revision.
 
@@ -58,7 +60,7 @@ class Revision(NamedTuple):
 
 
 class TimedFailure(NamedTuple):
-    """A failure that counts from a time on, unless its cause goes away."""
+    """A failure that takes effect at the time `at`, unless its cause goes away before then."""
 
     at: datetime
     failure: Failure
@@ -69,7 +71,7 @@ class Rollout:
     """A rollout of a release, or the rollback from one."""
 
     new: Revision
-    """The revision that is being judged."""
+    """The revision that is being judged. In a rollback, this is the restored, earlier revision."""
     old: Revision
     """The revision that would run instead."""
     old_pods: Sequence[Pod]
@@ -82,6 +84,7 @@ class Rollout:
     """Facts that must be looked up: missing ConfigMaps and Secrets, and why a pod is refused."""
     started: datetime
     deadline: timedelta
+    """The progress deadline: how long the rollout may go without a pod becoming ready."""
     now: datetime
 
     @property
@@ -96,7 +99,7 @@ class Rollout:
 
 
 def first_failure(rollout: Rollout) -> TimedFailure | None:
-    """Return the failure that counts first, which may be in the future.
+    """Return the failure that takes effect first, possibly in the future; None if there is none.
 
     Raises LookupNeeded if `rollout.inputs` lacks a fact, which the caller must fetch first.
     """
@@ -106,7 +109,7 @@ def first_failure(rollout: Rollout) -> TimedFailure | None:
         and not rollout.is_rollback
         and all(_is_unhealthy(pod, rollout.now) for pod in old_on_ready_nodes)
     ):
-        return None  # an outage of something that they all need
+        return None  # the old pods all fail too, which suggests an outage and not a bad release
     return min(_failures(rollout), key=lambda due: (due.at, due.failure.pod), default=None)
 
 
@@ -119,12 +122,13 @@ def _failures(rollout: Rollout) -> Iterator[TimedFailure]:
     last_progress = max([rollout.started, *filter(None, map(pods.ready_since, rollout.new.pods))])
     deadline = _deadline(rollout)
     deadline_ns = deadline // timedelta(microseconds=1) * 1_000
-    limit = durations.format(deadline_ns)
+    deadline_text = durations.format(deadline_ns)
 
     def timed_out(since: datetime, text: str, pod: str = "", container: str = "") -> TimedFailure:
-        failure = Failure(TIMED_OUT, f"no progress for {limit}: {text}", pod, container)
+        failure = Failure(TIMED_OUT, f"no progress for {deadline_text}: {text}", pod, container)
         return TimedFailure(max(last_progress, since) + deadline, failure)
 
+    # Pods that admission refuses never exist, so a dry run of creating one must give the reason.
     if rollout.is_refused and last_progress + deadline <= rollout.now:
         new_pod = rollout.new.new_pod()
         if text := rollout.inputs.refusal(new_pod, with_quota=rollout.needs_more_room):
@@ -138,6 +142,7 @@ def _failures(rollout: Rollout) -> Iterator[TimedFailure]:
             if text := _unschedulable_message(rollout, pod):
                 yield timed_out(created, f"pod {name} cannot be scheduled: {text}", name)
             continue
+        # The revision is not to blame for an unready node, or for what the old one lacks too.
         node_since = _node_ready_since(rollout, pod)
         if node_since is None or any(
             _is_cause_shared(rollout, status) for status in _statuses(pod)
@@ -151,6 +156,7 @@ def _failures(rollout: Rollout) -> Iterator[TimedFailure]:
                 yield TimedFailure(since + MISSING_GRACE, failure)
         unready = next((status.name for status in _statuses(pod) if not status.ready), "")
         since = max(since, pods.ready_transition_time(pod) or since)
+        # Every unready pod also times out eventually; `first_failure` picks the earliest.
         yield timed_out(since, f"pod {name} is not ready", name, unready)
 
 
@@ -224,7 +230,10 @@ def _is_cause_shared(rollout: Rollout, status: ContainerStatus) -> bool:
 def _missing_configuration(
     rollout: Rollout, revision: Revision, status: ContainerStatus
 ) -> set[str]:
-    """Return what a revision lacks, if a container's state suggests that anything is missing."""
+    """Return a message for each ConfigMap, Secret or key that a revision needs but lacks.
+
+    They are looked up only if the container's state suggests that one is missing.
+    """
     waiting = status.state.waiting
     if waiting is None or waiting.reason not in _CONFIGURATION_REASONS or not waiting.message:
         return set()
@@ -276,11 +285,11 @@ def _node_ready_since(rollout: Rollout, pod: Pod) -> datetime | None:
 
 def _is_unhealthy(pod: Pod, now: datetime) -> bool:
     """Whether a pod is not ready, or is ready only between two crashes."""
-    ends = (
+    last_exits = (
         status.last_state.terminated
         for status in _statuses(pod)
         if status.restart_count >= CRASH_RESTARTS
     )
     return not pods.is_ready(pod) or any(
-        end and end.finished_at and now < end.finished_at + RECENT_CRASH for end in ends
+        end and end.finished_at and now < end.finished_at + RECENT_CRASH for end in last_exits
     )

@@ -4,6 +4,9 @@ OrderedReady takes one step at a time: pods are created from the lowest ordinal 
 predecessors are available, and deleted from the highest down. Parallel does not wait. With either
 policy, an ordinal gets a new pod only after the old one is removed.
 
+Nothing here calls the API: the functions yield actions, which the caller carries out. The writes in
+a `Batch` run concurrently. A `Version` is a pod template with the name of its ControllerRevision.
+
 Source: Kubernetes pkg/controller/statefulset/stateful_set_control.go (updateStatefulSet).
 """
 
@@ -54,6 +57,7 @@ class Replicas:
     """The updateRevision: that of the set's template."""
     now: datetime
     release: Release = DEFAULT
+    """The Kubernetes release that the cluster emulates."""
 
     def is_available(self, ordinal: int) -> bool:
         """Whether an ordinal's pod is available and not terminating."""
@@ -64,7 +68,10 @@ class Replicas:
         return since is not None and since <= self.now
 
     def is_blocked(self, ordinal: int) -> bool:
-        """Whether an ordinal has no pod, and must wait for its name or for a PVC to be removed."""
+        """Whether an ordinal has no pod and cannot get one yet.
+
+        Either a pod that the set does not own has the name, or one of the PVCs is terminating.
+        """
         return ordinal not in self.pods and (
             ordinal in self.taken or claims.are_terminating(self.owner, ordinal, self.claims)
         )
@@ -78,10 +85,13 @@ class Replicas:
 def next_steps(replicas: Replicas, rollback: State) -> Iterator[Action]:
     """Yield the actions that podManagementPolicy allows now; later reconciles do the rest.
 
+    `rollback` is the set's record of automatic rollbacks, an extension of Pybernetes that returns
+    to the last good revision when a rollout fails.
+
     Kubernetes: `updateStatefulSet`.
     """
-    if releases := [*_release_claims(replicas)]:
-        yield from releases
+    if owner_changes := [*_release_claims(replicas)]:
+        yield from owner_changes
         return
     broken = [*_broken_ordinals(replicas, rollback)]
     if replicas.owner.spec.pod_management_policy != "Parallel":
@@ -102,25 +112,28 @@ def _release_claims(replicas: Replicas) -> Iterator[Action]:
             yield from claims.sync_owners(replicas.owner, ordinal, pod, replicas.claims)
 
 
-def _broken_ordinals(replicas: Replicas, state: State) -> Iterator[int]:
-    """Yield the unready pods to replace after an automatic rollback, or after its undoing.
+def _broken_ordinals(replicas: Replicas, rollback: State) -> Iterator[int]:
+    """Yield the ordinals of the unready pods that an automatic rollback has made outdated.
 
-    An update normally waits for a pod to become ready, which one of a failed revision may never do.
-    Automatic rollback is an extension of Pybernetes: `state.good` is the revision to roll back to,
-    and `state.last` describes the last rollback.
+    An update normally waits for a pod to become ready, but a pod of a failed revision may never
+    become ready. These pods are therefore replaced without waiting.
+
+    `rollback.good` names the revision to roll back to, and `rollback.rejected` lists the failures
+    of the user's template. `rollback.last` describes the latest rollback, which went from the
+    failed `revision` to the `restored` one. Its `since` is the start of the first failed rollout.
     """
-    if (last := state.last) is None:
+    if (last := rollback.last) is None:
         return
-    is_rolled_back = state.rejected and replicas.update.name == state.good
+    is_rolled_back = rollback.rejected and replicas.update.name == rollback.good
     for ordinal, pod in replicas.pods.items():
         created = pod.metadata.creation_timestamp
         version = version_of(pod)
-        is_of_failed_release = state.good and version == last.revision
-        # Since the first failed release began, other failed releases may have left pods behind.
-        # So may the rollback itself, if it was undone.
+        has_failed_revision = rollback.good and version == last.revision
+        # Several rollouts may have failed in a row, and each may have left pods behind. If the
+        # rollback was undone, the pods of the restored revision are left over too.
         is_recent = created and last.since and created >= last.since
         is_left_over = is_recent and (is_rolled_back or version == last.restored)
-        if not (is_of_failed_release or is_left_over):
+        if not (has_failed_revision or is_left_over):
             continue
         is_outdated = version != version_for(replicas, ordinal).name
         if is_outdated and pods.is_active(pod) and not pods.is_ready(pod):
@@ -140,7 +153,7 @@ def _ordered_steps(replicas: Replicas, broken: Container[int]) -> Iterator[Actio
         if pods.is_terminal(pod):
             yield from _delete_terminal(replicas, [ordinal])
             return
-        if ordinal in broken:  # only in its turn: until it can be replaced, it may recover
+        if ordinal in broken:  # deleted only once the lower ones are available; it may yet recover
             yield from _delete_pods(replicas, [ordinal])
             return
         if not replicas.is_available(ordinal):
@@ -175,14 +188,20 @@ def _first_blocked_position(replicas: Replicas, ordinals: range) -> int | None:
 
 
 def _parallel_steps(replicas: Replicas) -> Iterator[Action]:
-    """Sync the ordinals in batches of 1, 2, 4 and so on; a blocked one makes its batch the last.
+    """Create, delete and update pods without waiting for their predecessors.
+
+    Kubernetes handles the ordinals in batches of 1, 2, 4 and so on, and stops after the first batch
+    with a blocked ordinal. This function stops at the same place: if the 5th ordinal is blocked, it
+    handles the first 7, and neither scales down nor updates.
 
     Kubernetes: `runForAll`, `processReplica`.
     """
     ordinals = desired_ordinals(replicas.owner)
-    blocked = _first_blocked_position(replicas, ordinals)
-    if blocked is not None:
-        end_of_batch = 2 ** blocked.bit_length() - 1  # batches end at positions 1, 3, 7 and so on
+    blocked_position = _first_blocked_position(replicas, ordinals)
+    if blocked_position is not None:
+        end_of_batch = (
+            2 ** blocked_position.bit_length() - 1
+        )  # batches end at positions 1, 3, 7 and so on
         ordinals = ordinals[:end_of_batch]
     existing = [ordinal for ordinal in ordinals if ordinal in replicas.pods]
     terminal = [ordinal for ordinal in existing if pods.is_terminal(replicas.pods[ordinal])]
@@ -193,7 +212,7 @@ def _parallel_steps(replicas: Replicas) -> Iterator[Action]:
     for ordinal in existing:
         if ordinal not in terminal:
             yield from _sync_identity(replicas, ordinal)
-    if blocked is None:
+    if blocked_position is None:
         yield from _sync_claims(replicas, replicas.surplus)
         yield from _delete_pods(replicas, [*replicas.surplus, *ordinals_to_update(replicas)])
 
@@ -201,11 +220,14 @@ def _parallel_steps(replicas: Replicas) -> Iterator[Action]:
 def ordinals_to_update(replicas: Replicas) -> Iterator[int]:
     """Choose the pods that a rolling update replaces now, from the highest ordinal down.
 
-    Without `maxUnavailable`, a pod waits only for those with higher ordinals. With it, replacing
-    an unavailable pod costs no availability, but it is also limited to that many replacements in
-    progress, since they may be slow to start.
+    A pod is stale if it does not have the update revision. Without `maxUnavailable`, a stale pod is
+    replaced once all higher ordinals are updated and available.
 
-    Differs: with `maxUnavailable`, Kubernetes never replaces such a pod.
+    With `maxUnavailable`, at most that many replacements are in progress, since new pods may be
+    slow to start. In addition, an available pod is replaced only while fewer than that many pods
+    are unavailable. This second limit does not apply to a stale pod that is already unavailable.
+
+    Differs: with `maxUnavailable`, Kubernetes never replaces a pod that is already unavailable.
 
     Kubernetes: `updateStatefulSetAfterInvariantEstablished`.
     """
@@ -259,13 +281,14 @@ def version_for(replicas: Replicas, ordinal: int) -> Version:
     strategy = owner.spec.update_strategy
     if strategy.type == "OnDelete":
         return replicas.update
-    untouched = partition(owner)
+    old_pod_count = partition(owner)
     if strategy.rolling_update is None:
-        untouched = sum(
+        # There is no partition, so the number of pods with the current revision takes its place.
+        old_pod_count = sum(
             version_of(pod) == replicas.current.name and not is_terminating(pod)
             for pod in replicas.pods.values()
         )
-    is_old = ordinal < desired_ordinals(owner).start + untouched
+    is_old = ordinal < desired_ordinals(owner).start + old_pod_count
     return replicas.current if is_old else replicas.update
 
 
@@ -275,7 +298,7 @@ def _create_pods(replicas: Replicas, ordinals: Iterable[int]) -> Iterator[Action
     Kubernetes: `CreateStatefulPod`.
     """
     owner = replicas.owner
-    ready: dict[int, Create] = {}
+    pod_creates: dict[int, Create] = {}
     claim_creates: list[Create] = []
     for ordinal in ordinals:
         if replicas.is_blocked(ordinal):
@@ -283,16 +306,16 @@ def _create_pods(replicas: Replicas, ordinals: Iterable[int]) -> Iterator[Action
         if needed := claims.create_missing(owner, ordinal, replicas.claims):
             claim_creates += needed
             continue
-        ready[ordinal] = Create(
+        pod_creates[ordinal] = Create(
             Pod,
             new_pod(owner, ordinal, version_for(replicas, ordinal)),
             _pod_events(owner, "Create", pod_name(owner, ordinal)),
         )
-    if ready:
-        yield Batch(tuple(ready.values()))
+    if pod_creates:
+        yield Batch(tuple(pod_creates.values()))
     if claim_creates:
         yield Batch(tuple(claim_creates))
-    yield from _sync_claims(replicas, ready)
+    yield from _sync_claims(replicas, pod_creates)
 
 
 def _sync_identity(replicas: Replicas, ordinal: int) -> Iterator[Action]:
@@ -301,7 +324,8 @@ def _sync_identity(replicas: Replicas, ordinal: int) -> Iterator[Action]:
     pod = replicas.pods[ordinal]
     yield from _sync_claims(replicas, [ordinal])
     identity_labels = labels(owner, ordinal)
-    if not identity_labels.items() <= pod.metadata.labels.items():
+    has_identity_labels = identity_labels.items() <= pod.metadata.labels.items()
+    if not has_identity_labels:
         events = _pod_events(owner, "Update", pod.metadata.name)
         yield Patch(
             pod, {"metadata": {"labels": identity_labels}}, is_versioned=False, events=events
@@ -353,6 +377,7 @@ def _delete_pods(replicas: Replicas, ordinals: Iterable[int]) -> Iterator[Action
 
 
 def _pod_events(owner: StatefulSet, verb: str, name: str) -> WriteEvents:
+    """Return the Events for a write's success and failure. `{error}` is filled in if it fails."""
     subject = f"{verb} Pod {name} in StatefulSet {owner.metadata.name}"
     failure = f"{subject} failed error: {{error}}"
     return WriteEvents(

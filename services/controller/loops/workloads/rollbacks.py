@@ -39,7 +39,11 @@ class _Plan(NamedTuple):
 
 
 class Rollbacks:
-    """Builds a kind's controller; a workload that has not opted in goes straight to `reconcile`."""
+    """Builds the controller of one workload kind, with rollback around its normal `reconcile`.
+
+    `owners` is the informer of the workloads, which are called owners because they own the pods. A
+    workload that has not opted in goes straight to `reconcile`.
+    """
 
     def __init__(
         self,
@@ -62,7 +66,12 @@ class Rollbacks:
     ) -> Controller[Key, Any]:
         """Build the controller.
 
-        The rollback decision is made while observing, because only that phase can call the API.
+        A controller first calls `observe` to gather a workload's inputs, and then a pure function
+        to get actions. Only the first phase can call the API, so the rollback is decided there, and
+        the second phase just returns the planned actions.
+
+        `needs` are the informers that `observe` reads. `size` counts the observed objects; the
+        pause between two reconciles of a workload is proportional to it.
         """
 
         async def make_plan(key: Key) -> _Plan | None:
@@ -89,7 +98,7 @@ class Rollbacks:
         return value == "true"
 
     async def _decide(self, kind_observed: Any) -> Iterator[Action]:
-        """Return the actions for a workload, given the `Observed` of its kind's reconciler."""
+        """Return the actions for a workload. `kind_observed` is what `observe` returned for it."""
         owner = kind_observed.owner
         meta = owner.metadata
         has_rollback_state = STATE in meta.annotations
@@ -98,9 +107,10 @@ class Rollbacks:
         from ...core.workloads import rollback, rollback_actions, rollback_kinds
         from ...core.workloads.rollback_inputs import LookupNeeded
 
-        if not self.is_enabled(owner):
+        if not self.is_enabled(owner):  # it has opted out, so its stored state is removed
             return iter([rollback_actions.turn_off(owner)])
-        observed = rollback_kinds.translate(
+        # Convert the inputs to the form that the state machine uses for all three kinds.
+        rollback_observed = rollback_kinds.translate(
             kind_observed,
             {**self._namespace_annotations(meta.namespace), **meta.annotations},
             _NodesByName(self._caches.nodes),
@@ -108,24 +118,31 @@ class Rollbacks:
         )
         while True:
             try:
-                step = rollback.advance(observed, auto_rollback.state_of(meta.annotations))
+                step = rollback.advance(rollback_observed, auto_rollback.state_of(meta.annotations))
             except LookupNeeded as needed:
                 request = needed.request
             else:
                 return rollback_actions.reconcile(
-                    observed,
+                    rollback_observed,
                     step,
                     lambda workload: self._reconcile(replace(kind_observed, owner=workload)),
                 )
             # The request is a set of objects to read, or else a write to try as a dry run.
             if isinstance(request, set):
                 for reference in request:
-                    observed.inputs.objects[reference] = await self._get(meta.namespace, reference)
+                    rollback_observed.inputs.objects[reference] = await self._get(
+                        meta.namespace, reference
+                    )
             else:
-                observed.inputs.dry_runs.append((request, await self._dry_run(owner, request)))
+                rollback_observed.inputs.dry_runs.append(
+                    (request, await self._dry_run(owner, request))
+                )
 
     async def _get(self, namespace: str, reference: "Reference") -> Any:
-        """Read an object as the controller manager, which may list but not get everything."""
+        """Return a referenced object, or None if it does not exist.
+
+        This lists by name, because the controller manager's role may list more than it may get.
+        """
         selector = str(fields.Term("metadata.name", reference.name))
         listed = await self._context.own_client.list(
             reference.kind, namespace, field_selector=selector
@@ -140,6 +157,7 @@ class Rollbacks:
             if isinstance(write, Patch):
                 await client.patch(type(owner), meta.name, write.tree, meta.namespace)
             else:
+                # A Deployment's pods are created by the ReplicaSet controller, so impersonate it.
                 user = user_of("replicaset") if isinstance(owner, Deployment) else None
                 await client.with_options(user=user).create(write.kind, write.tree, meta.namespace)
         except (errors.Unavailable, errors.Timeout, errors.TooManyRequests, errors.Conflict):
@@ -153,6 +171,7 @@ class Rollbacks:
         return namespace.metadata.annotations if namespace else {}
 
     def _namespace_changed(self, old: Namespace | None, new: Namespace | None) -> None:
+        """Queue a namespace's workloads if its rollback annotations have changed."""
         if new is None:
             return
         before = old.metadata.annotations if old else {}

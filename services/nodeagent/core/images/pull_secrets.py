@@ -1,4 +1,4 @@
-"""A pod's imagePullSecrets, and the images that they give it access to. Pure."""
+"""Reads a pod's imagePullSecrets, and decides which images they give access to. Does no I/O."""
 
 import json
 from collections.abc import Iterable, Mapping
@@ -29,6 +29,7 @@ def _entries(data: Mapping[str, bytes]) -> Mapping[str, Any]:
     """Return the entries of a `.dockerconfigjson` or legacy `.dockercfg` secret."""
     try:
         if ".dockerconfigjson" in data:
+            # `fields` lower-cases the keys, because Go matches JSON keys in any case.
             tree = fields(json.loads(data[".dockerconfigjson"])).get("auths")
         else:
             tree = json.loads(data.get(".dockercfg", b"{}"))

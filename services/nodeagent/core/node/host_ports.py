@@ -11,10 +11,14 @@ from ..pods.admission import is_terminal
 def claims(
     pods: Iterable[Pod], addresses: Mapping[str, str], *, shares_network: bool
 ) -> Iterator[Claim]:
-    """Yield the hostPorts of pods that have an IP; `addresses` is keyed by pod UID.
+    """Yield a `Claim` for each hostPort that must be forwarded to a pod.
 
-    hostNetwork pods bind their ports themselves. If all pods share the host's network, so does a
-    pod whose hostPort equals its containerPort: a forwarder would conflict with it.
+    `addresses` has the pods' IPs by UID. `shares_network` says that all pods of this node run in
+    the host's network.
+
+    A port that the pod binds on the host itself is left out, since a forwarder would conflict with
+    it. That applies to hostNetwork pods and, with `shares_network`, to any hostPort that equals its
+    containerPort.
     """
     for pod in pods:
         address = addresses.get(pod.metadata.uid)

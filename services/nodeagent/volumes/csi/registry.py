@@ -28,7 +28,9 @@ from ...core.volumes.csi import csi_node_driver, update_period_s
 from .driver import Driver
 
 TYPE: Final = "CSIPlugin"
+"""The plugin type under which a CSI driver registers."""
 NODE_IDS: Final = "csi.volume.kubernetes.io/nodeid"
+"""The Node annotation that maps each driver's name to its ID for this node, as JSON."""
 
 log = get_logger("csi")
 
@@ -43,17 +45,23 @@ class Registry:
         """Called with the name of each newly registered driver."""
         self._drivers: Sequence[Driver] = ()
         self._node_info: dict[Driver, NodeGetInfoResponse] = {}
-        self._changed = asyncio.Event()
+        self._wakeup = asyncio.Event()
+        """Wakes `run` when a driver registers or a CSIDriver object changes."""
 
     async def run(self, informers: Informers) -> None:
-        """Refresh each driver's volume limit at the period in its CSIDriver, until cancelled."""
-        await self._changed.wait()  # a node without drivers watches nothing
+        """Periodically refresh how many volumes each driver can attach, until cancelled.
+
+        A `Driver` is the connection to a driver. The CSIDriver API object of the same name may set
+        a period; without one, the limit is not refreshed here.
+        """
+        await self._wakeup.wait()  # a node without drivers watches nothing
         csi_drivers = informers.of(CSIDriver)
-        csi_drivers.add_handler(lambda _old, _new: self._changed.set())
+        csi_drivers.add_handler(lambda _old, _new: self._wakeup.set())
         loop = asyncio.get_running_loop()
         refreshed_s: dict[Driver, float] = {}
         while True:
-            self._changed.clear()
+            self._wakeup.clear()
+            # Forget the drivers that are gone, and count new ones as refreshed just now.
             refreshed_s = {driver: refreshed_s.get(driver, loop.time()) for driver in self._drivers}
             due_s = {}
             for driver, last_s in refreshed_s.items():
@@ -61,7 +69,7 @@ class Registry:
                     due_s[driver] = last_s + period_s
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(min(due_s.values(), default=None)):
-                    await self._changed.wait()
+                    await self._wakeup.wait()
             for driver, at_s in due_s.items():
                 if at_s <= loop.time():
                     await self.refresh(driver.name)
@@ -74,7 +82,8 @@ class Registry:
             return
         try:
             count = (await driver.info()).max_volumes_per_node
-            if driver in self._node_info:  # its node ID and topology must not change
+            # Only the limit is updated, since a driver's node ID and topology must not change.
+            if driver in self._node_info:  # it may have unregistered during the call
                 self._node_info[driver].max_volumes_per_node = count
                 await self._publish()
         except (ConfigError, errors.ApiError) as error:
@@ -93,7 +102,8 @@ class Registry:
         if "1" not in major_versions:
             text = f"none of the versions {list(info.supported_versions)} is supported"
             raise ConfigError(text)
-        # If the endpoint had to be translated, the driver sees the node's own /var/lib/kubelet.
+        # `info.endpoint` is the socket's path as the driver reports it, and `endpoint` its path on
+        # the host. They differ if the driver sees this node's directory as /var/lib/kubelet.
         driver = Driver(info.name, endpoint, uses_kubelet_dir=info.endpoint not in ("", endpoint))
         try:
             self._node_info[driver] = await driver.info()
@@ -109,7 +119,7 @@ class Registry:
         self._node_info = {driver: self._node_info[driver] for driver in plugins}
         for driver in new:
             self.on_driver(driver.name)
-            self._changed.set()
+            self._wakeup.set()
         await self._publish()
 
     async def _publish(self) -> None:
@@ -139,7 +149,8 @@ class Registry:
         tree = {"metadata": {"name": name, "ownerReferences": [owner]}, "spec": spec}
         try:
             old = await self._client.get(CSINode, name)
-            # The garbage collector would delete the CSINode of an earlier Node with this name.
+            # The CSINode may still belong to an earlier Node with this name. It then needs the new
+            # owner, or the garbage collector would delete it.
             is_owned = any(
                 reference.uid == node.metadata.uid for reference in old.metadata.owner_references
             )

@@ -39,10 +39,13 @@ PREFIX_STEP_BITS: Final = 4
 ENTRIES_MAX: Final = 250_000
 """Maximum entries (peers times ports) per policy. Each is a set element of about 400 bytes."""
 ENTRIES_PER_SELECTOR: Final = 100
-"""A selector is counted as this many pods."""
+"""Against ENTRIES_MAX, a selector counts as this many peers, however many pods it selects."""
 
 NAMESPACE: Final = "namespace:"
-"""The key of the namespace's name, and the prefix of its labels. No label key has a colon."""
+"""Marks the labels that a pod inherits from its namespace. No real label key has a colon.
+
+If the namespace `shop` has the label `team=a`, its pods get `namespace:=shop` and `namespace:team=a`.
+"""
 
 _GATEWAY_NAME: Final = "pybernetes-gateway"
 
@@ -79,7 +82,7 @@ class Endpoint:
     """The pod's and its namespace's labels. None for an endpoint that is not a pod."""
     ports: tuple[NamedPort, ...] = ()
     uid: str = ""
-    """Empty for our built-in servers, which can be peers but are never isolated."""
+    """The pod's UID. Empty for the built-in DNS server and gateway, which no policy isolates."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,14 +144,16 @@ def node_addresses(node: Node) -> tuple[str, ...]:
 
 
 def gateway_fronts(service: Service) -> tuple[Front, ...] | None:
-    """Return the gateway's frontends if the Service belongs to the gateway, else None."""
+    """Return the IPv4 addresses and ports of a Service of the gateway; None for other Services."""
     if service.metadata.labels.get(well_known.PROXY_NAME) != _GATEWAY_NAME:
         return None
     ips = (service.spec.cluster_ip, *(entry.ip for entry in service.status.load_balancer.ingress))
     addresses = dict.fromkeys(ip for ip in ips if "." in ip and ":" not in ip)
     ports = [port.port for port in service.spec.ports]
     annotations = service.metadata.annotations
-    if LOCALHOST_HOSTS in annotations:  # pods then use the localhost port numbers too
+    # If the gateway serves hosts under `.localhost`, pods also reach it on the port numbers that it
+    # has on the host's 127.0.0.1.
+    if LOCALHOST_HOSTS in annotations:
         ports += (port for port in localhost_ports(annotations).values() if 0 < port <= PORT_MAX)
     return tuple(Front(address, port) for address in addresses for port in dict.fromkeys(ports))
 
@@ -195,7 +200,8 @@ class _TooLarge(Exception):
 def parse(key: Key, spec: NetworkPolicySpec, error: str = "") -> Policy:
     """Parse a valid spec.
 
-    An oversized policy, or one with an error, isolates its pods but allows nothing.
+    If the caller passes an `error`, or the policy is too large, the rules are dropped: the policy
+    then isolates its pods and allows nothing.
     """
     namespace, _ = key
     name = "/".join(key)
@@ -259,6 +265,7 @@ def packed(address: str) -> bytes:
 def covers(networks: Iterable[Prefix], address: str) -> bool:
     """Return whether an address is in one of the networks."""
     number = int.from_bytes(packed(address))
+    # The XOR leaves the bits that differ, and the shift drops those after the prefix.
     return any((number ^ value) >> (ADDRESS_BITS - length) == 0 for value, length in networks)
 
 
@@ -268,7 +275,7 @@ def _parse_rule(
     listed_ports: tuple[NetworkPolicyPort, ...],
     budget: int,
 ) -> tuple[Rule, int]:
-    """Return a rule and its entries. Raises _TooLarge as soon as they exceed the budget."""
+    """Return a rule and its number of entries. Raises _TooLarge if that exceeds `budget`."""
     ports = tuple(map(_parse_ports, listed_ports))
     # `islice` stops each expansion just beyond the budget, so that a huge rule costs little.
     port_prefixes = (
@@ -282,7 +289,8 @@ def _parse_rule(
         networks = tuple(islice(block_networks, budget // port_count + 1))
     else:
         networks = (Prefix(value=0, length=0),)  # every address
-    entries = port_count * max(len(networks) + ENTRIES_PER_SELECTOR * len(selectors), 1)
+    peer_count = len(networks) + ENTRIES_PER_SELECTOR * len(selectors)
+    entries = port_count * max(peer_count, 1)
     if entries > budget:
         raise _TooLarge
     return Rule(selectors, networks, ports, is_any_peer=not peers), entries

@@ -32,20 +32,23 @@ from .volumes import VolumeBindingForm
 class ArrayFilter(Protocol):
     """A filter that handles all nodes at once.
 
-    A form sets `is_rechecked_per_node = True` if its plugin may add reasons for nodes that the form
-    has already rejected.
+    A form may have the attribute `is_rechecked_per_node = True`. It says that the per-node plugin
+    may give further reasons for nodes that the form has already rejected.
     """
 
     def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
-        """Reject nodes; return False if the plugin must still be called for each remaining node."""
+        """Record the nodes that cannot run the pod in `filtered`.
+
+        Return False if the per-node plugin must still be called for each remaining node.
+        """
         ...
 
 
 class ArrayScore(Protocol):
     """A score plugin that handles all feasible nodes at once.
 
-    A form sets `scores_per_node = True` if it is too slow to rank all nodes before they are
-    sampled.
+    A form may have the attribute `scores_per_node = True`. It says that the form is too slow to
+    rank all nodes, so a sample of the nodes must be chosen first.
     """
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
@@ -67,11 +70,13 @@ _FORMS: Final[dict[type, Callable[[Any], ArrayForm]]] = {
     PodTopologySpread: PodTopologySpreadForm,
     VolumeBinding: VolumeBindingForm,
 }
+"""For each plugin class, the function that makes the form from an instance of the plugin."""
 
 
 def form_of(plugin: Any) -> ArrayForm | None:
     """Return the vectorised form of a plugin; None if it must be called node by node."""
     if make := _FORMS.get(type(plugin)):
         return make(plugin)
-    # Any plugin with a `pod_key` can be called once for each group of equivalent nodes.
+    # A plugin with `pod_key` and `node_key` declares what its result depends on, such as
+    # tolerations and taints. `GroupedForm` calls it once for each group of nodes with equal keys.
     return GroupedForm(plugin) if hasattr(plugin, "pod_key") else None

@@ -7,6 +7,7 @@ from ..framework import Change, NodeInfo, PodInfo, Rejection
 
 NAME = "NodeName"
 OTHER_NODE = Rejection(NAME, ("node(s) didn't match the requested node name",), is_final=True)
+"""The rejection is final, which means that preempting pods cannot help."""
 
 
 class NodeName:
@@ -17,6 +18,7 @@ class NodeName:
 
     name = NAME
     wakes_on = frozenset({Change.NODE_ADDED})
+    """The cluster events after which a pod that this plugin rejected is tried again."""
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         node_name = pod.pod.spec.node_name

@@ -1,6 +1,7 @@
 """The checks that the Pod Security level `restricted` adds to `baseline`.
 
-Each check takes a pod's metadata and spec, and returns its violation or None.
+Each check takes a pod's metadata and spec, and returns its violation as a `Finding`, or None.
+`parts.security_setting` reads one field of a pod's or a container's securityContext.
 
 Source: Kubernetes staging/src/k8s.io/pod-security-admission/policy.
 """
@@ -51,6 +52,7 @@ _OTHER_VOLUMES: Final = (
     "scaleIO",
     "storageos",
 )
+"""The forbidden volume types. They are listed only to name them in messages."""
 
 
 def unless(exempt: Callable[[Json], bool], check: Check) -> Check:
@@ -158,10 +160,12 @@ def run_as_user(_: Json, spec: Json) -> Finding | None:
 
 def seccomp_profile(metadata: Json, spec: Json) -> Finding | None:
     """Require a RuntimeDefault or Localhost seccomp profile for every container."""
+    # The baseline check rejects forbidden profiles. What remains is to require that a profile is
+    # set, either for the pod or for every container.
     baseline_finding = baseline.seccomp_profile(metadata, spec)
     if baseline_finding is not None or parts.security_setting(spec, "seccompProfile") is not None:
         return baseline_finding
-    _, unset = _bad_and_unset(spec, "seccompProfile", bool)
+    _, unset = _bad_and_unset(spec, "seccompProfile", is_good=bool)
     if not unset:
         return None
     values_text = 'securityContext.seccompProfile.type to "RuntimeDefault" or "Localhost"'
