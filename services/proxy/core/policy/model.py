@@ -44,7 +44,8 @@ ENTRIES_PER_SELECTOR: Final = 100
 NAMESPACE: Final = "namespace:"
 """Marks the labels that a pod inherits from its namespace. No real label key has a colon.
 
-If the namespace `shop` has the label `team=a`, its pods get `namespace:=shop` and `namespace:team=a`.
+If the namespace `shop` has the label `team=a`, its pods get `namespace:=shop` and
+`namespace:team=a`.
 """
 
 _GATEWAY_NAME: Final = "pybernetes-gateway"
