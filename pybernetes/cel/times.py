@@ -12,6 +12,7 @@ from .errors import EvaluationError
 from .values import YEAR_ONE, Duration, Timestamp
 
 SECOND: Final = 1_000_000_000
+"""One second in nanoseconds, the unit of timestamps and durations."""
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MAX_NANOSECONDS: Final = 253402300800 * SECOND - 1
 """The last nanosecond of the year 9999."""
@@ -34,7 +35,7 @@ def duration(nanoseconds: int) -> Duration:
 
 
 def parse_timestamp(text: str) -> Timestamp:
-    """Parse an RFC 3339 date-time or, for JSON trees, a date."""
+    """Parse an RFC 3339 date-time, or a bare date, which stands for midnight UTC."""
     has_time = len(text) > len("2006-01-02")
     try:
         parsed = timestamps.parse(text if has_time else f"{text}T00:00:00Z")
@@ -43,6 +44,7 @@ def parse_timestamp(text: str) -> Timestamp:
             "type conversion error from 'string' to 'google.protobuf.Timestamp'"
         ) from None
     seconds = (parsed - _EPOCH) // timedelta(seconds=1)
+    # A datetime has no nanoseconds, so read the fraction from the text: `.5` is 500,000,000.
     digits = _FRACTION.search(text)
     fraction = int(digits[1][:9].ljust(9, "0")) if digits else 0
     offset_minutes = 0
@@ -117,7 +119,7 @@ PARTS: Final[dict[str, Any]] = {
     "getDayOfYear": lambda moment: moment.timetuple().tm_yday - 1,
     "getDayOfMonth": lambda moment: moment.day - 1,
     "getDate": lambda moment: moment.day,
-    "getDayOfWeek": lambda moment: moment.isoweekday() % 7,
+    "getDayOfWeek": lambda moment: moment.isoweekday() % 7,  # Sunday is 0
     "getHours": lambda moment: moment.hour,
     "getMinutes": lambda moment: moment.minute,
     "getSeconds": lambda moment: moment.second,

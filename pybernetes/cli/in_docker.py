@@ -59,7 +59,7 @@ def run(argv: Sequence[str], arguments: argparse.Namespace) -> int:
     container = containers.of(directory)
     try:
         if name in ON_HOST or uses_own_kubeconfig:
-            return int(arguments.command(arguments))
+            return int(arguments.command(arguments))  # the command's ordinary implementation
         if name == "up":
             in_docker_up.up(container, arguments)
             return 0
@@ -68,13 +68,15 @@ def run(argv: Sequence[str], arguments: argparse.Namespace) -> int:
             return 0
         if name not in HANDLERS:
             raise ClusterError(f"`{name}` is not supported for a cluster in Docker")
-        engine.require()
-        return HANDLERS[name](container, arguments, without_selection(argv)) or 0
-    except Failed as failure:
+        engine.require()  # raises if Docker is unusable
+        command = without_selection(argv)  # drops --name and --data-dir
+        return HANDLERS[name](container, arguments, command) or 0
+    except Failed as failure:  # a command in the container failed, and has printed why
         return failure.code
 
 
 def _run_in_container(container: Container, _: argparse.Namespace, command: list[str]) -> None:
+    """Run a command in the container. A stopped container is started just for this command."""
     with container.started():
         container.run(command)
 
@@ -113,7 +115,9 @@ def _status(container: Container, arguments: argparse.Namespace, command: list[s
             print(f"Port {port} is not available on this machine; use {LOOPBACK}:{substitute}.")
         if not is_forwarding:
             print(hints.for_cluster(NO_FORWARDER, container.directory))
-    return code or int(not is_forwarding)
+    if code:
+        return code
+    return 0 if is_forwarding else 1
 
 
 def _logs(container: Container, arguments: argparse.Namespace, command: list[str]) -> int:
@@ -121,6 +125,7 @@ def _logs(container: Container, arguments: argparse.Namespace, command: list[str
         with container.attach(command) as process:
             while process.poll() is None:
                 logs.pause()
+        # Following never ends by itself, so either the container stopped or the command failed.
         has_container_stopped = process.returncode == 128 + signal.SIGKILL
         if not has_container_stopped:
             return 1
@@ -203,15 +208,21 @@ def _copy_into_container(container: Container, source: str) -> Iterator[str]:
         if not path.is_file():
             _write_archive(source, archive)
         archive.seek(0)
+        # The copy of /a/b is HOST_FILES/a/b. `write` adds that prefix itself, and `temporary`
+        # deletes the copy after the block.
         with container.temporary(HOST_FILES + str(path)) as copy:
             container.write(str(path), archive)
             yield copy
 
 
 def _write_archive(source: str, archive: IO[bytes]) -> None:
-    """Write an image of the host, or a directory with one, to a file. Raises ClusterError."""
+    """Write an image archive to a file. Raises ClusterError.
+
+    `source` names an image that Pybernetes has on the host, a directory that contains an image, or
+    an image in Docker.
+    """
     path = data_dirs.resolve(source)
-    if IS_LINUX:  # only there can we build
+    if IS_LINUX:  # `pybernetes build` works only on Linux, so other hosts have no such images
         from pybernetes.operations import local_images
 
         is_archive = local_images.is_archive(path)

@@ -37,6 +37,7 @@ def add_command(commands: Commands) -> None:
     )
     _add_common_flags(up.add_argument)
     add_timeout(up)
+    # Each value is the `add_argument` method of a --help section, which helpers take as `add`.
     groups = {group: up.add_argument_group(group.value).add_argument for group in Group}
     # Within a group, --help lists the flags in the order in which they are added.
     _add_machine_flags(groups[Group.MACHINES])
@@ -105,25 +106,29 @@ def _add_other_flags(add: Add) -> None:
 
 
 def _machine_fields(arguments: argparse.Namespace, saved: ClusterSpec | None) -> dict[str, Any]:
-    """Return the defaults of a cluster that becomes a multi-machine one. Raises ClusterError."""
+    """Check the machine-related flags, and return the spec fields that --multi-machine implies.
+
+    `saved` is the existing cluster's spec, or None for a new cluster. The result is empty unless
+    this command turns the cluster into a multi-machine one. Raises ClusterError.
+    """
     name = arguments.machine_name
-    current = saved.node_name(1) if saved else None
-    if name is not None and current not in (None, name):
+    node_name = saved.node_name(1) if saved else None
+    if name is not None and node_name not in (None, name):
         raise ClusterError(
-            f"--machine-name: this machine's Node is {current}; it cannot be renamed"
+            f"--machine-name: this machine's Node is {node_name}; it cannot be renamed"
         )
     if saved and saved.worker:
         for field in given_values(arguments, SETTINGS):
             if SETTINGS[field].needs_control_plane:
                 raise ClusterError(f"{flag_of(field)} has no effect on a worker")
-    if saved and saved.machine:
+    if saved and saved.machine:  # it already is a multi-machine cluster
         return {}
     if not arguments.multi_machine:
         if name is not None:
             raise ClusterError("--machine-name needs --multi-machine")
         return {}
     platforms.require_linux("--multi-machine")
-    fields = {"machine": current or name or local.default_name(), "images": "always"}
+    fields = {"machine": node_name or name or local.default_name(), "images": "always"}
     if arguments.api_address is None and (saved is None or saved.api_address == LOOPBACK):
         fields["api_address"] = networks.default_address()
     return fields
@@ -137,11 +142,12 @@ def _given_settings(arguments: argparse.Namespace) -> dict[str, Any]:
             value = values.setdefault(name, implied)
             if value != implied:
                 raise ClusterError(f"--full cannot be combined with {flag_of(name)} {value}")
-    return with_split_ranges(values)
+    return with_split_ranges(values)  # a dual-stack --service-cidr becomes two fields
 
 
 def _up(arguments: argparse.Namespace) -> int:
     started_s = time.monotonic()
+    # A command with --in-docker never gets here; `in_docker.py` handles it.
     if arguments.base_image is not None:
         raise ClusterError("--base-image needs --in-docker")
     settings = _given_settings(arguments)
@@ -197,6 +203,7 @@ def _print_warnings(spec: ClusterSpec, before: ClusterSpec | None, directory: Pa
 
         warn_about_missing_images(spec, before.images)
     for note in startup.notes(spec):
+        # Make the note's commands ready to paste: add the cluster's flag, and sudo or a path.
         print(pasting.with_program(hints.for_cluster(note, directory)))
     if spec.node_cpu or spec.node_memory:
         from pybernetes.operations import node_sizes

@@ -33,9 +33,10 @@ SPARE = (
     *((f"172.{number + 1}", f"172.{number}") for number in range(28, 18, -2)),
     ("198.19", "198.18"),
 )
-"""Fallback ranges for a host that routes 10.0.0.0/8.
+"""Fallback pairs of a pod prefix and a Service prefix, for a host that routes 10.0.0.0/8.
 
-Docker allocates upwards from 172.17; the last pair is reserved for benchmarks (RFC 2544).
+They count down from (172.29, 172.28) to (172.21, 172.20), because Docker allocates upwards from
+172.17. The last pair is reserved for benchmarks (RFC 2544).
 """
 RESOLV_CONFS = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf"))
 
@@ -48,16 +49,19 @@ def choose(
 ) -> tuple[ClusterSpec, list[socket.socket]]:
     """Choose free CIDRs for a new cluster; return the spec and the reservation sockets.
 
-    `explicit_fields` were set by flags and are unchanged. `excluded` are the CIDRs of named
-    clusters, which may be down. CIDRs in `last_used` come last, the least recently used first.
-    Raises ClusterError if another cluster has a given CIDR, or none is left.
+    The spec's fields in `explicit_fields` were set by flags, and keep their values. `excluded` are
+    the CIDRs of named clusters, which may be down. `last_used` says when pod CIDRs were last used:
+    unused ones are preferred, and then the least recently used.
+
+    Raises ClusterError if another cluster has an explicit CIDR, or if no CIDR is left.
     """
     reservations = reserve_all(spec, [name for name in FLAGS if name in explicit_fields])
     in_use, routed = _host_networks() if spec.privileged else ([], [])
     explicit_cidrs = [getattr(spec, name) for name in FLAGS if name in explicit_fields]
     in_use += map(ipaddress.IPv4Network, (*excluded, *explicit_cidrs))
     candidates = _candidate_cidrs(spec, explicit_fields, last_used or {})
-    # As a last resort, a /16 is taken out of a broader route: the longer prefix wins.
+    # First avoid all of the host's routes. If that fails, allow a /16 within a broader route, which
+    # works because the longer prefix wins.
     narrow_routes = [network for network in routed if network.prefixlen >= PREFIX_BITS]
     for avoided in (in_use + routed, in_use + narrow_routes):
         for cidrs in candidates:
@@ -90,7 +94,10 @@ def _cidr_fields(pod_prefix: str, service_prefix: str) -> dict[str, str]:
 
 
 def _candidate_prefixes(spec: ClusterSpec) -> Iterator[tuple[str, str]]:
-    """Yield the first two bytes of pod and Service networks."""
+    """Yield the first two bytes of pod and Service networks: (10.244, 10.96), (10.243, 10.97), etc.
+
+    A cluster without root uses loopback ranges instead, starting with (127.244, 127.96).
+    """
     first = 10 if spec.privileged else 127
     for number in range((PODS_FIRST - SERVICES_FIRST) // 2):
         yield f"{first}.{PODS_FIRST - number}", f"{first}.{SERVICES_FIRST + number}"
@@ -118,8 +125,8 @@ def private_pod_cidr(spec: ClusterSpec) -> str:
 def _host_networks() -> tuple[list[ipaddress.IPv4Network], list[ipaddress.IPv4Network]]:
     """Return the addresses that the host depends on, and the networks that it routes.
 
-    The first are its own addresses, the ranges that clusters have made local (those have an
-    `owner`), its DNS servers and its gateways.
+    The first list has the host's own addresses, its DNS servers and its gateways. It also has the
+    ranges that clusters route to the host itself; such a route names its cluster as `owner`.
     """
     with Netlink() as kernel:
         in_use = [
@@ -141,14 +148,16 @@ def _host_networks() -> tuple[list[ipaddress.IPv4Network], list[ipaddress.IPv4Ne
 def conflicts(spec: ClusterSpec) -> Iterator[tuple[str, ipaddress.IPv4Network, str]]:
     """Yield the flag, network and interface of each foreign route within a cluster's CIDRs.
 
-    Broader routes do no harm, and the proxy's rule hides those of other tables.
+    Broader routes do no harm. Only the main routing table is checked, because the Service proxy's
+    routing rule takes precedence over other tables.
     """
     with Netlink() as kernel:
         bridge = kernel.index(spec.bridge)
-        # Routes to other machines are skipped: if another cluster owns them, its bridge conflicts
-        # too.
+        # Skip the routes that Pybernetes has added to other machines (`is_ours`). If they belong to
+        # another cluster, that cluster's bridge is reported instead.
         routes = [route for route in kernel.specific_routes() if route.table == RT_TABLE_MAIN]
         used_networks = [(route.link, route.network) for route in routes if not route.is_ours]
+        # The route of a broad subnet is harmless, but the host's own address in it can conflict.
         used_networks += [
             (link, ipaddress.IPv4Network(address.ip))
             for link, address in kernel.all_addresses()
@@ -167,7 +176,7 @@ def reserve_all(spec: ClusterSpec, names: Collection[str] = FLAGS) -> list[socke
 
 
 def are_taken(spec: ClusterSpec) -> bool:
-    """Return whether a running cluster, such as a copy of this one, has its Service network."""
+    """Return whether a running cluster, such as a copy of this one, holds `spec.service_cidr`."""
     try:
         for reservation in reserve_all(spec, ["service_cidr"]):
             reservation.close()

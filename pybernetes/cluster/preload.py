@@ -23,8 +23,9 @@ from . import programs
 
 def load(names: Iterable[str]) -> None:
     """Import the modules that these programs need, so that forks share them."""
-    if not IS_LINUX:  # see `forks.run_as`
+    if not IS_LINUX:  # elsewhere each service runs in a new interpreter, so nothing is shared
         return
+    # There are two gRPC implementations: our own, on the HTTP/2 library ngh2, and grpcio.
     if has_ngh2():
         transport.load()
     if chosen_pair() is Pair.GRPCIO:
@@ -33,10 +34,10 @@ def load(names: Iterable[str]) -> None:
         programs.load(program)
         if program == "pybernetes-apiserver":
             importlib.import_module("pybernetes.schema.scheme").load()
-    release_table.load()
+    release_table.load()  # the differences between the emulated Kubernetes releases
     importlib.import_module("encodings.idna")  # needed to resolve any host name
     for kind in msgspec.Struct.__subclasses__():
-        if hasattr(kind, "resource"):
+        if hasattr(kind, "resource"):  # an API kind, such as Pod
             msgspec.json.Decoder(kind)  # msgspec caches the decoding tables on the type
 
 

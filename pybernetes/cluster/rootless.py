@@ -1,6 +1,10 @@
 """Starts and stops the holder: the process that keeps a rootless pod network's namespaces alive.
 
-Like a pod, and unlike a service, it keeps running when the supervisor is replaced.
+The supervisor, which runs the cluster's services, calls this module. When the supervisor is
+replaced, the holder keeps running, as pods do.
+
+NETWORK is the holder's process name. SETTINGS, SOCKET and FAILURE name its files in the cluster's
+run directory, `spec.run`.
 """
 
 import gc
@@ -31,6 +35,7 @@ def start(spec: ClusterSpec, close_inherited: Callable[[], None]) -> int | None:
     """
     if pid := run_dir.pid_of(spec.run, NETWORK):
         return pid
+    # `has_agents` says that the node agents also run inside the holder's namespaces.
     settings = {"pods": networks.private_pod_cidr(spec), "has_agents": spec.is_rootless_full}
     replace_file(spec.run / SETTINGS, json.dumps(settings).encode(), fsync=False)
     read_end, write_end = os.pipe()
@@ -74,7 +79,7 @@ def _run_holder(spec: ClusterSpec, close_inherited: Callable[[], None], reply_pi
         return 1
     os.write(reply_pipe, READY)
     os.close(reply_pipe)
-    network_holder.serve(listener, spec.bridge)
+    network_holder.serve(listener, spec.bridge)  # never returns
 
 
 def running(spec: ClusterSpec) -> tuple[int, RootlessNetwork] | None:
@@ -95,7 +100,10 @@ def pod_cidr(spec: ClusterSpec) -> str:
 
 
 def enter(spec: ClusterSpec, process: Process) -> None:
-    """In the fork of a node agent, join the holder's namespaces if its agents run there."""
+    """In a newly forked node agent, join the holder's namespaces if node agents are to run there.
+
+    For any other process, this does nothing.
+    """
     if not process.name.startswith("node-") or os.geteuid() == 0:
         return
     holder = running(spec)

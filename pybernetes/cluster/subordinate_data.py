@@ -56,9 +56,11 @@ def _owners_of_subordinate_files(spec: ClusterSpec) -> set[int] | None:
     owners: set[int] = set()
     uses_subordinate_ids = False
     with suppress(FileNotFoundError):  # the node has just removed an image or a PV
-        # A record is JSON that names the image's layers. Those with such files end in "-owners".
+        # A record is JSON that names the image's layers. The name of a layer ends in "-owners" if
+        # its files can belong to subordinate IDs.
         uses_subordinate_ids = any(b'-owners"' in record.read_bytes() for record in image_records)
         real_volumes = [] if spec.runtime == "fake" else volumes
+        # A PV has "real IDs" if containers write to it as subordinate IDs.
         for volume in filter(has_real_ids, real_volumes):
             uses_subordinate_ids = True
             with suppress(PermissionError):

@@ -27,11 +27,12 @@ async def drain(cluster: Cluster, params: Drain) -> AsyncGenerator[Json, None]:
     path = await node_path(cluster, params)
     kind = await cluster.kind("pods")
     selection = Selection(kind, fields=(("spec.nodeName", params.name),))
-    with cluster.mirrors.private(selection, Objects()) as before:
-        # This raises if the drain needs `force`, before anything has changed. Differs: kubectl
-        # leaves the node cordoned when it refuses to drain it.
-        evictions.choose((await before.current()).objects.values(), force=params.force)
+    with cluster.mirrors.private(selection, Objects()) as initial_mirror:
+        # Only check the pods here: `choose` raises if the drain needs `force`, before anything has
+        # changed. kubectl differs, and leaves the node cordoned when it refuses to drain it.
+        evictions.choose((await initial_mirror.current()).objects.values(), force=params.force)
     await cluster.patch(path, {"spec": {"unschedulable": True}})
+    # A new mirror lists the pods again, including any that arrived just before the cordon.
     with cluster.mirrors.private(selection, Objects()) as mirror:
         pods = evictions.choose((await mirror.current()).objects.values(), force=params.force)
         remaining = {pod["metadata"]["uid"]: pod for pod in pods}
@@ -49,11 +50,13 @@ async def drain(cluster: Cluster, params: Drain) -> AsyncGenerator[Json, None]:
             existing_uids = {pod["metadata"]["uid"] for pod in existing}
             version = mirror.changes.version
             remaining = {uid: pod for uid, pod in remaining.items() if uid in existing_uids}
+            # An empty reason means that the eviction was accepted, so it is not repeated.
             blocked = {
                 uid: reason for uid, reason in blocked.items() if reason and uid in remaining
             }
             yield {"total": len(pods), "remaining": len(remaining), "blocked": [*blocked.values()]}
             if remaining:
+                # Wait until the pods change, or until it is time to retry the blocked evictions.
                 await mirror.changes.after(version, RETRY_S if blocked else None)
 
 

@@ -19,10 +19,11 @@ DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
 PATH_BYTES_MAX = 1_024
 NS_PER_S = 10**9
 ZEROS_BYTES = 1 << 20
+"""The most zeros that `allocate` writes at once."""
 
 
 def sync(descriptor: int, *, data_only: bool = False) -> None:
-    """Make a file durable; with `data_only`, perhaps not its timestamps. Raises OSError.
+    """Make a file durable. With `data_only`, its timestamps need not be. Raises OSError.
 
     On macOS, fsync leaves the data in the drive's cache. Source: Apple's fsync(2).
     """
@@ -144,7 +145,10 @@ def short_path(directory: Path) -> Iterator[str]:
 
 
 def _short_link(directory: Path) -> str:
-    """Return a symlink that all of this user's processes share; remove those that lead nowhere."""
+    """Return a short symlink to a directory, which all of this user's processes share.
+
+    This also removes earlier symlinks whose directories are gone.
+    """
     import hashlib
 
     links = Path(f"/tmp/pybernetes-{os.geteuid()}")  # $TMPDIR is long on macOS

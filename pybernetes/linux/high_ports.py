@@ -1,10 +1,12 @@
-"""The real ports of a cluster that got no pod network, and whose addresses are the host's.
+"""Translates ports for a cluster without a pod network, whose pods use host loopback addresses.
 
-The *nominal* port of a pod or a Service, which its manifest names, can move in two steps:
+The *nominal* port of a pod or a Service is the one in its manifest. The *real* port is the one that
+is bound on the host. Two steps can make them differ.
 
-1. If the cluster's user may not bind ports below 1024, such a port is *raised* by 64000.
-2. A TCP port on which the host listens for all addresses cannot be bound either. It is *diverted*
-   to a spare port, for the whole cluster and until the cluster stops.
+First, if the cluster's user may not bind ports below 1024, such a port is *raised* by 64000.
+
+Second, a TCP port on which the host listens for all addresses cannot be bound either. It is
+*diverted* to a spare port, for the whole cluster and until the cluster stops.
 
 The system call tracer translates the ports for containers, and `Socket` does so for the cluster's
 own services.
@@ -17,9 +19,12 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 MARKER = "network.high-ports"
-"""The file in the run directory that moves the low ports, so that all processes agree."""
+"""If this file exists in the cluster's run directory, all its processes raise the low ports."""
 DIVERTED = "network.diverted-ports"
-"""The directory there with two symlinks per diverted port: PORT to SPARE, for-SPARE to PORT."""
+"""The subdirectory of the run directory that records each diverted port in two symlinks.
+
+If 8080 is diverted to 61000, they are `8080 -> 61000` and `for-61000 -> 8080`.
+"""
 DNS_PORT = 53
 UNPRIVILEGED_PORT_START = 1024
 OFFSET = 64_000
@@ -27,15 +32,18 @@ OFFSET = 64_000
 SPARE_PORTS = range(61_000, OFFSET)
 """The ports to divert to, which lie above the ephemeral ports."""
 UNUSED_ADDRESS = "127.0.255.254"
+"""An address for test binds. Only a server that listens on all addresses conflicts with it."""
 
 
 def is_needed() -> bool:
-    """Return whether this process may not bind the port of cluster DNS."""
+    """Return whether low ports must be raised, judging by whether binding the DNS port is
+    denied.
+    """
     return _bind_error(DNS_PORT) == errno.EACCES
 
 
 def is_cluster_address(host: str) -> bool:
-    """Return whether an address can be a cluster's: none has addresses in 127.0.0.0/16."""
+    """Return whether an address is in the range of clusters: 127.0.0.0/8 without 127.0.0.0/16."""
     return host.startswith("127.") and not host.startswith("127.0.")
 
 
@@ -70,6 +78,7 @@ class Ports(NamedTuple):
         """Return the real port for a new TCP server, after diverting one that the host uses."""
         if not (port and is_cluster_address(host)):
             return port
+        # Only TCP ports are diverted, so `is_tcp=False` applies just the raising step.
         undiverted_port = self.real(host, port, is_tcp=False)
         if spare_port := self._read_link(str(undiverted_port)):
             return spare_port
@@ -104,7 +113,7 @@ class Ports(NamedTuple):
 
 
 def of(run_directory: os.PathLike[str] | None) -> Ports | None:
-    """Return the ports of the cluster with this run directory, unless it moves none."""
+    """Return the port translator of a cluster; None if the cluster neither raises nor diverts."""
     if run_directory is None:
         return None
     diverted_ports = os.path.join(run_directory, DIVERTED)

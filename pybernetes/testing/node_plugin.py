@@ -46,13 +46,13 @@ async def listening(
     plugin: NodePlugin, socket: Path, add_service: Callable[[Any, Any], None]
 ) -> AsyncIterator[None]:
     """Serve a driver on a socket; `add_service` registers its gRPC services."""
-    server = RpcServer(f"unix:{socket}", None)
+    server = RpcServer(f"unix:{socket}", tls=None)
     add_service(plugin, server.server)
     registration_pb2_grpc.add_RegistrationServicer_to_server(plugin, server.server)
     await server.start()
     try:
         yield
     finally:
-        await server.drain(0)
+        await server.drain(grace_s=0)
         with suppress(FileNotFoundError):
             os.unlink(socket)

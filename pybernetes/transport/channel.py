@@ -1,4 +1,12 @@
-"""A gRPC channel on our own HTTP/2: the subset of grpc.aio's that generated stubs need."""
+"""A gRPC channel on our own HTTP/2, with as much of `grpc.aio.Channel` as generated stubs need.
+
+A stub asks the `Channel` for one `MultiCallable` per gRPC method. Calling that starts a `Call`.
+Parameters that are unused here exist only to match grpc.aio's signatures.
+
+The channel's `Connector` owns the connection. `connector.wait(waiter)` does not block: it queues a
+waiter, usually a call, and starts connecting. Later the connector calls the waiter's `begin` with
+the connection, or its `unavailable` on failure. `connector.forget(waiter)` takes it off the queue.
+"""
 
 import asyncio
 import ssl
@@ -120,7 +128,7 @@ class Channel:
     def get_state(self, try_to_connect: bool = False) -> grpc.ChannelConnectivity:
         """Return the connectivity state; with `try_to_connect`, start connecting if idle."""
         if try_to_connect and self.connector.state is State.IDLE:
-            self.connector.wait(_Ready())
+            self.connector.wait(_ConnectTrigger())
         return self.connector.state
 
     async def wait_for_state_change(self, last_observed_state: grpc.ChannelConnectivity) -> None:
@@ -130,7 +138,7 @@ class Channel:
 
     async def channel_ready(self) -> None:
         """Wait until there is a connection."""
-        waiter = _Ready()
+        waiter = _ConnectTrigger()
         self.connector.wait(waiter)
         try:
             while self.connector.connection is None:
@@ -145,14 +153,14 @@ class Channel:
         self.connector.fail_over()
 
     def run(self, main: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
-        """Run a call's sender until it ends or the channel is closed."""
+        """Start a task that sends a call's requests. Closing the channel cancels the task."""
         task = asyncio.get_running_loop().create_task(main)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
 
 
-class _Ready:
+class _ConnectTrigger:
     """A waiter that triggers a connection without making a call."""
 
     wait_for_ready = True
@@ -165,16 +173,22 @@ class _Ready:
 
 
 class MultiCallable:
-    """One gRPC method on one channel, as a stub holds it. It implements `call.Route`."""
+    """One gRPC method on one channel, as a stub holds it.
+
+    Each call keeps a reference to this object, and uses it to encode messages, build headers and
+    wait for a connection.
+    """
 
     def __init__(self, channel: Channel, method: str, serializer: Any, deserializer: Any) -> None:
         self.channel = channel
         self.path = method.encode()
         self.receive_max = channel.receive_max
         self.send_max = channel.send_max
+        # A stub that passes `bytes` works with raw messages, which need no conversion.
         self._serializer = None if serializer is bytes else serializer
         self._deserializer = None if deserializer is bytes else deserializer
         self._loop: asyncio.AbstractEventLoop | None = None
+        # The headers that all calls share, and the connection for which they were built.
         self._connection: ClientConnection | None = None
         self._headers: list[tuple[bytes, bytes]] = []
 
@@ -223,7 +237,7 @@ class MultiCallable:
         self.channel.connector.forget(call)
 
     def run(self, main: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
-        """Run a call's sender."""
+        """Start a task that sends a call's requests."""
         return self.channel.run(main)
 
     def start(self, call: AnyCall) -> AnyCall:

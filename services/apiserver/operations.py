@@ -3,6 +3,9 @@
 A request arrives here after authorization. This module decodes its body and dispatches it, mostly
 to `reading/` or `writing/`. A `Target` is what the request addresses: the resource type (`served`),
 namespace, name and subresource, along with the requesting user.
+
+Before a write, `_pacing.wait` delays the request if the server is overloaded. A body's warnings are
+returned with the result; `warn_on_error` makes sure that they also reach the client on failure.
 """
 
 from collections.abc import Callable, Sequence
@@ -177,6 +180,7 @@ class Operations:
             return await self._issue_token(target, body, media_type, options)
         if target.subresource:
             raise MethodNotAllowed(NOT_ALLOWED_TEXT)
+        # `read` only parses the body. `complete` later normalises it against the type's schema.
         request_body = read(body, media_type, resource_type.type, options.validation)
         if self._reviews.is_review(resource_type.resource):
             decoded = complete(request_body, resource_type.type, options.validation)
@@ -195,7 +199,11 @@ class Operations:
         request_body: RequestBody,
         options: Options,
     ) -> Written:
-        """Create a stored object, from a cached template if the request repeats an earlier one."""
+        """Create a stored object, from a cached template if possible.
+
+        A template is the result of an earlier create whose body differed only in the object's name.
+        The key is None if the request is not eligible for one.
+        """
         key = self._templates.key(resource_type, namespace, request_body, options)
         if key is not None:
             written = await self._templates.create(
@@ -226,15 +234,16 @@ class Operations:
         *,
         needs_name: bool = False,
     ) -> Written:
-        """Replace an object, or a subresource of it."""
+        """Replace an object or a subresource. `needs_name` requires the name in the body too."""
         check_verb(target.served, target.subresource, "update")
         await self._pacing.wait(target.served.resource)
         options = options.with_user(target.user)
+        # The body is a Scale for the scale subresource, and otherwise the resource's own type.
         type_ = scale.written_as(target.served, target.subresource).type
         decode_body = partial(decode, body, media_type, type_, options.validation)
         decoded = decode_body()
         with warn_on_error(decoded.warnings):
-            if needs_name:  # REST; over gRPC the reference's name is enough
+            if needs_name:  # only REST does; a gRPC request names the object outside the body
                 meta.check_has_name(decoded.tree, target.name)
                 meta.match_request_name(decoded.tree["metadata"], target.name)
                 _check_namespace(target, decoded.tree)
@@ -245,7 +254,7 @@ class Operations:
                 decoded.tree,
                 options,
                 subresource=target.subresource,
-                reread=lambda: decode_body().tree,
+                reread=lambda: decode_body().tree,  # a retry decodes again, which saves a copy
             )
         return _with_body_warnings(written, decoded)
 
@@ -337,7 +346,7 @@ class Operations:
         """Delete the selected objects; return their state before deletion."""
         check_verb(target.served, target.subresource, "deletecollection")
         options = self.delete_options(body, overrides, media_type)
-        deletion.is_unsafe(options, is_collection=True)  # raises Invalid if so
+        deletion.is_unsafe(options, is_collection=True)  # raises Invalid for an unsafe deletion
         selected = self._selection(target, selectors)
         list_result = await self._reader.list(target.served, selected, ListOptions())
         entries = list_result.items  # each access returns a new iterator; the tasks share this one
@@ -345,7 +354,7 @@ class Operations:
         async def delete_remaining() -> None:
             for entry in entries:
                 await self._pacing.wait(target.served.resource)
-                with partly_done():
+                with partly_done():  # an error must not claim that nothing was deleted
                     await self._registry.delete_if_exists(
                         target.served,
                         entry.namespace,
@@ -417,7 +426,7 @@ class Operations:
             _check_namespace(target, decoded.tree)
             await self._admit(target, decoded.tree, options)
             name = trees.name_of(decoded.tree)
-            if not name and not needs_name:  # over gRPC, the reference's name is enough
+            if not name and not needs_name:  # a gRPC request names the pod outside the body
                 name = target.name
             if target.name not in ("", name):
                 raise BadRequest("name in URL does not match name in Binding object")
@@ -449,6 +458,7 @@ class Operations:
         self, target: Target, body: bytes, media_type: str, options: Options
     ) -> Written:
         decoded = self._decode_subresource(target, body, media_type, options)
+        # A TokenRequest is never stored, but its response has managedFields.
         set_unstored_managers(
             TOKEN_REQUEST, decoded.tree, options.manager, self._clock.now(), "token"
         )

@@ -94,9 +94,10 @@ def _quantity(value: Quantity | int) -> Quantity:
 
 
 def _member(
-    name: str, result: CelType, function: Callable[..., object], *more: CelType
+    name: str, result: CelType, function: Callable[..., object], *argument_types: CelType
 ) -> Overload:
-    return Overload(name, (QUANTITY, *more), result, function, member=True)
+    """Declare a CEL method that is called on a quantity, as in `q.add(1)`."""
+    return Overload(name, (QUANTITY, *argument_types), result, function, member=True)
 
 
 QUANTITIES: Final = Library(

@@ -13,7 +13,7 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class Health(health_pb2_grpc.HealthServicer):
-    """Reports the serving status of each service and of the process ("")."""
+    """Reports the serving status of each service. The service name "" means the whole process."""
 
     def __init__(self) -> None:
         self._status: dict[str, int] = {"": health_pb2.HealthCheckResponse.NOT_SERVING}
@@ -40,7 +40,9 @@ class Health(health_pb2_grpc.HealthServicer):
         for service in services:
             self._status[service] = status
         if "" in services:
+            # Tell the supervisor that started this process.
             activation.notify(activation.SERVING if serving else activation.NOT_SERVING)
+        # Wake the current watchers, and create a fresh event for the next change.
         self._changed.set()
         self._changed = asyncio.Event()
 
@@ -58,7 +60,7 @@ class Health(health_pb2_grpc.HealthServicer):
         """Stream the status now and at every change."""
         last = None
         while True:
-            changed = self._changed
+            changed = self._changed  # taken before the yield, so that no change is missed
             status = self._status.get(
                 request.service, health_pb2.HealthCheckResponse.SERVICE_UNKNOWN
             )

@@ -18,12 +18,14 @@ _last_ids = Ids(ID_MAX, ID_MAX)
 
 
 def join(holder: int) -> None:
-    """Enter the user and mount namespaces of the process `holder`. Raises OSError.
+    """Enter the user and mount namespaces of the process with the PID `holder`. Raises OSError.
 
-    This process must have only one thread. The holder keeps its mounts after it exits.
+    The calling process must have only one thread. What it mounts outlives it, because the holder
+    keeps the namespaces alive.
     """
     on_host = Ids(os.geteuid(), os.getegid())
-    os.environ.setdefault("HOME", os.path.expanduser("~"))  # or it would be root's
+    # Inside the namespace, `~` would be looked up as root's home directory.
+    os.environ.setdefault("HOME", os.path.expanduser("~"))
     with open(f"/proc/{holder}/ns/user") as user_file, open(f"/proc/{holder}/ns/mnt") as mount_file:
         namespaces.enter(user_file.fileno())
         namespaces.enter(mount_file.fileno())
@@ -41,7 +43,7 @@ def enter_new() -> None:
 
 
 def record_entry(on_host: Ids) -> None:
-    """Record that this process has become root of such a namespace."""
+    """Record that this process, whose IDs were `on_host`, has become root of a user namespace."""
     global _on_host, _last_ids
     _on_host = on_host
     _last_ids = last_ids()
@@ -63,7 +65,11 @@ def host_ids() -> Ids:
 
 
 def as_host_user(program: str, *arguments: str) -> tuple[str, ...]:
-    """Return a command in which a program of the host sees the IDs that it has there."""
+    """Wrap a command so that the program sees itself as the host's user instead of as root.
+
+    The command is returned unchanged outside the namespace, or if `unshare` or the program is not
+    installed.
+    """
     if _on_host is None or not (shutil.which("unshare") and shutil.which(program)):
         return program, *arguments
     ids = (f"--map-user={_on_host.uid}", f"--map-group={_on_host.gid}")
@@ -71,7 +77,10 @@ def as_host_user(program: str, *arguments: str) -> tuple[str, ...]:
 
 
 def nearest_uid(uid: int) -> int:
-    """Return the UID that owns a container user's files. The last one serves all higher UIDs."""
+    """Return the UID that owns the files of a container's user.
+
+    That is `uid` itself, or the highest mapped UID if `uid` lies beyond it.
+    """
     return min(uid, _last_ids.uid)
 
 

@@ -22,14 +22,17 @@ async def add_image(
     digest: str = "",
     key: str = "",
 ) -> StoredImage:
-    """Unpack an image and tag it with these fully qualified names. Raises ImageError.
+    """Unpack an image and tag it with `names`, which are fully qualified. Raises ImageError.
 
-    `digest` is the manifest digest, empty for an archive; `key` is the hash of the pull
+    `config` is the image's parsed OCI configuration, and `content` supplies the blobs of its
+    layers. `digest` is the manifest digest, empty for an archive. `key` is the hash of the pull
     credentials.
     """
     diff_ids = manifests.diff_ids(config, len(manifest.layers))
-    await in_thread(store.open)  # the user may have deleted a part of the store
-    with ExitStack() as locks:  # until the image has a name, only the locks keep its layers
+    await in_thread(store.open)  # recreates directories that the user may have deleted
+    with ExitStack() as locks:
+        # `ensure` unpacks the missing layers, and adds a lock on each layer to `locks`. Until the
+        # image has a name, only these locks protect its layers from removal.
         layers = await ensure(store, manifest.layers, diff_ids, content, locks)
         image = StoredImage(
             id=manifest.config.digest,

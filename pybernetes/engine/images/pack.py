@@ -1,7 +1,13 @@
-"""Turns an unpacked layer into an OCI layer again. Source: OCI image specification, layer.md.
+"""Packs an unpacked layer into an OCI layer. Source: OCI image specification, layer.md.
 
-Overlayfs' whiteouts become OCI's marker files. Owners that were only recorded in extended
-attributes, for containers without namespaces, become the owners in the tar headers.
+The layer is read as a *tree stream*: a `FileHeader` for each file, in depth-first order, followed
+by the `FileChunk`s of its content.
+
+Overlayfs marks a deleted file with a whiteout, and a replaced directory as opaque. Both become
+OCI's marker files.
+
+For containers without namespaces, the owner of a file is only *recorded* in an extended attribute.
+That recorded owner goes into the tar header.
 """
 
 import os
@@ -115,6 +121,10 @@ class _TarEncoder:
         self._position = 0
 
     def _fill_hole(self, *, end: int) -> Iterator[bytes]:
+        """Yield zeros up to the offset `end`.
+
+        The stream has no chunks for a sparse file's holes.
+        """
         while self._position < end:
             zeros = bytes(min(CHUNK_BYTES, end - self._position))
             self._position += len(zeros)
@@ -130,7 +140,7 @@ class _TarEncoder:
             make_hard_link(header, self._first_path_by_inode[entry.inode])
             header.pax_headers = {}  # the first member has the xattrs
             return [header]
-        if entry.inode:
+        if entry.inode:  # 0 for a file without other hard links
             self._first_path_by_inode[entry.inode] = path
         if _overlay_xattr(entry, "opaque") == b"y":
             return [header, TarInfo(f"{path}/{OPAQUE_MARKER}")]
@@ -143,6 +153,7 @@ def _is_whiteout(entry: tree_stream.FileHeader) -> bool:
 
 
 def _overlay_xattr(entry: tree_stream.FileHeader, last_word: str) -> bytes | None:
+    """Return the value of an overlayfs attribute, such as `trusted.overlay.opaque` for "opaque"."""
     for raw_name, value in entry.xattrs:
         name = _decode(raw_name)
         if name.startswith(OVERLAY_XATTRS) and name.endswith(f".{last_word}"):

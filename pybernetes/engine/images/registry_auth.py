@@ -1,4 +1,4 @@
-"""Meets a registry's authentication challenge: with a login itself, or with a token for it.
+"""Answers a registry's 401: with the credentials (Basic), or with a fetched token (Bearer).
 
 Source: distribution, docs/spec/auth.
 """
@@ -22,6 +22,7 @@ CLIENT_ID = "pybernetes"
 _PARAMETER: Final = re.compile(
     r'(?P<name>\w+)=(?:"(?P<quoted>(?:\\.|[^"\\])*)"|(?P<bare>[^\s,"]+))'
 )
+"""Matches `name="quoted value"`, which may have backslash escapes, or `name=bare`."""
 
 
 class Authenticator:
@@ -36,7 +37,10 @@ class Authenticator:
     async def authenticate(
         self, refusal: aiohttp.ClientResponse, login: Login | None
     ) -> dict[str, str]:
-        """Return the Authorization header that a 401 asks for; none for Basic without a login."""
+        """Return the Authorization header that a 401 asks for.
+
+        The result is empty if the registry wants Basic authentication and there is no password.
+        """
         challenge = _bearer_challenge(refusal)
         if challenge is None:
             return _basic_header(login) if login and login.password else {}
@@ -48,7 +52,9 @@ class Authenticator:
         if self._upstream and belongs_to_registry(
             token_host, registry=self._upstream, mirror=registry
         ):
-            login = None  # the mirror has passed on the registry's challenge
+            # The mirror has passed on the upstream registry's challenge. The login is for the
+            # mirror, so it must not be sent there.
+            login = None
         if login and realm.scheme == "http" and refusal.url.scheme == "https":
             raise ImageError(f"{registry} asks for credentials to be sent to {realm} without TLS")
         token = await self._fetch_token(
@@ -80,6 +86,7 @@ class Authenticator:
                 raise await read_error(response, self._image)
             body = await read_document(response, f"the token of {realm}")
         try:
+            # Parse as Go does: ignore the case of keys, and anything after the first JSON value.
             members = fields(first_value(body))
         except ValueError as error:
             raise ImageError(f"{realm} returned no token: {error}") from error

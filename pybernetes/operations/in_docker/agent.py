@@ -54,12 +54,12 @@ def _sockets_in_use() -> tuple[str, ...]:
 
 
 @lru_cache(maxsize=1)
-def _ports(_version: object) -> list[int]:
-    """Return the listening ports. That takes 10 ms, so the result is cached for each `_version`."""
+def _ports(_cache_key: object) -> list[int]:
+    """Return the listening ports. A scan takes 10 ms, so it is repeated only for a new key."""
     ports: set[int] = set()
     for name in ("tcp", "tcp6"):
         with suppress(FileNotFoundError), open(f"/proc/net/{name}") as table:  # IPv6 may be off
-            next(table)
+            next(table)  # skip the header
             ports.update(listening_ports(table))
     return sorted(ports - {tunnel.PORT})
 
@@ -67,8 +67,8 @@ def _ports(_version: object) -> list[int]:
 def _report(data: Path) -> bytes:
     """Return a line of JSON with the listening ports, and the files that the host copies."""
     # Scan again when the number of sockets changes, and every RESCAN_S.
-    version = (_sockets_in_use(), time.monotonic() // RESCAN_S)
-    ports = _ports(version)
+    cache_key = (_sockets_in_use(), time.monotonic() // RESCAN_S)
+    ports = _ports(cache_key)
     files = {}
     for name in tunnel.FILES:
         with suppress(FileNotFoundError):
@@ -106,6 +106,7 @@ async def _main() -> None:
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stopping.set)
     await asyncio.start_server(_serve, "0.0.0.0", tunnel.PORT, backlog=tunnel.BACKLOG)
     await stopping.wait()
+    # The cluster's supervisor process holds the lock of the run directory while it runs.
     if supervisor := run_dir.locked_by(data_dirs.home() / "run"):
         await asyncio.to_thread(run_dir.end, [supervisor], STOP_TIMEOUT_S)
 

@@ -41,7 +41,7 @@ DEFAULTS: dict[str, Any] = {
     "evictionPressureTransitionPeriod": f"{LOCAL.eviction_pressure_transition_period}s",
     "imageGCHighThresholdPercent": LOCAL.image_gc_high,
 }
-"""The settings of a node without a config file, where they differ from Kubernetes' defaults."""
+"""The settings of a node without a config file (`LOCAL`) that are not Kubernetes' defaults."""
 
 _TYPES = {field.encode_name: field.type for field in msgspec.structs.fields(Settings)}
 """The type of each supported field, by its name in the file, such as `maxPods`."""
@@ -52,7 +52,11 @@ _BY_FLAG = {name.lower(): name for name in _TYPES}
 def configuration(
     settings: kubeadm.Settings, mounts: Sequence[ExtraMount], warn: Warn
 ) -> dict[str, Any]:
-    """Return the supported fields; a flag overrides its field. Raises ValueError."""
+    """Return the KubeletConfiguration fields that a node's patches set. Raises ValueError.
+
+    A flag overrides the field of the same meaning. Unsupported settings are dropped with a warning.
+    `mounts` are the node's `extraMounts`, which tell where its paths are on the host.
+    """
     # Each item is the setting's name in warnings, the name of its field, and its value.
     requested = [(f"{KIND}.{name}", name, value) for name, value in settings.kubelet.items()]
     for flag, values in settings.arguments.get(KIND, {}).items():
@@ -65,7 +69,7 @@ def configuration(
             warn(f"{subject} is ignored: {reason}")
         elif name not in PATHS:
             fields[name] = value
-        elif path := host_path(subject, str(value), (), mounts, warn):
+        elif path := host_path(subject, str(value), volumes=(), mounts=mounts, warn=warn):
             fields[name] = path
     settings_of({**DEFAULTS, **fields})  # only to validate them
     return fields
@@ -74,15 +78,18 @@ def configuration(
 def _flag_value(name: str, values: list[str]) -> Any:
     """Convert a flag's values to the type of the field `name`. An invalid value stays a string."""
     hint = _TYPES.get(name)
-    # The first argument of the hint covers `X | None`.
+    # Collect the outer type and its first argument, without their parameters. The set then contains
+    # `int` for `int | None`, and `Mapping` for `Mapping[str, str]`.
     types = {get_origin(part) or part for part in (hint, *get_args(hint)[:1])}
     if name == "registerWithTaints":
         return list(registration.taints(filter(None, ",".join(values).split(","))))
     if Mapping in types:
+        # Eviction thresholds are written as `memory.available<100Mi`, other maps as `a=1,b=2`.
         return kubeadm.parse_pairs(values, "<" if name in ("evictionHard", "evictionSoft") else "=")
     if tuple in types:
+        # The items of a list such as `a,b` parse as keys without values.
         return list(kubeadm.parse_pairs(values))
-    last = values[-1]  # of a repeated flag
+    last = values[-1]  # if a flag is repeated, its last value wins
     if bool in types:
         return {"true": True, "false": False}.get(last, last)
     if int in types and re.fullmatch("-?[0-9]+", last):

@@ -19,6 +19,7 @@ T = TypeVar("T")
 TIMEOUT_S: Final = 5.0
 SCHEME: Final = "https://"
 UNHEALTHY: Final = "etcdserver: unhealthy cluster"
+"""The error with which the store refuses a removal that would cost it its quorum."""
 
 
 class StoreMembers:
@@ -33,7 +34,9 @@ class StoreMembers:
         self._maintenance = MaintenanceStub(channel)
 
     async def add_learner(self, peer: str) -> list[str]:
-        """Add a member unless it exists; return the other voters, as name=host:port."""
+        """Add a learner unless it is a member already; return the other members as
+        HEX_ID=host:port.
+        """
         members = await self._members()
         if peer not in members:
             for other, member in members.items():
@@ -69,7 +72,10 @@ class StoreMembers:
             raise Conflict(error.message) from None
 
     async def advertise(self, peer: str) -> None:
-        """Set the address of this machine's member, which was on loopback in a local cluster."""
+        """Set the peer address of this machine's member, so that other machines can reach it.
+
+        A cluster that began on one machine has a loopback address there.
+        """
         status = await _call(self._maintenance.Status, pb.StatusRequest())
         local_member_id = status.header.member_id
         members = await self._members()

@@ -20,25 +20,26 @@ def begin(spec: ClusterSpec, state: State, keys: tuple[str, ...]) -> State:
     """
     now = SystemClock().now()
     new_files: dict[str, str] = {}
-    for key in keys:
-        # A signing key is one file, and a CA is three, in the order of `phases.FILES`.
+    for key_name in keys:
+        # The service account key is one file. A CA, which has a directory, is three files instead,
+        # listed here in the order of `phases.FILES`.
         pems: tuple[bytes, ...] = (issuer.new_signing_key(),)
-        if (directory := phases.CA_DIRECTORIES.get(key)) is not None:
+        if (directory := phases.CA_DIRECTORIES.get(key_name)) is not None:
             # The name differs from the old CA's, so that no verifier has to choose between them.
             name = f"{CA_NAMES[directory.rstrip('/')]}-{now:%Y%m%d%H%M%S}-{state.serial + 1}"
-            own_key, certificate, cross_signed = issuer.successor(
-                issuer.make_ca(spec.pki / directory), name, now
-            )
-            pems = (own_key, cross_signed, certificate)
-        new_files.update(zip(phases.FILES[key], map(bytes.decode, pems), strict=True))
+            old_ca = issuer.make_ca(spec.pki / directory)  # loads the CA if it exists
+            # `cross_signed` is the new CA's certificate, signed by the old CA.
+            private_key, certificate, cross_signed = issuer.successor(old_ca, name, now)
+            pems = (private_key, cross_signed, certificate)
+        new_files.update(zip(phases.FILES[key_name], map(bytes.decode, pems), strict=True))
     return phases.begin(state, keys, new_files, timestamps.format(now))
 
 
 def install(spec: ClusterSpec, state: State | None = None) -> State:
     """Install a phase unless this machine has a later one, and reissue outdated certificates.
 
-    Without `state`, it only completes an interrupted installation. Returns the machine's state with
-    its files. Raises ClusterError, OSError.
+    Without `state`, this only completes an interrupted installation. Returns the phase that the
+    machine is then in, including the content of all key files. Raises ClusterError, OSError.
     """
     with certificates.locked(spec):
         if state is not None and state.serial > rotation_state.load(spec).serial:

@@ -45,7 +45,7 @@ LEADER_ELECTION = re.compile(r"^(--?(?:enable-)?leader-elect(?:ion)?)(=true)?$")
 FOR_WEBHOOKS = "webhook|serving"
 FOR_TLS = "webhook|serving|cert|tls"
 CERTGEN_KEYS = {"tls.crt": "cert", "tls.key": "key", "ca.crt": "ca"}
-"""What kube-webhook-certgen, a hook of many charts, calls the files."""
+"""The names of the TLS files in Secrets from kube-webhook-certgen, which many Helm charts use."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +70,8 @@ def _split_command(container: Container) -> tuple[list[str], list[str]]:
             takewhile(lambda word: not re.fullmatch(r"--\w.*|\S*\.py", word), words)
         )
         arguments = [word for word in words[len(launcher_words) :] if not word.endswith(".py")]
-        return [word for word in words if word not in arguments], arguments
+        program = [word for word in words if word not in arguments]  # includes the script
+        return program, arguments
     starts_with_program = container.command or (words and words[0].startswith("/"))
     if starts_with_program:
         return words[:1], words[1:]
@@ -94,8 +95,10 @@ def command_with(command: Sequence[str], arguments: Sequence[str]) -> list[str]:
 
     program = list(takewhile(is_part_of_program, command))
     user_flags = command[len(program) :]
+    # Do not repeat a subcommand, such as `serve`, with which the user's program already ends.
     subcommand = list(takewhile(lambda word: not _flag_name(word), arguments))
-    if subcommand and program[1:][-len(subcommand) :] == subcommand:  # the user has given it too
+    after_executable = program[1:]
+    if subcommand and after_executable[-len(subcommand) :] == subcommand:
         arguments = arguments[len(subcommand) :]
     return [*program, *arguments, *user_flags]
 
@@ -148,7 +151,7 @@ def _mounted_secrets(pod: Pod, container: Container, pattern: str) -> list[str]:
 
 
 def serving_secrets(pod: Pod, container: Container) -> tuple[str, ...]:
-    """Return the mounted Secrets that seem to hold the certificate of its webhooks."""
+    """Return the mounted Secrets that seem to hold the certificate of the operator's webhooks."""
     return tuple(
         _mounted_secrets(pod, container, FOR_WEBHOOKS) or _mounted_secrets(pod, container, FOR_TLS)
     )
@@ -167,6 +170,7 @@ def _with_certificate(
     if old and not is_serving_certificate:
         return references
     data = {key: base64.b64encode(content).decode() for key, content in files.items()}
+    # Offer each file under both names, since the operator may expect either.
     data |= {CERTGEN_KEYS[key]: value for key, value in data.items()}
     secrets = {**references.secrets, name: Secret(data={**old, **data})}
     return dataclasses.replace(references, secrets=secrets)
@@ -182,9 +186,14 @@ def resolve_inputs(
 ) -> Inputs:
     """Return what a kubelet would give the container. Raises ConfigError.
 
-    `references` has the ConfigMaps and Secrets that the pod uses. `overrides` replace variables,
-    also where others refer to them. The files of `certificate` go into the TLS Secrets that are
-    missing, and into those that `serving` names.
+    `references` has the ConfigMaps and Secrets that the pod uses.
+
+    `overrides` are environment variables that take precedence over the container's. They are used
+    to expand `$(NAME)`, but are left out of the returned environment.
+
+    `certificate` has the test bed's TLS files by name, such as `tls.crt`. They fill the mounted TLS
+    Secrets that are missing or empty, and replace the certificate in the Secrets that `serving`
+    names.
     """
     variables = [EnvVar(name=name, value=str(value)) for name, value in overrides.items()]
     variables += [variable for variable in container.env if variable.name not in overrides]
@@ -216,7 +225,7 @@ def _mounted_files(
             raise ConfigError(f"volume {volume.name}: {error}") from None
         mount_path = posixpath.normpath(posixpath.join("/", mount.mount_path))
         sub_path = mount.sub_path or environment.expand(mount.sub_path_expr, env)
-        files[mount_path] = None
+        files[mount_path] = None  # a directory, unless the subPath turns out to be a file
         if content is None:
             continue
         for file in content.files:
@@ -228,12 +237,14 @@ def _mounted_files(
 
 
 def outside_a_pod(original: Inputs, host_paths: Mapping[str, str]) -> Inputs:
-    """Adapt the inputs to a host without mount namespaces, where the files are at `host_paths`.
+    """Adapt the inputs to a host without mount namespaces.
 
-    Leader election is turned off, because it reads its namespace from the ServiceAccount's files.
+    `host_paths` maps paths in the container to their places on the host. Leader election is turned
+    off, because it reads its namespace from the ServiceAccount's files.
     """
     any_path = "|".join(map(re.escape, sorted(host_paths, key=len, reverse=True)))
-    # A path starts a text or follows "=" or ",". It ends the text or precedes "/" or ",".
+    # A path starts a text or follows "=" or ",". It ends the text or precedes "/" or ",". So
+    # `/certs` matches in `--key=/certs/tls.key`, but not in `/etc/certs` or `/certs2`.
     pattern = rf"(?<![^=,])(?:{any_path})(?![^/,])"
 
     def relocate(text: str) -> str:

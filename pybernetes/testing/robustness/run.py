@@ -60,6 +60,7 @@ class Plan:
     """The parameters of a run."""
 
     kind: Kind = Kind.OURS
+    """Which store to test: ours or etcd."""
     members: int = 3
     seed: int = 1
     seconds: float = 10.0
@@ -77,6 +78,7 @@ class Report:
     history: History
     judgement: CheckResult
     injected: Counter[str]
+    """How often each kind of fault was injected."""
     violations: tuple[str, ...]
     seconds: float
 
@@ -86,11 +88,11 @@ class Violation(Exception):
 
 
 async def run(plan: Plan, directory: Path) -> Report:
-    """Execute a plan in an empty directory, cleaning up everything outside that directory."""
+    """Execute a plan in an empty directory. Only the files in that directory remain afterwards."""
     started_s = time.monotonic()
     rng = random.Random(plan.seed)
     history = History()
-    recorded = Record()
+    recorded = Record()  # the events that the watches on all keys receive
     violations: list[str] = []
     async with AsyncExitStack() as resources:
         target, endpoints = await _set_up(plan, directory, rng, history, resources)
@@ -102,7 +104,7 @@ async def run(plan: Plan, directory: Path) -> Report:
         except* (Violation, NotReplaced) as errors:
             violations += _error_messages(errors)
         for member in target.members:
-            violations += member.exits
+            violations += member.exits  # describes each unexpected exit
             violations += _logged_bugs(member)
     guarantees = plan.promises
     judgement = await asyncio.to_thread(check_history, history, guarantees)
@@ -127,6 +129,7 @@ async def _set_up(
 ) -> tuple[FaultTarget, list[Endpoint]]:
     """Create the network, the disks and the members, without starting them."""
     kinds = pick_fault_kinds(plan, rng)
+    # DISK, CLOCK and NETWORK are the sets of fault kinds that need such a simulated part.
     has_disks = bool(DISK & set(kinds))
     has_clocks = bool(CLOCK & set(kinds))
     names = [f"s{number}" for number in range(1, plan.members + 1)]
@@ -139,6 +142,8 @@ async def _set_up(
         directory,
         plan.members,
         network,
+        # Small limits mean frequent snapshots and short logs. The fault "behind", which keeps a
+        # member down for a few seconds, always gets them.
         is_small=rng.random() < 0.5 or "behind" in kinds,
         has_fake_clock=has_clocks,
         sabotage=plan.sabotage,
@@ -173,7 +178,7 @@ async def _set_up(
 
 
 def pick_fault_kinds(plan: Plan, rng: random.Random) -> list[str]:
-    """Pick a few of the fault kinds that apply to this plan."""
+    """Pick up to four of the plan's fault kinds. Those in NEED_OTHERS need several members."""
     kinds = [kind for kind in plan.faults if plan.members > 1 or kind not in NEED_OTHERS]
     kinds = [kind for kind in kinds if kind not in CLOCK or _can_fake_clock(plan)]
     if len(kinds) > 2:
@@ -209,7 +214,7 @@ async def _stress(
     ]
     watch_tasks = [recorder.follow(EVERYTHING, bookmarks=bookmarks) for recorder in recorders]
     load_tasks = [
-        faults.keep_alive(target),
+        faults.keep_alive(target),  # restarts members that exit on their own
         *(run_kv_load(client(f"c{index}"), load) for index in range(load.clients)),
         *(lease(client(f"l{index}")) for index in range(2)),
         *(run_short_watches(client(f"g{index}"), history, complete_to) for index in range(2)),
@@ -312,7 +317,7 @@ def _expect_no_leases(recorded: Record) -> None:
 async def _compare_members(client: Client, endpoints: Sequence[Endpoint], revision: int) -> None:
     """Check that all members have the same content at a revision."""
     deadline_s = time.monotonic() + AGREE_S
-    # These reads only go into the history, which is checked afterwards.
+    # Read all keys from each member. The results go into the history, which is checked later.
     for _ in endpoints:
         for serializable in (False, True):
             await client.call(

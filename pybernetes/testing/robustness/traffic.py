@@ -90,8 +90,9 @@ class Client:
         self._endpoint_index = rng.randrange(len(endpoints))
         self._value_count = 0
         self.mod_revisions: dict[bytes, int] = {}
-        """The revision at which each key was last read; `values` has its value."""
+        """The mod revision that each key had when this client last read it."""
         self.values: dict[bytes, bytes] = {}
+        """The value that each key had when this client last read it."""
 
     @property
     def endpoint(self) -> Endpoint:
@@ -113,6 +114,7 @@ class Client:
         """Call the method that `pick` selects, and record the request and its outcome."""
         endpoint = self.endpoint
         timeout_s = deadline_s or self.rng.choice(DEADLINES_S)
+        # The outcome of a new Call is UNKNOWN, until a response or a definite error settles it.
         call = Call(
             client=self.name, member=endpoint.name, request=request, invoked_s=time.monotonic()
         )
@@ -167,7 +169,7 @@ def _remember_reads(client: Client, call: Call) -> None:
             if record.value:
                 client.values[record.key] = record.value
         if not call.answer.kvs and not call.request.range_end:
-            client.values.pop(call.request.key, None)
+            client.values.pop(call.request.key, None)  # a read of one key found it missing
 
 
 def _put(client: Client, load: Load) -> _PlannedCall:
@@ -211,6 +213,7 @@ def _write_many(client: Client, load: Load) -> _PlannedCall:
     first, second, third = client.rng.sample(KEYS, 3)
     everything = pb.RequestOp(request_range=pb.RangeRequest(key=b"key/", range_end=b"key0"))
     request = pb.TxnRequest(
+        # The two comparisons test, in different ways, that `first` and `second` exist.
         compare=[
             pb.Compare(target=pb.Compare.VERSION, result=pb.Compare.GREATER, key=first, version=0),
             pb.Compare(target=pb.Compare.CREATE, result=pb.Compare.NOT_EQUAL, key=second),
@@ -279,6 +282,9 @@ def _register_write(client: Client, load: Load) -> _PlannedCall:
 
 
 def _register_swap(client: Client, load: Load) -> _PlannedCall:
+    """Write a key if it still has the value last read, or, without such a value, if it is
+    missing.
+    """
     key = client.rng.choice(REGISTER_KEYS)
     expected = client.values.get(key)
     compare = pb.Compare(target=pb.Compare.VERSION, key=key, version=0)
@@ -332,7 +338,11 @@ def _keep_alive(endpoint: Endpoint) -> Callable[..., Any]:
 
 
 async def compact(client: Client, complete_to: Callable[[], int]) -> None:
-    """Compact periodically until cancelled, but never beyond what the watches have recorded."""
+    """Compact periodically until cancelled.
+
+    `complete_to` returns the revision up to which the watches have recorded every event. Compaction
+    never goes beyond it.
+    """
     rng = client.rng
     while True:
         await asyncio.sleep(rng.uniform(0.5, 3))

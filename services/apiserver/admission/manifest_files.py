@@ -32,12 +32,13 @@ _RESOURCES: Final = {
 }
 _EXTENSIONS: Final = (".yaml", ".yml", ".json")
 _SEPARATOR: Final = re.compile(rb"^---\s*?(?:#.*)?$", re.MULTILINE)
+"""Matches the `---` line between two YAML documents, with an optional comment."""
 
 log = get_logger("manifests")
 
 
 class ManifestDirectory:
-    """The manifest files of one plugin. Either all of them apply, or the last valid set does."""
+    """The manifest files of one plugin. If any file is invalid, the last valid set stays in use."""
 
     def __init__(self, plugin: str, configuration: Json, settings: WebhookSettings) -> None:
         """Load the files. Raises ValueError."""
@@ -56,7 +57,9 @@ class ManifestDirectory:
         self._settings = settings
         self._preparer = Preparer(settings.clock, settings.ids, release)
         self._state: object = None
-        """The files, and their states, when they were last read."""
+        """The path of each file, with its inode, modification time and size when it was last
+        read.
+        """
         self._load_if_changed()
 
     async def follow(self) -> None:
@@ -103,7 +106,9 @@ class ManifestDirectory:
                         objects[resource][name] = tree
             except (OSError, ValueError, ApiError) as error:
                 raise ValueError(f"error loading {file}: {error}") from None
-        # A webhook plugin has only one resource, whose objects have no `policyName`.
+        # A policy plugin has two resources, policies and bindings. A webhook plugin has only one,
+        # which then fills both variables. Its objects have no `policyName`, so they pass this
+        # check.
         policies_by_name = objects[self._resources[0]]
         bindings_by_name = objects[self._resources[-1]]
         for name, binding in bindings_by_name.items():
@@ -134,7 +139,9 @@ class ManifestDirectory:
         tree = normalised(tree, served.type, FieldValidation.STRICT).tree
         _check_static(tree)
         trees.members(tree, "metadata").pop("resourceVersion", None)
+        # Complete and validate the object in place, as a create request would. Nothing is stored.
         self._preparer.prepare_create(tree, served, "", Options())
+        # The extra key STATIC tells admission that the object comes from a file.
         yield resource, tree | {STATIC: True}
 
 

@@ -63,6 +63,7 @@ class OwnerReferencesPermissionEnforcement:
         ]
         if not newly_blocked:
             return
+        # A user who may update all finalizers needs no check for each owner.
         wildcard = Access(
             verb="update", group=ALL, resource=ALL, subresource="finalizers", name=ALL
         )
@@ -78,7 +79,10 @@ class OwnerReferencesPermissionEnforcement:
                 )
 
     def cache_key(self, attributes: Attributes) -> str | None:
-        """Cacheable only for objects without ownerReferences."""
+        """Return None, which forbids caching the verdict, if the object has ownerReferences.
+
+        Otherwise the verdict does not depend on the user, so the key is a constant.
+        """
         return None if trees.items(attributes.new, _OWNERS) else ""
 
     def _finalizers_access(self, owner: Json, attributes: Attributes) -> Access:

@@ -20,12 +20,17 @@ from ..writing.admission_chain import Attributes
 from .policies import MUTATING, MUTATING_BINDINGS, VALIDATING, VALIDATING_BINDINGS
 from .summary import Objects
 
-_POLICIES: Final = {VALIDATING_BINDINGS.plural: VALIDATING, MUTATING_BINDINGS.plural: MUTATING}
-"""The resource of the policies that each resource of bindings refers to."""
-_PLURALS: Final = (VALIDATING.plural, MUTATING.plural, *_POLICIES)
+_POLICY_BY_BINDING: Final = {
+    VALIDATING_BINDINGS.plural: VALIDATING,
+    MUTATING_BINDINGS.plural: MUTATING,
+}
+"""Maps the plural of a binding resource to the policy resource that such bindings refer to."""
+_PLURALS: Final = (VALIDATING.plural, MUTATING.plural, *_POLICY_BY_BINDING)
 
 
 class PolicyParamAccess:
+    """The admission plugin that checks a policy's `paramKind` and a binding's `paramRef`."""
+
     name = "PolicyParamAccess"
 
     def __init__(
@@ -44,24 +49,29 @@ class PolicyParamAccess:
         user = attributes.user
         new = attributes.new
         old = attributes.old
-        policy_resource = _POLICIES.get(attributes.resource.plural)  # None unless this is a binding
+        policy_resource = _POLICY_BY_BINDING.get(
+            attributes.resource.plural
+        )  # None unless this is a binding
         field = "spec.paramRef" if policy_resource else "spec.paramKind"
         if user is None or MASTERS in user.groups or trees.at(new, field) is None:
             return
         if all(trees.at(new, path) == trees.at(old, path) for path in (field, "spec.policyName")):
-            return
+            return  # the update refers to the same params as before
         params = trees.members(new, field)
         if policy_resource:
+            # The kind of the params is in the binding's policy, which may have just been written.
+            # Wait until the watch caches have all acknowledged writes, then read it from there.
             await self._caches.catch_up()
             key = paths.key(policy_resource, "", trees.text(new, "spec.policyName"))
             entry = self._caches.of(policy_resource).get(key)
-            kind = trees.members(entry.tree() if entry else None, "spec.paramKind")
+            policy = entry.tree() if entry else None
+            kind = trees.members(policy, "spec.paramKind")
             access = self._access(kind, trees.text(params, "namespace"), trees.text(params, "name"))
             detail = (
                 f'does not have "{access.verb}" permission on the object referenced by paramRef'
             )
         else:
-            access = self._access(params, ALL, ALL)
+            access = self._access(kind=params, namespace=ALL, name=ALL)
             detail = (
                 'must have "get" permission on all objects of the referenced paramKind '
                 f"(kind={params['kind']}, apiVersion={params['apiVersion']})"
@@ -71,10 +81,13 @@ class PolicyParamAccess:
             raise errors.invalid(attributes.resource, attributes.shown_name, [cause])
 
     def cache_key(self, attributes: Attributes) -> None:
-        """Not cacheable: every write is authorized."""
+        """Return None, so that the verdict is never cached: every write must be authorized."""
 
     def _access(self, kind: Json, namespace: str, name: str) -> Access:
-        """Return the access that reads params. An unknown kind needs access to all resources."""
+        """Return the permission that a user needs to read params of this `paramKind`.
+
+        If the server does not serve the kind, the user needs that permission on all resources.
+        """
         group, _, version = (kind.get("apiVersion") or f"{ALL}/{ALL}").rpartition("/")
         served = self._resources.by_kind(group, version, trees.text(kind, "kind"))
         return Access(

@@ -16,7 +16,10 @@ BACKOFF_FACTOR: Final = 1.5
 
 
 async def send_review(remote: Remote, url: str, review: Json, wait_s: float = BACKOFF_S) -> Json:
-    """Send a review and return its status, retrying transient errors. Raises RemoteError."""
+    """Send a review and return its status, retrying transient errors. Raises RemoteError.
+
+    `wait_s` is the delay before the first retry.
+    """
     raw = await _post(remote, url, review, wait_s)
     try:
         return trees.members(replies.parse(parse_response(raw), review["kind"]), "status")
@@ -29,6 +32,7 @@ async def _post(remote: Remote, url: str, review: Json, wait_s: float) -> bytes:
         try:
             return await remote.post(url, review)
         except RemoteError as error:
+            # Retry server errors, Too Many Requests, and the status 0, which means no response.
             is_permanent = 0 < error.status < 500 and error.status != 429
             if is_permanent:
                 raise

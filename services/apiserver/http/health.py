@@ -32,8 +32,11 @@ _HOOKS = """
     kube-apiserver-autoregistration apiservice-openapi-controller
 """
 _STARTUP = (*(f"poststarthook/{hook}" for hook in _HOOKS.split()), "autoregister-completion")
-"""kube-apiserver's startup steps, which tools wait for by name. Differs: they always pass, because
-this server listens only once its caches are filled and the system objects exist."""
+"""The checks for kube-apiserver's startup steps, which tools wait for by name.
+
+Unlike in Kubernetes, they always pass, because this server listens only once its caches are filled
+and the system objects exist.
+"""
 CHECKS: Mapping[str, tuple[str, ...]] = {
     "livez": ("ping", "log", "etcd", *_STARTUP),
     "healthz": ("ping", "log", "etcd", *_STARTUP),
@@ -52,7 +55,11 @@ class Health:
         store_revision: Callable[[], Awaitable[int]],
         wait_for_cache: Callable[[int, float], Awaitable[bool]],
     ) -> None:
-        """`wait_for_cache` returns whether the caches reach a revision within a timeout."""
+        """Take the two functions that probe the storage.
+
+        `store_revision()` asks the store for its current revision. `wait_for_cache(revision,
+        timeout_s)` returns whether the watch caches reach that revision in time.
+        """
         self._store_revision = store_revision
         self._wait_for_cache = wait_for_cache
         self._is_stopping = False
@@ -87,6 +94,7 @@ class Health:
         Unlike in Kubernetes, each scrape runs the checks itself, and only these runs are counted.
         """
         problems = await self._run_checks(list(CHECKS["readyz"]))
+        # Each sample is its label values and 1 or 0, such as `(("etcd", "readyz"), 1)`.
         states = [
             ((name, endpoint), int(name not in problems))
             for endpoint in CHECKS
@@ -112,7 +120,10 @@ class Health:
         return _text(*format_check(problems.get(check, "")))
 
     async def _run_checks(self, checks: list[str]) -> dict[str, str]:
-        """Return the failure messages by check name."""
+        """Return the failure messages by check name.
+
+        Only the store checks, `informer-sync` and `shutdown` can fail. All others always pass.
+        """
         problems: dict[str, str] = {}
         if any(name in _STORE_CHECKS or name == "informer-sync" for name in checks):
             problems = await self._check_storage(includes_cache="informer-sync" in checks)

@@ -23,6 +23,7 @@ class Member:
     """One member of the store: its channel, and the stubs on it."""
 
     def __init__(self, address: str, tls: TlsFiles | None, pair: Pair | None) -> None:
+        """`pair` selects the gRPC implementation, ours or grpcio; None selects the default."""
         self.address = address
         self.channel = dial(address, tls, pair=pair)
         self.kv = pb_grpc.KVStub(self.channel)
@@ -45,7 +46,8 @@ class Member:
     async def version(self) -> tuple[int, ...]:
         """Return the etcd version that the member reports. Raises AioRpcError.
 
-        It is empty if it is unknown: etcd 3.6.0 to 3.6.11 tell only users with the root role.
+        The tuple is empty if the member refuses: etcd 3.6.0 to 3.6.11 answer only users with the
+        root role.
         """
         try:
             status = await self.maintenance.Status(pb.StatusRequest(), timeout=ATTEMPT_TIMEOUT_S)

@@ -22,9 +22,9 @@ from pybernetes.linux.pids import read_proc_file, start_time
 SETTLE_S: Final = 20.0
 """How long to wait for system calls in progress, such as fsync."""
 POLL_S: Final = 0.002
-"""The interval between scans. There is no event: only its parent is told that a process stopped."""
+"""The interval between scans. We must poll: only a process's parent is told that it stopped."""
 TGKILL: Final = {"x86_64": 234, "aarch64": 131, "riscv64": 131, "ppc64le": 250, "s390x": 241}
-"""The system call's numbers; older C libraries have no function for it."""
+"""The number of tgkill(2), which signals one thread. Older C libraries have no function for it."""
 
 Stopped = dict[int, str]
 """The start times of stopped processes by pid, in the order in which they were stopped."""
@@ -52,11 +52,14 @@ Threads = dict[int, Thread]
 def stop(
     first_pids: Collection[int], record: Callable[[Stopped], None], others: Collection[int] = ()
 ) -> Threads:
-    """Stop the containers that have these first processes; return their threads. Raises OSError.
+    """Stop all processes of some containers, and return their threads. Raises OSError.
 
-    `others` are further processes to stop with their descendants. Before it signals a new process,
-    this calls `record` with all that it has signalled or is about to, for a later `resume`.
-    Processes that something else had stopped are left out.
+    `first_pids` has the main process of each container. `others` are further processes to stop with
+    their descendants.
+
+    Before a new process is signalled, `record` is called with that process and all earlier ones, so
+    that the caller can later pass them to `resume`. Processes that something else had already
+    stopped are not recorded.
     """
     namespaces = {namespace for pid in first_pids for namespace in _own_namespaces(pid)}
     deadline_s = time.monotonic() + SETTLE_S
@@ -74,13 +77,13 @@ def stop(
             raise TimeoutError(f"{what} did not stop within {SETTLE_S:g} s")
         # A thread is signalled only once its parent process has stopped.
         running_pids = {thread.pid for thread in running.values()}
-        due = {
+        to_signal = {
             tid: thread.pid for tid, thread in running.items() if thread.parent not in running_pids
         }
-        if new_pids := set(due.values()) - stopped.keys():
+        if new_pids := set(to_signal.values()) - stopped.keys():
             stopped = stopped | {pid: start_time(pid) or "" for pid in new_pids}
             record(stopped)
-        for tid, pid in due.items():
+        for tid, pid in to_signal.items():
             _stop_thread(pid, tid)
         time.sleep(POLL_S)
 
@@ -100,7 +103,10 @@ def confirm(threads: Threads) -> None:
 
 
 def resume(stopped: Mapping[int, str]) -> None:
-    """Continue those of the stopped processes that still exist; a reused pid has another start."""
+    """Continue the stopped processes.
+
+    A pid whose start time has changed was reused, and is skipped.
+    """
     for pid in reversed([*stopped]):
         if (start_time(pid) or "") == stopped[pid]:
             with suppress(ProcessLookupError, PermissionError):  # then it was not stopped either
@@ -125,11 +131,13 @@ def _running_threads(threads: Threads) -> Threads:
 
 def _scan_threads(roots: Collection[int], namespaces: Collection[str]) -> Threads:
     """Return the threads of `roots`, of the processes in the namespaces, and of descendants."""
-    followers: dict[int, list[int]] = {}  # by PID, its children and the processes that it traces
+    # The children of each PID and the processes that it traces. The latter count as descendants,
+    # because gVisor gives orphans to PID 1.
+    followers: dict[int, list[int]] = {}
     members = []
     for pid in _numeric_entries("/proc"):
         if process := _read_thread(pid, pid):
-            for leader in (process.parent, process.tracer):  # gVisor gives orphans to PID 1
+            for leader in (process.parent, process.tracer):
                 followers.setdefault(leader, []).append(pid)
             if pid in roots or any(namespace in namespaces for namespace in _namespaces(pid)):
                 members.append(pid)
@@ -144,6 +152,7 @@ def _read_thread(pid: int, tid: int) -> Thread | None:
         return None
     lines = (line.partition(":\t") for line in text.split("\n"))
     status = {name: value for name, _, value in lines}
+    # Both a zombie (Z) and a thread that has released its memory count as dead (X).
     state = status["State"][0].replace("Z", "X") if "VmSize" in status else "X"
     memory = status.get("VmSize", ""), status.get("VmRSS", "")
     sleeps = int(status.get("voluntary_ctxt_switches", 0))  # not in gVisor
@@ -158,11 +167,11 @@ def _read_thread(pid: int, tid: int) -> Thread | None:
     )
 
 
-def _own_namespaces(first: int) -> set[str]:
+def _own_namespaces(first_pid: int) -> set[str]:
     """Return the namespaces that a container shares with neither its runtime nor the host."""
-    process = _read_thread(first, first)
-    outside = (1, os.getpid(), process.parent if process else first)
-    return _namespaces(first).difference(*map(_namespaces, outside))
+    process = _read_thread(first_pid, first_pid)
+    outside = (1, os.getpid(), process.parent if process else first_pid)
+    return _namespaces(first_pid).difference(*map(_namespaces, outside))
 
 
 def _namespaces(pid: int) -> set[str]:
@@ -185,4 +194,5 @@ def _stop_thread(pid: int, tid: int) -> None:
 
 
 def _describe(threads: Threads) -> str:
+    """Name the first of the threads for an error message; return "" if there is none."""
     return next((f"process {thread.pid} ({thread.name})" for thread in threads.values()), "")

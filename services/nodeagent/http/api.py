@@ -1,5 +1,8 @@
 """The routes of the kubelet API.
 
+A handler gets the request, the `Reply` to which it may stream, and the path segments after the
+first. It returns the response, or None if it has already sent one through the `Reply`.
+
 Source: kubelet, pkg/kubelet/server/server.go.
 """
 
@@ -36,7 +39,7 @@ if TYPE_CHECKING:
 READ_METHODS: Final = ("GET", "HEAD")
 STREAM_METHODS: Final = ("GET", "POST")
 POD_DEPTHS: Final = (3, 4)
-"""Path segments that identify a container: namespace, pod, optional UID, container."""
+"""The allowed numbers of segments in the path NAMESPACE/POD[/UID]/CONTAINER."""
 
 NOT_ALLOWED: Final = text_response("405: Method Not Allowed", 405)
 PROFILING: Final = "profiling endpoint is disabled.\n"
@@ -145,7 +148,7 @@ class KubeletApi:
             case ["resource"]:
                 summary = await self._stats_provider.summary(with_storage=False)
                 text = text_of(resource_metrics(summary))
-            case ["relay", job]:
+            case ["relay", job]:  # the metrics of another component on this machine
                 await self._relay.serve(job, request, reply)
                 return None
             case ["slis"]:
@@ -167,6 +170,9 @@ class KubeletApi:
     async def _checkpoint(
         self, request: Request, reply: Reply, segments: list[str]
     ) -> Response | None:
+        """Reject a checkpoint request: with 404 for an unknown container, or else as
+        unsupported.
+        """
         namespace, name, container = segments
         pod = self._pods.find(namespace, name, "")
         if pod is None:

@@ -18,9 +18,10 @@ SERVER: Final = "readwrite"
 BUCKETS_S: Final = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
 METHODS: Final = frozenset({"CONNECT", "DELETE", "GET", "HEAD", "OPTIONS", "POST", "PUT", "TRACE"})
 LONG_RUNNING: Final = frozenset({"attach", "debug", "exec", "portforward"})
-"""The long-running paths.
+"""The paths that get the label `long_running="true"`.
 
-Source: kubelet, server.go, where `portforward` also never matches the path `portForward`.
+The lower-case `portforward` never matches the real path, `portForward`. The kubelet's server.go has
+the same mismatch.
 """
 PATHS: Final = frozenset(
     (

@@ -64,8 +64,11 @@ class ReferenceReader:
     async def read(self, pod: Pod, *, fresh: bool) -> References:
         """Return the objects that `pod` references. Raises ApiError if a request fails.
 
-        Also watches the pod's ConfigMaps and Secrets; unless `fresh` is set, they are read from
-        that cache, and the last PVCs and PVs are used if the API server is unreachable.
+        This also starts watches on the pod's ConfigMaps and Secrets. With `fresh`, they are fetched
+        from the API server anyway; without it, they come from the watches if possible.
+
+        PVCs and PVs are always fetched. If that fails and `fresh` is false, the previous result is
+        used.
         """
         if not (self._services.synced.is_set() or is_static(pod)):
             # Without the Services, the container would lack KUBERNETES_SERVICE_HOST.
@@ -121,10 +124,11 @@ class ReferenceReader:
         self._claims.pop(uid, None)
 
     async def _fetch_claims(self, pod: Pod) -> Claims:
+        # The name is "" for a volume without a PVC, and below for a PVC that is not bound.
         names = {volumes.claim_name(pod, volume) for volume in pod.spec.volumes} - {""}
         pvcs = await self._fetch(PersistentVolumeClaim, names, pod.metadata.namespace)
         bound = {pvc.spec.volume_name for pvc in pvcs.values() if pvc is not None} - {""}
-        return pvcs, await self._fetch(PersistentVolume, bound, "")
+        return pvcs, await self._fetch(PersistentVolume, bound, namespace="")
 
     async def _read_sources(
         self, kind: type[Source], names: Iterable[str], namespace: str, *, fresh: bool

@@ -42,7 +42,7 @@ async def dial_first(hosts: Sequence[str], port: int) -> socket.socket:
         try:
             return await connect_or_close(socket.socket(family, socket.SOCK_STREAM), host, port)
         except OSError as error:
-            if host == hosts[0]:
+            if host == hosts[0]:  # if all fail, the first error is reported
                 failure = error
     raise failure
 
@@ -63,10 +63,10 @@ async def connect_or_close(sock: socket.socket, host: str, port: int) -> socket.
 
 def socket_inside(namespace: Path, family: int) -> socket.socket:
     """Return a TCP socket in a network namespace. Blocks. Raises OSError."""
-    return in_own_thread(_socket_inside, namespace, family)
+    return in_own_thread(_enter_and_create_socket, namespace, family)
 
 
-def _socket_inside(namespace: Path, family: int) -> socket.socket:
-    """Run in a dedicated thread, which stays in the namespace."""
+def _enter_and_create_socket(namespace: Path, family: int) -> socket.socket:
+    """Move the calling thread into the namespace for good, and create a socket there."""
     namespaces.enter(namespace)
     return socket.socket(family, socket.SOCK_STREAM)

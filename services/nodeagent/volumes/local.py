@@ -1,4 +1,4 @@
-"""The local PVs of this node, which are directories: fills copies, and removes deleted ones.
+"""Manages the directories of this node's local PVs: copies them for clones, and removes them.
 
 A PV that is to be a copy names its *source* PV in an annotation, until the copy is complete. Any
 other PV's directory is created when a pod first mounts it (`paths.py`).
@@ -54,9 +54,10 @@ class LocalVolumes:
         self._volumes = informers.of(PersistentVolume, label_selector=selector)
         self._queue: WorkQueue[str] = WorkQueue(moved=client.progress.moved)
         self._running_copies: dict[str, asyncio.StreamWriter] = {}
-        """The standard input of each running copy, by PV name. EOF ends it."""
+        """The standard input of each copying process, by PV name. Closing it aborts the copy."""
         self._volumes.add_index("source", lambda volume: (source_of(volume),))
         self._volumes.add_handler(self._on_volume_event)
+        # The progress tracker calls `left` to learn whether this agent still has work to do.
         client.progress.add(self)
 
     def left(self) -> Iterator[str]:
@@ -65,6 +66,7 @@ class LocalVolumes:
 
     async def run(self) -> None:
         """Copy and remove directories until cancelled."""
+        # Record which PV directories exist, so that a lost one is never recreated empty.
         with suppress(OSError):  # on a full disk; the next mount tries again
             provisioned.mark_used(self._data_dir)
         try:
@@ -129,8 +131,10 @@ class LocalVolumes:
             await self._run_copy(self._root / source_name, target)
             log.info("directory copied", volume=target.name, source=source_name)
         elif awaits_cleanup(source) or local_volumes.SNAPSHOTS in source.metadata.annotations:
+            # A source that is being deleted, or that stores a snapshot, cannot be taken to be
+            # empty.
             raise OSError("its directory no longer exists")
-        else:  # no pod has mounted the source yet
+        else:  # no pod has mounted the source yet, so its copy is an empty directory
             paths.prepare_local_path(Local(target.name, str(target), may_create=True))
 
     async def _remove(self, volume: PersistentVolume) -> None:
@@ -139,10 +143,10 @@ class LocalVolumes:
             return
         path = self._root / name
         partial = _partial_path(path)
-        is_deleted = volume.spec.persistent_volume_reclaim_policy == "Delete"
-        if is_deleted and provisioned.is_managed(volume) and path.exists():
+        should_delete_data = volume.spec.persistent_volume_reclaim_policy == "Delete"
+        if should_delete_data and provisioned.is_managed(volume) and path.exists():
             require_no_mounts(path)  # the rename would move a mount from where its owner put it
-            async with self._freezer.changing():
+            async with self._freezer.changing():  # waits while the volumes are frozen
                 path.rename(partial)  # so that no copy starts from a half-removed directory
         if partial.exists():
             await asyncio.to_thread(container_files.remove, partial)
@@ -171,7 +175,7 @@ class LocalVolumes:
         finally:
             del self._running_copies[target.name]
             process.stdin.close()
-            await finish(process.wait())
+            await finish(process.wait())  # even if this task is cancelled
         if status:
             raise OSError(output.rpartition("\n")[2] or f"exit status {status}")
 
@@ -209,7 +213,10 @@ async def remove_finalizer(client: ObjectsClient, volume: PersistentVolume) -> N
 
 
 def awaits_cleanup(volume: PersistentVolume) -> bool:
-    """Return whether a PV is being deleted and waits only for this agent's cleanup."""
+    """Return whether a PV is being deleted and waits only for this agent's cleanup.
+
+    Kubernetes' own PV_FINALIZER protects the PV for as long as it is bound.
+    """
     meta = volume.metadata
     return (
         meta.deletion_timestamp is not None

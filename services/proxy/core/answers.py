@@ -17,7 +17,7 @@ RESPONSES_MAX = 20_000
 """Maximum number of cached responses, about 5 MiB; the same as in CoreDNS."""
 
 OWN_NETWORKS = (bytes([0]), bytes([127]))
-"""The first bytes of the addresses that lead a pod to itself."""
+"""The first bytes of 0.0.0.0/8 and 127.0.0.0/8, at which a pod would only reach itself."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,10 +47,11 @@ Verdict = bytes | Forward | Chase | None
 
 
 def decide(zone: Zone, message: bytes, *, by_tcp: bool, rotation: int) -> Verdict:
-    """Return the response, or the query to forward, or None to drop the message.
+    """Return a response, a `Forward` or `Chase` to ask upstream, or None to drop the message.
 
-    `rotation` rotates the addresses. A small UDP response that does not depend on it is cached in
-    `zone.responses`.
+    If a name has several addresses, the response starts at the one with the index `rotation`,
+    modulo their number. A small UDP response that does not depend on `rotation` is also stored in
+    `zone.responses`, where the server looks before it calls this function.
     """
     try:
         query = wire.parse_query(message, by_tcp=by_tcp)
@@ -80,6 +81,7 @@ def chase_response(chase: Chase, response: bytes) -> bytes:
     records = [record for record in wire.parse_answers(response) if record.rtype in record_types]
     if chase.fallback and not any(map(_is_usable_address, records)):
         return chase.fallback
+    # An encoded record is its owner, followed by the rest, which `wire.record` builds.
     upstream_records = [
         (chase.owner if record.name == chase.target else record.name)
         + wire.record(record.rtype, record.ttl_s, record.data)
@@ -97,24 +99,27 @@ def _error_code(zone: Zone, query: Query) -> int:
     """Return the response code for a query that cannot be answered, or else NO_ERROR (0)."""
     if query.edns_version:
         return wire.BAD_VERSION
-    if query.flags & wire.OPCODE:
+    if query.flags & wire.OPCODE:  # a standard query has the opcode 0
         return wire.NOT_IMPLEMENTED
     if query.qclass != wire.CLASS_IN or query.qtype in (wire.AXFR, wire.IXFR):
         return wire.REFUSED
-    return wire.NO_ERROR if zone.serial else wire.SERVER_FAILURE  # 0: no Services are loaded yet
+    # The zone's serial is 0 until the Services have been loaded.
+    return wire.NO_ERROR if zone.serial else wire.SERVER_FAILURE
 
 
 def _resolve(zone: Zone, query: Query, rotation: int) -> tuple[Verdict, bool]:
     """Follow CNAMEs through the zone; also return whether the result depends on `rotation`."""
     cname_records: list[bytes] = []
     name = query.name
-    owner = wire.OWNER_IS_QUESTION
+    owner = wire.OWNER_IS_QUESTION  # a compression pointer to the name in the question
     for _ in range(ALIASES_MAX):
-        # The user's DNS configuration may rewrite the name, or give it fixed records.
+        # The user's DNS configuration, `target_of`, may rewrite the name or give it fixed records.
+        # Without one, the target is the name itself and has no fixed records.
         try:
             target = zone.target_of(name) if zone.target_of else Target(name, name, {})
         except ValueError:  # a rewrite has made an invalid name
             break
+        # This is either the name's records by type, or a `Missing` that says why there are none.
         record_sets = target.records or zone.lookup(target.name)
         if record_sets is Missing.OUTSIDE:
             if not cname_records and target.name == name:
@@ -125,7 +130,7 @@ def _resolve(zone: Zone, query: Query, rotation: int) -> tuple[Verdict, bool]:
             return _negative_response(zone, query, wire.NAME_ERROR, cname_records), False
         if answer := record_sets.get(query.qtype):
             rotates = len(answer.records) > 1 and query.qtype in (wire.A, wire.AAAA)
-            # clients take the first address
+            # Clients take the first address, so rotating the list spreads their load.
             first = rotation % len(answer.records) if rotates else 0
             records = [owner + record for record in answer.records[first:] + answer.records[:first]]
             response = wire.build_answer(

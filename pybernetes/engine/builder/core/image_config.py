@@ -16,7 +16,7 @@ from .instructions import Instruction, parse_assignments, parse_exec_form, parse
 from .patterns import clean_path
 
 ImageConfig = Mapping[str, Any]
-"""The object as JSON has it. The order of its keys counts for the image's ID."""
+"""The `config` object as parsed JSON. The order of its keys affects the image's ID."""
 
 INHERITED_FIELDS: Final = {
     "ArgsEscaped": bool,
@@ -33,7 +33,10 @@ INHERITED_FIELDS: Final = {
     "User": str,
     "WorkingDir": str,
 }
-"""The fields that an image inherits from its base, with their types."""
+"""The fields that an image inherits from its base, with their types.
+
+`[str]` stands for a list of strings, and `{str: object}` for a map with any values.
+"""
 HEALTH_CHECK_FIELDS: Final = {
     "interval": "Interval",
     "retries": "Retries",
@@ -66,7 +69,10 @@ def inherit_config(base_document: Any) -> dict[str, Any]:
 def config_changes(
     instruction: Instruction, config: ImageConfig, env: Mapping[str, str]
 ) -> dict[str, Any]:
-    """Return the fields that an instruction sets; None removes a field. Raises ValueError."""
+    """Return the fields that an instruction sets; None removes a field. Raises ValueError.
+
+    `env` has the ENV and ARG variables that `$NAME` in the instruction can refer to.
+    """
     arguments = instruction.arguments
     match instruction.name:
         case "CMD":
@@ -75,7 +81,8 @@ def config_changes(
             return {"Entrypoint": command_argv(config, arguments) or None}
         case "ENV":
             variables = expand_assignments(instruction, env)
-            image_env = configuration({"config": config}).env  # unlike `env`, without ARG
+            # Start from the image's own variables, since `env` also contains those of ARG.
+            image_env = configuration({"config": config}).env
             return {"Env": format_env({**image_env, **variables})}
         case "EXPOSE":
             ports = _json_set(_parse_ports(instruction, env))

@@ -1,10 +1,10 @@
-"""Resets the settings that a process inherits, so that those of the user's shell end here.
+"""Resets inherited process settings, so that containers do not get those of the user's shell.
 
-A container descends from the shell that ran `pybernetes up`, through the fork server and its own
-shim, the process that watches it.
+A container descends from the shell that ran `pybernetes up`. Between them are the fork server,
+which forks a shim for each container, and that shim, which starts and watches the container.
 
-The priority, the CPU affinity and hard limits stay. With these, a host restricts the whole cluster,
-as it would containerd.
+The priority, the CPU affinity and the hard limits are not reset. An administrator can use them to
+restrict the whole cluster, as they would restrict containerd.
 """
 
 import os
@@ -16,7 +16,10 @@ from pybernetes.linux import keyrings, reserved_signals
 
 UMASK = 0o022
 IGNORED_BY_PYTHON = frozenset({signal.SIGPIPE, signal.SIGXFSZ})
-"""A shim keeps ignoring these, so that a failed write is an error and not its end."""
+"""The signals that Python ignores from its start.
+
+A shim keeps ignoring them, so that a failed write raises OSError instead of killing the shim.
+"""
 LIMIT_KINDS = range(16)
 """All of Linux's resource limits; Python has no name for RLIMIT_LOCKS."""
 SOFT_LIMITS = {
@@ -28,12 +31,16 @@ SOFT_LIMITS = {
 
 
 def forget_shell() -> None:
-    """In the fork server: reset what neither it nor a shim changes again."""
+    """Reset the signal mask, ignored signals, soft limits and session keyring.
+
+    The fork server calls this. Neither the fork server nor a shim changes these settings
+    afterwards, so every container inherits the clean values.
+    """
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
     for number in signal.valid_signals() - IGNORED_BY_PYTHON:
         if signal.getsignal(number) == signal.SIG_IGN:
             signal.signal(number, signal.SIG_DFL)
-    reserved_signals.stop_ignoring()
+    reserved_signals.stop_ignoring()  # the C library's own signals, which the loop cannot reach
     for kind in LIMIT_KINDS:
         _reset_soft_limit(kind)
     with suppress(OSError):  # a sandbox that forbids keyrings forbids them to containers too
@@ -45,7 +52,7 @@ def reset_umask() -> None:
 
 
 def reset_signals() -> None:
-    """Stop ignoring the signals that `forget_shell` has left. An exec resets handlers itself."""
+    """Stop ignoring SIGPIPE and SIGXFSZ, which would otherwise stay ignored after an exec."""
     for number in IGNORED_BY_PYTHON:
         signal.signal(number, signal.SIG_DFL)
 

@@ -29,7 +29,10 @@ def access_to(
     name: str = "",
     subresource: str = "",
 ) -> Access:
-    """Build the attributes of a resource request. A Namespace counts as being in itself."""
+    """Build the attributes of a resource request.
+
+    A request for the Namespace `dev` counts as a request within the namespace `dev`.
+    """
     if resource == "namespaces" and not group:
         namespace = name
     return Access(
@@ -79,7 +82,7 @@ def _parse_field_requirement(requirement: Json) -> Term:
     operator = requirement.get("operator")
     if operator not in ("In", "NotIn") or len(values) != 1:
         raise ValueError("a field selector requirement must be In or NotIn with exactly one value")
-    return Term(requirement.get("key", ""), values[0], operator == "NotIn")
+    return Term(requirement.get("key", ""), values[0], is_negated=operator == "NotIn")
 
 
 @memoized
@@ -92,5 +95,6 @@ def with_selectors(access: Access, label_selector: str, field_selector: str) -> 
         by_fields = fields.parse(field_selector)
     except BadRequest:  # the request handler reports the error
         pass
+    # The field selector `metadata.name=web` makes this a request for the object named `web`.
     name = access.name or by_fields.required(_NAME) or ""
     return replace(access, labels=by_labels, fields=by_fields, name=name)

@@ -21,10 +21,11 @@ def warnings(new: Json, old: Json | None = None) -> list[str]:
     old_finalizers = trees.items(old, _FIELD)
     messages = []
     for name in sorted(set(trees.items(new, _FIELD)).difference(old_finalizers)):
-        messages += [f'{_FIELD}: "{name}": {message}' for message in names.qualified_name(name)]
+        syntax_errors = names.qualified_name(name)
+        messages += [f'{_FIELD}: "{name}": {error}' for error in syntax_errors]
         if "/" not in name and name not in STANDARD_FINALIZERS:
-            path = " including a path (/)" if "." in name else ""
+            path_hint = " including a path (/)" if "." in name else ""
             messages.append(
-                f'{_FIELD}: "{name}": prefer a domain-qualified finalizer name{path} {_CLASH}'
+                f'{_FIELD}: "{name}": prefer a domain-qualified finalizer name{path_hint} {_CLASH}'
             )
     return messages

@@ -2,6 +2,10 @@
 
 Ratcheting: failures on values that an update leaves unchanged are ignored, except for transition
 rules (those that use oldSelf).
+
+`inline_budget.evaluate` runs an expression and returns its value and cost. If that costs too much
+for the event loop, it raises an exception on which the caller repeats the work in a thread.
+
 Source: Kubernetes
 staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/cel/validation.go.
 """
@@ -66,11 +70,13 @@ class _Stop(Exception):
 
 
 class _Location(NamedTuple):
-    """A value's location: its parent, its field name or index, and its path segment."""
+    """Where a value is within the object. The location of the root is None."""
 
     parent: "_Location | None"
     step: str | int
+    """The value's key or index in its parent: `"replicas"` or `0`."""
     segment: str
+    """The same step as a field path shows it: `.replicas` or `[0]`."""
 
     def steps(self) -> list[str | int]:
         """Return the field names and indexes that lead here from the root."""
@@ -90,6 +96,7 @@ class _Node:
     rules: tuple[Rule, ...]
     properties: Mapping[str, "_Node"]
     additional: "_Node | None"
+    """The node for `additionalProperties`, which describes the values of a map."""
     items: "_Node | None"
 
     @property
@@ -104,7 +111,8 @@ class Rules:
     def __init__(self, schema: Json, *, is_object: bool = True) -> None:
         """Compile the rules of a schema.
 
-        `is_object` says that its values are resources, which always have a kind and metadata.
+        `is_object` is true if the schema describes a whole Kubernetes object, which always has a
+        kind and metadata.
         """
         self._root = _compile_node(schema, is_root=is_object)
 
@@ -118,9 +126,10 @@ class Rules:
     ) -> Causes:
         """Yield an error for each rule that an object violates.
 
-        `known` are the object's schema errors. If any is structural, the rules are skipped, since
-        they may rely on the structure. Violations on unchanged values are appended to `ratcheted`
-        instead, for the caller to return as warnings.
+        `known` are the errors that schema validation has already found. If one has a reason in
+        `_BLOCKING`, the rules are skipped, since they may rely on the object's structure.
+        Violations on unchanged values are not yielded but appended to `ratcheted`, for the caller
+        to return as warnings.
         """
         if any(cause.reason in _BLOCKING for cause in known):
             yield _BLOCKED
@@ -129,7 +138,7 @@ class Rules:
                 self._root.schema, new, old, [] if ratcheted is None else ratcheted
             )
             try:
-                yield from evaluation.validate_value(self._root, new, old, None)
+                yield from evaluation.validate_value(self._root, new, old, location=None)
             except _Stop as stop:
                 yield stop.cause
 
@@ -149,6 +158,7 @@ def _compile_node(schema: Json, *, is_root: bool = False) -> _Node | None:
         return None
     rules: tuple[Rule, ...] = ()
     if schema.get(RULES):
+        # Derive the CEL type of `self`. An untyped schema has none, and its rules are left out.
         declared = declare(schema, is_resource=is_root or is_resource(schema))
         rules = tuple(compile_rules(schema, declared)) if declared is not None else ()
     return _Node(schema, rules, property_nodes, additional_node, item_node)
@@ -184,9 +194,10 @@ class _RuleEvaluation:
                     inner = _Location(location, name, f"[{name}]")
                     yield from self.validate_value(node.additional, part, before.get(name), inner)
         elif new.__class__ is list and node.items is not None:
-            find = item_finder(node.schema, old) if old.__class__ is list else None
+            # Only in a list of type `map` can an item be matched with its old version, by its keys.
+            find_old_item = item_finder(node.schema, old) if old.__class__ is list else None
             for index, item in enumerate(new):
-                old_item = find(item) if find is not None else None
+                old_item = find_old_item(item) if find_old_item is not None else None
                 yield from self.validate_value(
                     node.items, item, old_item, _Location(location, index, f"[{index}]")
                 )
@@ -201,12 +212,14 @@ class _RuleEvaluation:
                 detail = f"rule compile error: {rule.test.error}"
                 yield checks.invalid(_path(location), node.type, detail)
                 continue
+            if rule.test.program is None:  # the rule's expression is blank
+                continue
             # A transition rule is skipped if there is no old value, unless it sets optionalOldSelf.
-            lacks_old = old is None and not rule.may_lack_old
-            if rule.test.program is None or (rule.uses_old and lacks_old):
+            if rule.uses_old and old is None and not rule.may_lack_old:
                 continue
             values = {"self": new, "oldSelf": old}
             if rule.may_lack_old:
+                # With optionalOldSelf, `oldSelf` is a CEL optional; NONE is the empty one.
                 values["oldSelf"] = NONE if old is None else Optional(old)
             try:
                 result, cost = inline_budget.evaluate(
@@ -230,6 +243,7 @@ class _RuleEvaluation:
     def _report_violation(
         self, node: _Node, rule: Rule, values: Mapping[str, Any], location: _Location | None
     ) -> Causes:
+        """Yield the error for a violated rule, or add it to `_ratcheted` if ratcheting applies."""
         detail = self._evaluate_message(node, rule, values, location) or rule.detail
         field = location.path() if location is not None else ""
         field = ".".join(part for part in (field, rule.path) if part)

@@ -33,6 +33,7 @@ class ApiServices(Strategy):
     status_preserves = ("labels", "annotations", "finalizers", "ownerReferences")
     needs_resource_version = True
     name_rule = staticmethod(names.path_segment)
+    # The columns of `kubectl get`. The lambdas defer the lookup of functions defined below.
     columns = (
         cols.NAME,
         cols.computed(
@@ -48,9 +49,14 @@ class ApiServices(Strategy):
         """Clear the status; a local APIService is Available at once."""
         super().prepare_for_create(obj, ctx)
         if trees.at(obj, "spec.service") is None:
+            # LOCAL is an Available=True condition. `with_condition` returns an updated object, or
+            # None if the condition is already set.
             obj |= with_condition(obj, LOCAL, ctx.now) or {}
 
     def unowned(self, subresource: str) -> Sequence[str]:
+        """Return the fields that a write to this endpoint resets, and so does not own in
+        managedFields.
+        """
         return ("spec", "metadata") if subresource else ("status",)
 
     def validate_metadata(self, obj: Json) -> Causes:
@@ -58,7 +64,8 @@ class ApiServices(Strategy):
         expected = f"{trees.text(obj, 'spec.version')}.{trees.text(obj, 'spec.group')}"
         for field in ("metadata.generateName", "metadata.name"):
             name = trees.text(obj, field)
-            # A name that breaks `name_rule` is already reported for that.
+            # `path_segment` returns a name's errors. Those are already reported through
+            # `name_rule`.
             if name and name != expected and not names.path_segment(name):
                 detail = f'must be `spec.version+"."+spec.group`: "{expected}"'
                 yield checks.invalid(field, name, detail)
@@ -99,7 +106,7 @@ class ApiServices(Strategy):
             yield checks.invalid("spec.insecureSkipTLSVerify", True, detail)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """Require each condition's status to be True, False or Unknown."""
+        """In a status update, require each condition's status to be True, False or Unknown."""
         for path, condition in trees.indexed(new, "status.conditions"):
             if subresource == "status" and condition.get("status") not in _STATUSES:
                 yield checks.not_supported(

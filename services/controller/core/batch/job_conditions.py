@@ -89,9 +89,12 @@ def _failure(job: Job, owned: list[Pod], counts: Counts, now: datetime) -> tuple
     if spec.pod_failure_policy is not None:
         for pod in owned:
             verdict = policies.match_failure_policy(spec.pod_failure_policy, pod)
+            # The verdict has a message only if the pod matches a FailJob rule.
             if verdict.message and has_failed(spec, pod):
                 return "PodFailurePolicy", verdict.message
     limit = _DEFAULT_BACKOFF_LIMIT if spec.backoff_limit is None else spec.backoff_limit
+    # Failed pods must exceed the limit, but container restarts only have to reach it. With a limit
+    # of 0, the first restart fails the Job.
     if counts.failed > limit or _restart_count(job, owned) >= max(limit, 1):
         return "BackoffLimitExceeded", "Job has reached the specified backoff limit"
     expires_at = deadline(job)
@@ -108,7 +111,7 @@ def _failure(job: Job, owned: list[Pod], counts: Counts, now: datetime) -> tuple
 
 
 def _restart_count(job: Job, owned: list[Pod]) -> int:
-    """Return the total container restarts of unfinished pods, with restartPolicy OnFailure.
+    """Return the container restarts of all unfinished pods; 0 unless restartPolicy is OnFailure.
 
     Kubernetes: `pastBackoffLimitOnFailure`.
     """
@@ -135,7 +138,7 @@ def deadline(job: Job) -> datetime | None:
 
 
 def has_enough_successes(job: Job, counts: Counts) -> bool:
-    """Whether the Job completes once no pod is active; without completions, one is enough."""
+    """Whether enough pods have succeeded: `spec.completions` of them, or one if that is unset."""
     if job.spec.completions is None:
         return counts.succeeded > 0
     return counts.succeeded >= job.spec.completions

@@ -23,6 +23,7 @@ FAILURES = "batch.kubernetes.io/job-index-failure-count"
 IGNORED_FAILURES = "batch.kubernetes.io/job-index-ignored-failure-count"
 _VARIABLE = "JOB_COMPLETION_INDEX"
 _GENERATED_PREFIX_MAX = 58
+"""The longest generateName: 63 characters, less the 5 random ones that the API server adds."""
 
 
 def is_job_reference(ref: OwnerReference | None) -> bool:
@@ -54,7 +55,9 @@ def replaces_failed_only(spec: JobSpec) -> bool:
 
 
 def has_failed(spec: JobSpec, pod: Pod) -> bool:
-    """Whether the pod counts as failed; a terminating pod does unless `replaces_failed_only`.
+    """Whether the pod counts as failed.
+
+    A terminating pod already counts, unless the Job replaces only pods in the phase Failed.
 
     Kubernetes: `isPodFailed`.
     """
@@ -149,11 +152,14 @@ def _failure_counts(spec: JobSpec, replaced: Pod | None) -> dict[str, str]:
 
 
 def surplus(spec: JobSpec, active: Iterable[Pod], at_least: int) -> list[Pod]:
-    """Return the pods to delete: invalid or duplicate indexes first, then by deletion rank.
+    """Return the pods to delete.
+
+    These are all pods with an invalid or duplicate index. If they are fewer than `at_least`, the
+    least valuable of the other pods are added.
 
     Kubernetes: `activePodsForRemoval`.
     """
-    ranked = sorted(active, key=lambda pod: pods.deletion_rank(pod, {}))
+    ranked = sorted(active, key=lambda pod: pods.deletion_rank(pod, neighbours={}))
     invalid = list(_invalid_or_duplicate(spec, ranked)) if is_indexed(spec) else []
     uids = {pod.metadata.uid for pod in invalid}
     others = [pod for pod in ranked if pod.metadata.uid not in uids]
@@ -161,7 +167,7 @@ def surplus(spec: JobSpec, active: Iterable[Pod], at_least: int) -> list[Pod]:
 
 
 def _invalid_or_duplicate(spec: JobSpec, ranked: list[Pod]) -> Iterator[Pod]:
-    """Yield pods without a valid index, and all but the highest-ranked pod of each index.
+    """Yield pods without a valid index, and all but the last pod of each index in `ranked`.
 
     Kubernetes: `appendDuplicatedIndexPodsForRemoval`.
     """

@@ -85,7 +85,11 @@ def pod_reference(pod: Pod) -> ObjectReference:
 
 
 def endpoint_labels(service: Service, managed: Mapping[str, str]) -> dict[str, str]:
-    """Return the labels for Endpoints or slices: the Service's, `managed`, and the headless one."""
+    """Return the labels for a Service's Endpoints or EndpointSlices.
+
+    These are the Service's labels plus the controller's own, `managed`. The headless label is
+    present only if the Service is headless.
+    """
     labels = {
         key: value for key, value in service.metadata.labels.items() if key != well_known.HEADLESS
     }
@@ -104,7 +108,7 @@ def families(service: Service) -> tuple[str, ...]:
 
 
 def address(pod: Pod, family: str) -> str | None:
-    """Return the pod's address of that family."""
+    """Return the pod's address of that family, or None. `podIP` counts only without `podIPs`."""
     for pod_ip in pod.status.pod_ips:
         if (":" in pod_ip.ip) == (family == "IPv6"):
             return pod_ip.ip
@@ -121,7 +125,10 @@ def hostname(service: Service, pod: Pod) -> str:
 
 
 def transition_times(service: Service, candidates: Iterable[Pod]) -> dict[str, datetime]:
-    """Return each pod's last readiness transition by uid, but not before the Service's creation."""
+    """Return when each pod's readiness last changed, by UID.
+
+    A time before the Service's creation is replaced by the time of that creation.
+    """
     created = service.metadata.creation_timestamp
     ready_times = ((pod.metadata.uid, pods.ready_transition_time(pod)) for pod in candidates)
     return {uid: max(time, created or time) for uid, time in ready_times if time is not None}
@@ -148,7 +155,7 @@ def _target_port_number(port: ServicePort, pod: Pod) -> int | None:
     if isinstance(target, int) and target > 0:
         return target
     if not isinstance(target, str) or not target:
-        return port.port
+        return port.port  # the default for an unset targetPort
     containers = (*pod.spec.containers, *_sidecars(pod))
     protocol = port.protocol or "TCP"
     for container in containers:

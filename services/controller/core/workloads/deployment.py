@@ -86,10 +86,13 @@ def reconcile(observed: Observed) -> Iterator[Action]:
             yield from truncate_history(deployment, sets.old)
     elif sets.new is None and _may_create_new(observed, sets):
         if observed.colliding_set is not None:
+            # Raising status.collisionCount gives the next reconcile another hash, and so another
+            # name.
             yield progress.collision_patch(deployment)
             return
         if observed.last_error:
-            # Report it before the retry, because another rejection would end this reconcile too.
+            # Report the last failure before creating again. If that write is rejected too, the
+            # reconcile ends before it reaches the status update.
             error = _create_error(new_name(deployment), observed.last_error)
             yield from progress.write_create_error(deployment, error, observed.now)
         sets, update = yield from _create_new(deployment, sets)
@@ -121,6 +124,7 @@ def split_sets(deployment: Deployment, owned: Sequence[ReplicaSet]) -> Sets:
     template = without_hash(deployment.spec.template)
     ordered = sorted(owned, key=rollout.by_creation)
     equal = (rs for rs in ordered if equal_ignoring_hash(rs.spec.template, template))
+    # False sorts first, so this takes the oldest exact match, or else the oldest equal one.
     new = min(equal, key=lambda rs: without_hash(rs.spec.template) != template, default=None)
     return Sets(new, tuple(rs for rs in ordered if rs is not new))
 
@@ -138,7 +142,7 @@ def truncate_history(deployment: Deployment, old: Sequence[ReplicaSet]) -> Itera
     for rs in sorted(alive, key=revisions.of)[: max(0, surplus)]:
         is_empty = rs.status.replicas == 0 and rollout.replicas(rs) == 0
         if is_empty and rs.metadata.generation <= rs.status.observed_generation:
-            yield Delete(rs, is_versioned=True)
+            yield Delete(rs, is_versioned=True)  # only if its resourceVersion is unchanged
 
 
 def _create_new(
@@ -211,7 +215,8 @@ def _sync_new(deployment: Deployment, sets: Sets) -> Generator[Action, None, boo
 def _is_resized(deployment: Deployment, sets: Sets) -> bool:
     """Whether spec.replicas changed since the ReplicaSets were last scaled.
 
-    With Recreate only a single active ReplicaSet is scaled; old ones must be scaled down first.
+    With the Recreate strategy, this is False while several ReplicaSets are active, because the old
+    ones must be scaled down first.
 
     Kubernetes: `isScalingEvent`.
     """
@@ -234,7 +239,7 @@ def _resize(deployment: Deployment, sets: Sets) -> Iterator[Action]:
         latest = _active_or_latest(sets, active)
         if latest is not None:
             yield from _set_size(deployment, latest, desired)
-    elif rollout.is_saturated(deployment, sets.new):
+    elif rollout.is_saturated(deployment, sets.new):  # the new one has all replicas available
         yield from _scale_to_zero(deployment, sets.old)
     elif rollout.is_rolling(deployment):
         sizes = rollout.proportional(deployment, sets.all)
@@ -352,10 +357,10 @@ def _set_size(deployment: Deployment, rs: ReplicaSet, size: int) -> Iterator[Act
     Kubernetes: `scaleReplicaSet`.
     """
     before = rollout.replicas(rs)
-    sizes = rollout.size_annotations(deployment)
-    if before == size and sizes.items() <= rs.metadata.annotations.items():
+    annotations = rollout.size_annotations(deployment)
+    if before == size and annotations.items() <= rs.metadata.annotations.items():
         return
-    patch: Json = {"metadata": {"annotations": sizes}, "spec": {"replicas": size}}
+    patch: Json = {"metadata": {"annotations": annotations}, "spec": {"replicas": size}}
     events = None
     if before != size:
         direction = "up" if size > before else "down"

@@ -60,7 +60,7 @@ THROTTLING_METRICS: Final[Mapping[str, tuple[str, Callable[[Usage], float]]]] = 
         lambda usage: usage.throttled_ns / NANOS,
     ),
 }
-"""Metrics reported for cgroups that have a CPU limit."""
+"""Metrics reported for the node, for pods, and for those containers that have a CPU limit."""
 
 NETWORK: Final = {
     "receive_bytes_total": "rx_bytes",
@@ -104,7 +104,7 @@ def groups_of(
     traffic: Sequence[Traffic],
     now: datetime,
 ) -> Iterator[Group]:
-    """Yield the running containers of a pod, whose `usage` is by name, then the pod as a whole."""
+    """Yield a Group for each container in `usage`, which is keyed by name, then one for the pod."""
     meta = pod.metadata
     status = pod.status
     path = f"/{pod_path(pod)}"

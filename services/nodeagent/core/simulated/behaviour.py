@@ -48,6 +48,7 @@ class Span(tuple[float, float]):
         low, high = self
         if not self.is_range:
             return low
+        # The UID's checksum divided by _CRC_END is a stable fraction between 0 and 1.
         return low + (high - low) * crc32(pod.metadata.uid.encode()) / _CRC_END
 
 
@@ -116,7 +117,7 @@ class Rule(PodBehaviour, frozen=True, kw_only=True, forbid_unknown_fields=True):
             raise ValueError(f"{name}: Forbidden: it applies to a whole pod, not to a `container`")
 
     def first_set(self, names: Iterable[str]) -> str:
-        """Return the first of the fields that differs from its default, or ""."""
+        """Return the first of the named fields that differs from its default, or ""."""
         changed = (name for name in names if getattr(self, name) != getattr(_DEFAULT_RULE, name))
         return next(changed, "")
 
@@ -138,6 +139,7 @@ class Behaviour:
     ready_after_s: float = 0.0
     """The delay from container start until it is ready."""
     lasts_s: float | None = None
+    """How long the containers run; None means forever."""
     stops_after_s: float = 0.0
     exit_code: int = 0
     fails: tuple[str, str] | None = None
@@ -145,13 +147,16 @@ class Behaviour:
     cpu: float = 0.0
     memory_bytes: int = 0
     load: int | None = None
-    """Index of the rule whose load the pod shares; None uses `cpu`."""
+    """The index of the rule whose total CPU `load` this pod shares; if None, `cpu` applies."""
     logs: str = ""
     containers: tuple[tuple[Rule, "Behaviour"], ...] = ()
     """The rules for single containers, each with the behaviour that replaces the pod's."""
 
     def of(self, name: str, attempt: int | None = None) -> "Behaviour":
-        """Return the behaviour of a container's run: this one, unless a rule names it."""
+        """Return the behaviour of the container `name` after `attempt` restarts.
+
+        That is the pod's behaviour, unless a rule selects this container.
+        """
         for rule, behaviour in self.containers:
             if rule.container == name and rule.restarts in (None, attempt):
                 return behaviour
@@ -172,12 +177,13 @@ def behaviour_of(pod: Pod, rules: Sequence[Rule], lasts_s: float | None = None) 
         merged = _with_annotations(rule, overrides)
     except ValueError as error:
         return Behaviour(fails=(INVALID, str(error)))
+    # A pod with its own `cpu` annotation takes no share of the rule's load.
     load_rule_index = index if rule.load and f"{PREFIX}cpu" not in annotations else None
     behaviour = _resolve(merged, pod, lasts_s, load_rule_index)
     container_rules = [rule for rule in rules if rule.container and rule.matches(pod)]
     if not container_rules:
         return behaviour
-    # By default an init container exits at once, and a sidecar never does.
+    # By default an init container exits at once. A sidecar gets no entry, so it never exits.
     run_times_s = {container.name: lasts_s for container in pod.spec.containers}
     run_times_s |= {init.name: 0 for init in pod.spec.init_containers if not is_sidecar(init)}
     containers = tuple(

@@ -17,7 +17,10 @@ class ExtraMount:
 
 
 def parse(values: Iterable[str]) -> list[ExtraMount]:
-    """Parse HOST_PATH:NODE_PATH[:ro] values; parents come first. Raises ValueError."""
+    """Parse HOST_PATH:NODE_PATH[:ro] values. Raises ValueError.
+
+    The result is sorted so that a mount precedes the mounts below it.
+    """
     mounts = []
     for text in values:
         host, node, *options = text.split(":") if ":" in text else (text, "")
@@ -32,7 +35,11 @@ def parse(values: Iterable[str]) -> list[ExtraMount]:
 
 
 def resolve(mounts: Iterable[ExtraMount], path: Path) -> ExtraMount | None:
-    """Return where a node's path is on the host; None if it is in no mount."""
+    """Return where a node's path is on the host; None if it is in no mount.
+
+    The result is the innermost enclosing mount, narrowed to `path`. For example, the mount
+    `/home/me:/data` and the path `/data/db` give `/home/me/db:/data/db`.
+    """
     enclosing = (mount for mount in mounts if path.is_relative_to(mount.node_path))
     mount = max(enclosing, key=lambda mount: mount.node_path, default=None)
     if mount is None:

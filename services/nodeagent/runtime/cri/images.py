@@ -24,6 +24,7 @@ class CriImages:
     """The client of the CRI image service."""
 
     checks_access = False
+    """False, because `find_image` does not check whether a pod's credentials allow the image."""
 
     def __init__(self, channel: grpc.aio.Channel) -> None:
         self._stub = pb_grpc.ImageServiceStub(channel)
@@ -37,6 +38,7 @@ class CriImages:
         return next((path for path in paths if path.is_absolute() and path.is_dir()), None)
 
     async def list(self) -> list[Image]:
+        """Return all images. The pause image is marked as pinned, so that it is never collected."""
         response = await self._stub.ListImages(pb.ListImagesRequest(), timeout=CALL_TIMEOUT_S)
         sandbox = await self.find_image(self.sandbox_image) if self.sandbox_image else None
         images = map(image_of, response.images)
@@ -60,7 +62,7 @@ class CriImages:
         """Pull a container's image. Raises StartError with the runtime's error."""
         reference = reference_of(config.image)
         failure = ""
-        for login in logins or (None,):
+        for login in logins or (None,):  # without logins, try once anonymously
             request = pb.PullImageRequest(image=pb.ImageSpec(image=str(reference)))
             if login is not None:
                 request.auth.username = login.user

@@ -34,10 +34,10 @@ ROOT = Ids(0, 0)
 
 
 def can_use_real_ids(mounts: Sequence[BoundMount]) -> bool:
-    """Return whether a container gets real IDs: not if that would lock it out of the user's files.
+    """Return whether a container with these mounts can get real IDs. Raises StartError.
 
-    That would happen with a host path that the user owns and others cannot write to. Raises
-    StartError.
+    It cannot if it mounts a host path that belongs to the cluster's user (UID 0 here) and is not
+    world-writable, because a subordinate ID could not write there.
     """
     try:
         on_host = [os.stat(mount.source) for mount in mounts if mount.is_on_host]
@@ -49,21 +49,25 @@ def can_use_real_ids(mounts: Sequence[BoundMount]) -> bool:
 async def adapt_owners(
     spec: Spec, mounts: Sequence[BoundMount], store: Store, locks: ExitStack
 ) -> Spec:
-    """Convert the PVs whose owners do not match, and replace such an image's layers with copies.
+    """Give the PVs and the image the right owners, and return the spec to start the container with.
 
-    The copies stay locked until `locks` is closed. Raises StartError.
+    PVs are converted in place. Image layers are replaced in the spec by converted copies, which
+    stay locked until `locks` is closed. Raises StartError.
     """
+    # An ID beyond those that the namespace maps is replaced by the highest mapped one.
     user = Ids(user_namespace.nearest_uid(spec.uid or 0), user_namespace.nearest_gid(spec.gid or 0))
     if user.uid == 0:  # root may use the files of every user
         return spec
     is_host_root = spec.mode.is_host_root
     wants_real_ids = is_host_root or (spec.real_ids and user_namespace.has_subordinate_ids())
     layers = [Path(layer) for layer in spec.layers]
-    # Host root always uses the layers as they are. Otherwise, their names tell their kind.
+    # A cluster that runs as the host's root always uses the layers as they are. Otherwise, a
+    # layer's name tells whether its files have kept their owners, as real IDs require.
     needs_copy = bool(layers) and not is_host_root and has_owners(layers[0].name) != wants_real_ids
     old_owner = ROOT if wants_real_ids else user
     new_owner = user if wants_real_ids else ROOT
     try:
+        # `provisioned` is the directory of the dynamically provisioned local PV behind a mount.
         volumes = {Path(mount.provisioned) for mount in mounts if mount.provisioned}
         mismatched = [
             volume
@@ -85,6 +89,7 @@ async def adapt_owners(
 def _needs_conversion(volume: Path, *, is_host_root: bool, wants_real_ids: bool) -> bool:
     """Whether a PV's files have the owners for the other kind of container."""
     if is_host_root:
+        # Root converts only a PV that is marked as having all its files owned by one user.
         return volume_owners.has_one_owner(volume)
     has_real_ids = volume_owners.has_real_ids(volume)
     if has_real_ids is None:

@@ -41,7 +41,7 @@ FEW_ROWS = 8
 # The first index of `Table._amounts`.
 _ALLOCATABLE = 0
 _REQUESTED = 1
-_COUNTED = 2
+_COUNTED = 2  # the requests as scoring counts them, with defaults for missing ones
 
 
 class Codes:
@@ -68,6 +68,7 @@ class Codes:
 @dataclass(slots=True)
 class _Column:
     rows: Ints
+    """The value for each row. The array can be longer than the table."""
     position: int
     """The change log position up to which the column is current."""
 
@@ -85,6 +86,7 @@ class _Changes:
         return self.start + len(self.rows)
 
     def add(self, row: int, keep: int) -> None:
+        """Log a changed row. Old entries are dropped in batches, leaving at least `keep`."""
         self.rows.append(row)
         if len(self.rows) > 2 * keep:
             del self.rows[:keep]
@@ -96,6 +98,8 @@ class Table:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
+        # The cluster adds the name of each node that changes to this collection; `refresh` empties
+        # it.
         self._changed_nodes = cluster.track_changed_nodes()
         self.names: list[str] = []
         """Node names by row index.
@@ -140,7 +144,9 @@ class Table:
         return self._amount(_COUNTED, resource)
 
     def is_backed_by_dra(self, resource: str) -> bool:
-        """Whether devices provide a resource too; the table does not count those."""
+        """Whether Dynamic Resource Allocation also provides a resource; the table omits its
+        devices.
+        """
         return resource in self._cluster.devices.extended
 
     def column(
@@ -148,7 +154,8 @@ class Table:
     ) -> Ints:
         """Return a cached number per node, recomputed only for changed nodes.
 
-        `with_pods` means that the number also depends on the node's pods.
+        `key` identifies the column in the cache. `with_pods` means that the number also depends on
+        the node's pods.
         """
         return self.vectorised_column(
             key, partial(self.compute_per_node, compute), compute, with_pods=with_pods
@@ -174,6 +181,7 @@ class Table:
         changes = self._pod_changes if with_pods else self._node_changes
         column = self._columns.get(key)
         if column is None or column.position < changes.start:
+            # The column is new, or the log no longer reaches back to it: compute every row.
             column = self._columns[key] = _Column(compute(np.arange(len(self))), changes.end)
             if len(self._columns) > COLUMNS_MAX:
                 evicted_key, _ = self._columns.popitem(last=False)
@@ -183,7 +191,7 @@ class Table:
                 column.rows = _grow(column.rows, len(self))
             size = len(self)
             changed = set(changes.rows[column.position - changes.start :])
-            rows = [row for row in changed if row < size]
+            rows = [row for row in changed if row < size]  # the others have been removed
             if compute_one is not None and len(rows) <= FEW_ROWS:
                 for row in rows:
                     column.rows[row] = compute_one(self.nodes[row])
@@ -196,8 +204,9 @@ class Table:
     def coded(
         self, key: Hashable, compute: Callable[[NodeInfo], Hashable], *, with_pods: bool = False
     ) -> tuple[Ints, Codes]:
-        """Like `column`, for values that are not numbers: return their codes, and the code
-        table.
+        """Like `column`, for values that are not numbers.
+
+        Returns each node's value as an integer code, and the `Codes` that map values to codes.
         """
         codes = self._codes.get(key)
         # Codes are never freed, so start again when most of them must be unused.
@@ -216,6 +225,8 @@ class Table:
         for name in self._changed_nodes:
             node = self._cluster.node(name)
             row = self._rows.get(name)
+            # `node` is the scheduler's NodeInfo, and `node.node` its Node object, which may be
+            # missing.
             exists = node is not None and node.node is not None
             is_added_or_removed = exists != (row is not None)
             if is_added_or_removed and not is_copied:
@@ -231,7 +242,7 @@ class Table:
         """Remove a row by moving the last row into its position."""
         del self._rows[name]
         last = self.nodes.pop()
-        self._sources[row] = None
+        self._sources[row] = None  # makes `_update_row` log the row as a changed Node
         self.names.pop()
         self._sources.pop()
         if last.name != name:
@@ -259,6 +270,7 @@ class Table:
         self._pod_changes.add(row, keep)
         self._amounts[:, :, row] = 0
         requested = {**node.requested, PODS: len(node.pods)}
+        # The order is that of _ALLOCATABLE, _REQUESTED and _COUNTED.
         for kind, amounts in enumerate((node.allocatable, requested, node.counted)):
             for name, amount in amounts.items():
                 index = self._resource_index(name)

@@ -14,6 +14,7 @@ FieldErrors = Iterator[Cause]
 T = TypeVar("T")
 
 _ERROR_PATH = re.compile(r" - at `\$(?P<path>[^`]*)`$")
+"""Matches the end of a msgspec error, such as " - at `$.profiles[0].plugins`"."""
 
 
 class Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="camel"):

@@ -31,6 +31,7 @@ def named_kinds(
         versions = trees.items(rule, "apiVersions")
         if any("*" in text for text in (*groups, *versions)):
             continue
+        # `isalnum` leaves out wildcards and subresources, such as `*` and `pods/status`.
         plurals = [text for text in trees.items(rule, "resources") if text.isalnum()]
         for gvr in product(sorted(groups), sorted(versions), sorted(plurals)):
             resource = find(*gvr)
@@ -40,7 +41,11 @@ def named_kinds(
 
 
 def warnings(policy: Json, kinds: Mapping[str, CelType], params: CelType | None) -> list[Json]:
-    """Return the expressionWarnings of a policy; `kinds` are the matched types, by name."""
+    """Return the expressionWarnings of a policy.
+
+    `kinds` has the CEL type of each matched kind, by its name in the warnings. `params` is the type
+    of the policy's paramKind, if that is known.
+    """
     type_warnings = []
     for path, validation in trees.indexed(policy, "spec.validations"):
         for key in ("expression", "messageExpression"):
