@@ -42,7 +42,11 @@ def end() -> None:
 
 
 def evaluate(program: "Program", values: Mapping[str, Any], budget: int) -> tuple[Any, int]:
-    """Call `Program.evaluate`; raise InlineBudgetExceeded if the inline budget runs out."""
+    """Evaluate a program within `budget`, the caller's own cost limit; return its value and cost.
+
+    Raises CostExceeded if `budget` runs out, or InlineBudgetExceeded if the inline budget does
+    first.
+    """
     inline = _inline_budget.get()
     if inline is None:
         return program.evaluate(values, budget)

@@ -1,4 +1,8 @@
-"""The command `pybernetes envtest`."""
+"""The command `pybernetes envtest`, for test suites that use controller-runtime's envtest.
+
+It writes scripts named `etcd` and `kube-apiserver` that stand in for those programs, and prints
+their directory.
+"""
 
 import argparse
 import os
@@ -23,13 +27,14 @@ def add_command(commands: Commands) -> None:
 
 
 def _envtest(arguments: argparse.Namespace) -> int:
-    version = arguments.version.removesuffix("!")  # setup-envtest's "newest patch release"
+    # In setup-envtest, "1.33.x!" asks for the newest patch release. Only the minor matters here.
+    version = arguments.version.removesuffix("!")
     try:
         minor, is_exact = releases.nearest(version)
     except ValueError as error:
         raise ClusterError(str(error)) from error
     release = releases.Release(minor)
-    if not is_exact:  # not an error, which Make's $(shell) would ignore
+    if not is_exact:  # only warn, since a Makefile's $(shell ...) ignores a failing exit code
         text = f"Kubernetes {version} cannot be emulated: using {release.name}, the nearest version"
         print(f"Warning: {text}", file=sys.stderr)
     if os.environ.get("USE_EXISTING_CLUSTER", "").lower() == "true":

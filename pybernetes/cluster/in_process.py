@@ -3,6 +3,9 @@
 The services use the same flags, sockets and TLS as in separate processes. The differences: a crash
 of one service stops the cluster, there is nothing to `kill -9`, and pods always share the host's
 network, as in a rootless cluster.
+
+A "plan" (`Process`) describes one service as it would run in its own process: its name, such as
+"store-1" or "node-2", its program, its flags and its listening sockets.
 """
 
 import asyncio
@@ -72,10 +75,12 @@ async def running(
 ) -> AsyncIterator[ClusterSpec]:
     """Run a new cluster for the duration of a block; yield its spec once it is ready.
 
-    It gets free CIDRs and ports, regardless of `template`. Certificates are cached in the directory
-    `keys` for the next cluster; SHARED_KEYS in it replace new ones. `restore` may write the store's
-    data before the start. Each node agent also gets `node_flags`. Raises ClusterError if a service
-    crashes, also during the block.
+    The cluster gets free CIDRs and ports, regardless of `template`. Certificates are cached in the
+    directory `keys` for the next cluster. If `keys` holds a CA or a signing key (the files in
+    SHARED_KEYS), they are used instead of newly generated ones.
+
+    `restore` may write the store's data before the start. Each node agent also gets `node_flags`.
+    Raises ClusterError if a service crashes, also during the block.
     """
     raise_descriptor_limit(USUAL_LIMIT)
     with ExitStack() as resources:
@@ -98,7 +103,7 @@ async def running(
                 await waiting[0].ready.wait()
             yield spec
         except asyncio.CancelledError:
-            if not crashes.errors:
+            if not crashes.errors:  # otherwise a crash caused the cancellation, and is raised below
                 raise
         finally:
             await crashes.run_uncancelled(services.stop())
@@ -133,13 +138,13 @@ class _Crashes:
             with suppress(asyncio.CancelledError):
                 await asyncio.wait((task,))
         if self._block_task is not None and self.errors:
-            self._block_task.uncancel()
+            self._block_task.uncancel()  # undoes the `cancel` in `note`
         task.result()
 
 
 def _allocate_addresses(template: ClusterSpec, resources: ExitStack) -> ClusterSpec:
-    rootless = platforms.adapted(replace(template, privileged=False, apiserver_workers=1))
     """Return the spec with free CIDRs and ports, which stay reserved until `resources` closes."""
+    rootless = platforms.adapted(replace(template, privileged=False, apiserver_workers=1))
     spec, reserved = networks.choose(
         rootless, explicit_fields=(), excluded=(), last_used=data_dirs.networks_last_used()
     )
@@ -205,7 +210,9 @@ class _Service:
     task: "asyncio.Task[None] | None" = None
 
     def prepare_context(self, sockets: dict[str, socket.socket]) -> None:
-        """Prepare the service's context: socket activation and logging."""
+        """Set the context variables through which the service gets sockets, reports its state and
+        logs.
+        """
         activation.activate(Activation(sockets, self._on_state))
         logs.configure(self.plan.program)
 
@@ -224,7 +231,10 @@ class _Service:
         return configuration.parse(config_class, self.plan.program, flags, {})
 
     async def run(self, config_class: Any, start: Any, crashes: _Crashes) -> None:
-        """Run the service until it is stopped or crashes."""
+        """Run the service until it is stopped or crashes.
+
+        `config_class` and `start` are the `Config` class and the `start` function of its module.
+        """
         with self.log.open("a") as log:
             write_to(log)
             try:
@@ -285,7 +295,8 @@ class _Services:
             from .autoscaler import providers
 
             config_class = app.Config
-            start = partial(app.start, partial(providers, self._spec, self))
+            make_providers = partial(providers, self._spec, self)
+            start = partial(app.start, make_providers)
         else:
             program = importlib.import_module(MODULES[plan.program])
             config_class = program.Config
@@ -298,13 +309,15 @@ class _Services:
         service.task = asyncio.get_running_loop().create_task(work, context=service.context)
 
     def reload(self) -> None:
-        """Start the agents of the added nodes."""
+        """Start an agent for each new node, which a file "node-N" in `added_nodes_dir`
+        announces.
+        """
         for number in marked_nodes(self._spec.added_nodes_dir):
             if f"node-{number}" not in self._by_name:
                 self.start(node_process(self._spec, number), {})
 
     async def wait_stopped(self, names: Collection[str]) -> None:
-        """Stop these services."""
+        """Stop these services, wait until they have ended, and forget them."""
         await _stop([service for service in self if service.plan.name in names])
         self._by_name = {
             name: service for name, service in self._by_name.items() if name not in names

@@ -1,6 +1,7 @@
 """Writes the kubeconfigs for kubectl, client libraries and joining nodes.
 
-`up` waits for `write`, so the client package is imported only by the functions that need it.
+`pybernetes up` calls `write` during startup. To keep that fast, the client package is imported only
+by the functions that need it.
 """
 
 import base64
@@ -47,15 +48,18 @@ def renew(spec: ClusterSpec) -> None:
     for user in (spec.context, ADMIN):
         with suppress(KubeconfigError):
             return replace_certificate(spec.kubeconfig, user, cert, key, _trusted_cas(spec))
-    return write(spec)  # deleted or damaged
+    return write(spec)  # the file was deleted or damaged, or has neither user
 
 
 def for_node(spec: ClusterSpec, token: str, settings: Mapping[str, str]) -> str:
     """Return the kubeconfig with which a new node's agent and its proxy join the cluster.
 
-    The agent uses the bootstrap `token`. The proxy gets a new certificate, whose user name has the
-    token's ID. `settings` are their flags, which are stored as an extension of the cluster's entry.
-    Call `certificates.require_cas` first: a missing CA would be created.
+    The agent uses the bootstrap `token`, "ID.SECRET". The proxy gets a new certificate, whose user
+    name ends with that ID. `settings` are the flags for the agent and the proxy, and are stored as
+    an extension of the cluster's entry.
+
+    Call `certificates.require_cas` first, because `make_ca` silently creates a CA if it finds none
+    to load.
     """
     from pybernetes.client.kubeconfig import NODE_SETTINGS, PROXY
 

@@ -1,8 +1,8 @@
 """Crash reports, so that a test or a chaos run notices a crash although the service is restarted.
 
-A collector is a process inside a `collecting` block, which owns a temporary file. A process that
-exits with a traceback appends it to the files of its collectors. It creates no file, so without a
-collector nothing is written.
+A collector is a process inside a `collecting` block, which owns a temporary file. A crashing
+process appends its traceback to the files of its collectors. It never creates such a file, so
+without a collector nothing is written.
 """
 
 import os
@@ -13,7 +13,10 @@ from pathlib import Path
 VARIABLE = "PYBERNETES_CRASH_REPORTS"
 """The environment variable through which processes inherit the path of their collector's file."""
 LINK = "crash-reports"
-"""A symlink in a cluster's run directory to the file of a collector that started later."""
+"""The name of a symlink in a cluster's run directory that points to a collector's file.
+
+A collector that starts after the cluster needs it, since running processes cannot inherit VARIABLE.
+"""
 END = "\0"
 """The terminator of each report in the file."""
 
@@ -56,6 +59,7 @@ def collecting(link: Path | None = None) -> Iterator[Callable[[], list[str]]]:
         file = stack.enter_context(tempfile.NamedTemporaryFile(prefix="pybernetes-crashes-"))
         if link is None:
             os.chmod(file.name, 0o622)  # tests run clusters as other users
+            # Restore the variable's previous value when the block ends.
             stack.callback(os.environ.__setitem__, VARIABLE, os.environ.get(VARIABLE, ""))
             os.environ[VARIABLE] = file.name
         else:

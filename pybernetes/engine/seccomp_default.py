@@ -54,6 +54,7 @@ NAMESPACE_FLAGS: Final = (
 PER_LINUX32 = 1 << 3
 UNAME26 = 1 << 17
 DENIED_PERSONALITIES: Final = sorted({1 << bit for bit in range(31)} - {PER_LINUX32, UNAME26})
+"""The bits that personality(2) may not set: each of the bits 0 to 30, except the two above."""
 PERSONALITY_QUERY = 1 << 31
 """Set in the argument -1, which queries the personality, and in no real personality."""
 
@@ -68,6 +69,7 @@ def runtime_default(capabilities: Collection[str]) -> dict[str, Any]:
     rules: list[Rule] = [{"names": sorted(denied), "action": "SCMP_ACT_ERRNO"}]
     for family in (AF_ALG, AF_VSOCK):
         rules.append(deny_if("socket", mask=WHOLE_INT, bits=family))
+    # Deny a call that has the flag set, unless the query bit is set too.
     for flag in DENIED_PERSONALITIES:
         rules.append(deny_if("personality", mask=flag | PERSONALITY_QUERY, bits=flag))
     if "SYS_ADMIN" not in capabilities:

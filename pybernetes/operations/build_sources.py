@@ -1,4 +1,4 @@
-"""Tells `pybernetes build` where to find base images: where the cluster's nodes would.
+"""Configures `pybernetes build` to look for base images where the cluster's nodes would.
 
 The places are the images that the user has built, those that the cluster has, and registries, with
 the nodes' mirrors and logins. A `spec` of None means a build without a cluster.
@@ -27,6 +27,7 @@ def open_image_sources(spec: ClusterSpec | None, *, always_pull: bool) -> ImageS
     if spec is None:
         return sources
     runtime = "docker" if data_dirs.is_in_docker(spec.data_dir) else images.runtime_of(spec)
+    # Pybernetes' own runtime has an image store that can be read directly. Others must be asked.
     if runtime == "process":
         store = Store(spec.image_store)
         store.open()
@@ -43,6 +44,8 @@ def _registry_sources(spec: ClusterSpec | None, *, always_pull: bool) -> ImageSo
         env.update(spec.environment)
     mirror_settings = _split_variable(env, "PYBERNETES_NODEAGENT_REGISTRY_MIRRORS")
     insecure_registries = _split_variable(env, "PYBERNETES_NODEAGENT_INSECURE_REGISTRIES")
+    # `kind_nodes` has each node's settings if the cluster was created from a config of the tool
+    # kind.
     if spec and spec.kind_nodes and "registries" in spec.kind_nodes[0]:
         kind_mirrors, kind_insecure_registries = spec.kind_nodes[0]["registries"]
         mirror_settings += kind_mirrors
@@ -65,9 +68,10 @@ def _split_variable(env: Mapping[str, str], name: str) -> list[str]:
 
 
 def _registry_login(spec: ClusterSpec | None) -> Path | None:
-    """Return the file with the logins for registries.
+    """Return the file with the logins for registries: normally the cluster's.
 
-    A kind config's logins are meant for the nodes, so they must not hide the user's.
+    If the cluster's file came from a kind config, its logins are meant only for the nodes, so the
+    user's own file is returned.
     """
     if spec and Path(spec.docker_login).name == KIND_LOGINS:
         return _user_login()

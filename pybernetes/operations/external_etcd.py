@@ -23,8 +23,9 @@ def check(
 ) -> dict[str, bytes]:
     """Check the flags, and probe etcd if they have changed; return the content of `files`.
 
-    `saved` is the cluster's previous spec; None for a new cluster. `files` has the paths that flags
-    have named, by the keys of FLAGS. Raises ClusterError, OSError.
+    `saved` is the cluster's previous spec; None for a new cluster. `files` has the paths that the
+    user passed, such as {"ca.crt": the value of --etcd-cafile}. For an omitted flag, the copy from
+    an earlier start is used. Raises ClusterError, OSError.
     """
     is_tls = bool(spec.etcd_servers) and _is_tls(spec.etcd_servers)
     if files and not is_tls:
@@ -69,7 +70,11 @@ def _is_tls(servers: str) -> bool:
 
 
 def _probe(spec: ClusterSpec, saved: ClusterSpec | None, paths: Mapping[str, Path]) -> int:
-    """Read from etcd, in a fork: the supervisor must not inherit gRPC. Return the exit code."""
+    """Check that etcd is writable and has suitable content; print any problem, and return an exit
+    code.
+
+    This runs in a forked child, so that the cluster's supervisor process does not inherit gRPC.
+    """
     import asyncio
 
     from pybernetes.component.trust import TlsFiles
@@ -89,6 +94,7 @@ def _probe(spec: ClusterSpec, saved: ClusterSpec | None, paths: Mapping[str, Pat
     except OSError as error:
         problem = f"check {', '.join(FLAGS.values())}: {error}"
     if problem:
+        # Make the commands that the message suggests refer to this cluster.
         problem = hints.for_cluster(problem, spec.data_dir)
         print(f"pybernetes: etcd at {spec.etcd_servers}: {problem}", file=sys.stderr)
     return int(bool(problem))

@@ -1,4 +1,7 @@
-"""`pyb.clock`: reads the time of a dedicated cluster, and moves it forward."""
+"""`pyb.clock`: reads the time of a test's own (dedicated) cluster, and moves it forward.
+
+`pyb` is this plugin's pytest fixture. A cluster has "settled" when it has no work left to do.
+"""
 
 from collections.abc import Coroutine
 from datetime import datetime, timedelta
@@ -12,7 +15,7 @@ from .namespace import SETTLE_S
 Duration = float | str | timedelta
 
 OFFSET_MAX = timedelta(days=36_500)
-"""How far a clock can be ahead: about 100 years. Go's durations overflow at 292."""
+"""How far a clock can be ahead: about 100 years. Go's durations overflow at 292 years."""
 
 
 class _Cluster(Protocol):

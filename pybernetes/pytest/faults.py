@@ -3,6 +3,10 @@
 `pyb` is the pytest fixture that gives a test its own namespace in a cluster. An operator that
 `pyb.operator` starts reaches the API server through a proxy, which logs each request and injects
 the faults. These classes give a test blocking access to that proxy's state.
+
+A `Fault` describes what to inject. A `SetFault` is the proxy's record of one, with its counters,
+and `ActiveFault` is the test's handle on that record. Likewise, `core.Faults` is the proxy's
+collection of faults, and the class `Faults` here is the test's interface to it.
 """
 
 import asyncio
@@ -27,7 +31,10 @@ _shared: WeakKeyDictionary[object, tuple[core.Faults, RequestLog]] = WeakKeyDict
 
 
 def faults_and_log(namespace: object) -> tuple[core.Faults, RequestLog]:
-    """Return what the proxies of a `Namespace`'s operators share; use it on their event loop."""
+    """Return the faults and request log that all operators of one `pyb` namespace share.
+
+    Use them only on the event loop of the proxies.
+    """
     return _shared.setdefault(namespace, (core.Faults(), RequestLog()))
 
 
@@ -119,6 +126,7 @@ class ActiveFault(_View):
         self.discard()
         state = self._state
         requests = self._log.requests
+        # `picked` also counts requests that the fault has selected, but not yet affected.
         if not state.hits and not state.picked:
             raise AssertionError(self._on_loop(lambda: state.why_not_fired(requests)))
 
@@ -269,7 +277,11 @@ class Requests(_View):
     """The requests of the operators that `pyb.operator` runs, as an iterable of `Request`."""
 
     def _check_owner(self) -> None:
-        """Refuse to give an empty result for an operator that a module's fixture has started."""
+        """Raise ValueError if all operators were started by another `pyb`, such as a module's
+        fixture.
+
+        Their requests are logged there, so this log would be misleadingly empty.
+        """
         __tracebackhide__ = True
         owners = [started.namespace for started in self._cluster.operators]
         if owners and self._namespace not in owners:

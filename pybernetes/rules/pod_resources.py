@@ -141,6 +141,7 @@ def _peak(
 
     Regular containers run together. Init containers run one at a time before them, so the largest
     counts. Sidecars keep running and are added to everything that starts after them.
+    Each entry of `init_containers` is a container's amounts, and whether it is a sidecar.
     """
     sidecars: Amounts = {}
     peak: Amounts = {}

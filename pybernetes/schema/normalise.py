@@ -19,6 +19,7 @@ These attributes of the schema (types.py) say how Go treats a value:
 - `field.keep`: it lacks `omitempty`, so it is written even when empty.
 - `field.value`: it is a struct and not a pointer to one, so it always exists.
 - `field.json` is the field's key. `type_.json` names a special JSON form, such as "quantity".
+- `field.single`: it is neither a list nor a map. `field.type` is None for a plain scalar.
 
 This runs for each field of each write. Hence the inlined cases, and `__class__ is` for type checks.
 """
@@ -38,7 +39,8 @@ from .types import ABSENT, ZERO, Field, Problem, Scalar, Type
 def normalise(type_: Type, tree: Json, unchanged: Iterable[str] = ()) -> list[Problem]:
     """Normalise `tree` in place; return its problems, starting with the one Go would report.
 
-    `unchanged` names members that are as stored. They are skipped, except in custom resources.
+    `unchanged` names top-level keys whose values come from the stored object, and so are already
+    normalised. They are skipped, except in custom resources.
     """
     if type_.handling is not None:  # a custom resource
         return type_.handling.normalise(tree)
@@ -48,7 +50,7 @@ def normalise(type_: Type, tree: Json, unchanged: Iterable[str] = ()) -> list[Pr
     spec_key = _SPECS.key(type_, tree.get("spec")) if type_.kind and "spec" not in skipped else None
     if spec_key is not None and (cached := _SPECS.get(spec_key)) is not None:
         skipped["spec"] = cached
-        spec_key = None
+        spec_key = None  # so that it is not added to the cache again
     # An empty placeholder costs little to walk, and keeps the member's position.
     for name in skipped:
         tree[name] = {}
@@ -121,7 +123,10 @@ _MAGNITUDE_BITS: Final = {Scalar.INT32: 31, Scalar.INT64: 63}
 def _prepend_path(
     pending_problems: list[_PendingProblem], start: int, part: str, struct: str = ""
 ) -> None:
-    """Prepend `part` to the paths of the problems from `start` on; it may be a `struct`'s field."""
+    """Prepend `part` to the paths of the problems from index `start` on.
+
+    If `part` is a field, `struct` names its Go struct. It is empty for a list index or a map key.
+    """
     for problem in pending_problems[start:]:
         separator = "." if problem.path and problem.path[0] != "[" else ""
         problem.path = f"{part}{separator}{problem.path}"
@@ -281,10 +286,12 @@ def _drops_zero(field: Field) -> bool:
 def _default(field: Field) -> Any:
     """The default of an absent field, or ABSENT."""
     zero = ZERO.get(field.scalar)
+    # A declared default applies, unless it is a zero value that Go would omit.
     if field.default is not ABSENT and (field.presence or field.keep or field.default != zero):
         return field.default
     if not field.single:
         return ABSENT
+    # Otherwise, a field that Go always writes gets its zero value.
     if field.value and field.type is not None:
         return scalars.ZERO.get(field.type.json, ABSENT)
     if field.keep and not field.presence:

@@ -4,6 +4,10 @@ kubectl uses SPDY, tunnelled in a websocket or, in older versions, directly. Eac
 pair of streams, one for data and one for errors. Other clients use a websocket with two channels
 per port, which carry one connection per port. Source: Kubernetes
 staging/src/k8s.io/kubelet/pkg/cri/streaming/portforward.
+
+Either way, `_relay` copies each connection between a `Wire`, which leads to the client, and a
+`Tunnel`, which leads through the node agent to the pod's port. `Opening` is the client's HTTP
+request to upgrade the connection.
 """
 
 import asyncio
@@ -43,9 +47,9 @@ PAIR_TIMEOUT_S = 30.0
 """Timeout for the second stream of a pair to arrive."""
 PORTS_MAX = 100
 QUEUED_CHUNKS_MAX = 4
-"""Input that waits for one port, before the whole websocket stops being read."""
+"""How many input chunks may wait for one port before the whole websocket stops being read."""
 DROP_OUTPUT_S = 30.0
-"""How long a connection lasts after the pod's first output for a client that has left.
+"""How long a connection stays open once a write to its client has failed because the client left.
 
 Without this limit, a pod that never reads the remaining input would keep it open.
 """
@@ -91,7 +95,7 @@ class PortForward:
 
     async def run(self, agent: "Agent", opening: Opening) -> None:
         """Serve until the client disconnects. Raises ApiError if the session cannot start."""
-        async with self._idle.limited():
+        async with self._idle.limited():  # times out unless traffic keeps calling `idle.touch()`
             if opening.upgrade != "websocket":
                 await self._run_spdy(agent, self._upgrade_to_spdy(opening))
                 return
@@ -103,7 +107,9 @@ class PortForward:
             if socket.protocol == TUNNELLED:
                 await self._run_spdy(agent, SocketPipe(socket))
             else:
-                opening.reply.keep_handler()  # clients disconnect right after their last write
+                # Clients disconnect right after their last write. That must not cancel this task
+                # before the data is forwarded.
+                opening.reply.keep_handler()
                 await self._run_channels(agent, socket)
 
     def _upgrade_to_spdy(self, opening: Opening) -> Pipe:
@@ -130,6 +136,7 @@ class PortForward:
                         pair.task = tasks.create_task(serving, name="port-forward")
                         pair.task.add_done_callback(partial(_remove_pair, pairs, key))
                     pair.add(kind, stream)
+                # The session has ended, so end its connections.
                 for pair in pairs.values():
                     if pair.task is not None:
                         pair.task.cancel()
@@ -151,7 +158,8 @@ class PortForward:
                 await error_stream.write(message.encode())
             await data_stream.end()
             await error_stream.end()
-            while await data_stream.read():  # the rest of an upload would block the whole session
+            # Discard remaining input, which would block the whole session if left unread.
+            while await data_stream.read():
                 continue
         except Disconnected as error:
             log.debug("connection aborted", why=str(error))
@@ -173,7 +181,8 @@ class PortForward:
     async def _run_channels(self, agent: "Agent", socket: Socket) -> None:
         """Serve one connection per requested port, until the last one ends."""
         framing = channels.framing(socket.protocol)
-        # Each port has a data channel, and after it an error channel. Both start with the port.
+        # The i-th port has the data channel 2i and the error channel 2i + 1. The first message on
+        # both is the port number.
         wires = [_ChannelWire(socket, framing, 2 * index) for index in range(len(self._ports))]
         for wire, port in zip(wires, self._ports, strict=True):
             for channel in (wire.channel, wire.channel + 1):
@@ -360,5 +369,6 @@ def _request_id(stream: SpdyStream, kind: str) -> str:
     request_id = stream.headers.get("requestid")
     if request_id:
         return request_id
-    # Old clients send no request ID: their data stream directly follows the error stream.
+    # Old clients send no request ID, so use the error stream's number. The data stream directly
+    # follows it, and a client's stream numbers go up in steps of 2.
     return str(stream.number if kind == "error" else stream.number - 2)

@@ -1,4 +1,4 @@
-"""A stream's queue of received messages; when full, it applies backpressure to the peer."""
+"""A gRPC stream's queue of received messages. Unread messages apply backpressure to the peer."""
 
 import asyncio
 from collections import deque
@@ -20,8 +20,9 @@ class Consumer(Protocol):
 class Inbox:
     """The requests of a stream on the server, or its responses on the client.
 
-    Complete messages hold flow-control window until they are read. An incomplete message at the
-    head of the queue does not, because it may be larger than the window.
+    The peer may send more only as we report bytes as consumed (HTTP/2 flow control). A complete
+    message is reported after `get` has taken it. An incomplete message with none before it is
+    reported in advance, or "credited": if it exceeds the window, it could otherwise never arrive.
     """
 
     __slots__ = (
@@ -75,7 +76,7 @@ class Inbox:
         self.wake()
 
     def wake(self) -> None:
-        """Wake the reader."""
+        """Wake the task that waits in `get`, if any."""
         if self._waiter is not None:
             if not self._waiter.done():
                 self._waiter.set_result(None)
@@ -90,11 +91,12 @@ class Inbox:
             self._waiter = self._loop.create_future()
             await self._waiter
         message = messages.popleft()
+        # Count the message and its length prefix as consumed, except what was credited in advance.
         size = PREFIX_BYTES + len(message)
         credited = min(self._credited, size)
         self._credited -= credited
         self._unreported += size - credited
-        if not messages:  # an incomplete message is now at the head
+        if not messages:  # any incomplete message is now first, so credit what has arrived of it
             self._credited = self._reader.pending_bytes
             self._unreported += self._credited
         if not messages or self._unreported >= REPORT_BYTES:

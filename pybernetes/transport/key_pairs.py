@@ -19,7 +19,7 @@ _SETTINGS = (
     "maximum_version",
     "options",
 )
-"""The attributes that a context's successor inherits."""
+"""The attributes that `ReloadingContext.successor` copies to the new context."""
 
 log = get_logger("tls")
 
@@ -63,6 +63,7 @@ class KeyPair:
 def load(context: ssl.SSLContext, pem: tuple[bytes, bytes]) -> None:
     """Load a certificate and key into a context. Raises OSError, including ssl.SSLError."""
     cert_pem, key_pem = pem
+    # The ssl module loads only from paths, so `path_to` provides the bytes as files.
     with path_to(cert_pem) as cert, path_to(key_pem) as key:
         context.load_cert_chain(cert, key, password="")
 
@@ -92,7 +93,10 @@ class ReloadingContext(ssl.SSLContext):
         trust(self, self._trusted)
 
     def version(self) -> object:
-        """Return a value that changes when a client should replace its open connections."""
+        """Return a value that changes when a client should replace its open connections.
+
+        That is when the key pair has changed, or a CA has been removed from the bundle.
+        """
         return self.pair.newest(), self.bundle and self.bundle.removals()
 
     def set_alpn_protocols(self, alpn_protocols: Iterable[str]) -> None:

@@ -3,6 +3,10 @@
 Positions count characters. Each function has a cost that is charged when it runs, and an estimate:
 its worst-case cost and result length, from the `least` and `most` lengths of its arguments.
 
+In an estimate, `size.times(TRAVERSAL)` is the cost of reading the longest possible string once, and
+`bounded` caps a number at UNBOUNDED. At run time, `costs.check_length` raises CostExceeded before
+a string is built that is too long for the cost limit.
+
 Source: cel-go, ext/strings.go, version 2.
 """
 
@@ -141,6 +145,7 @@ def _estimate_replace(text: Argument, old: Argument, new: Argument, *_: Argument
 
 def _estimate_split(text: Argument, _separator: Argument, *limit: Argument) -> Estimate:
     most = text.size.most
+    # The limit is optional, and its value is known only if it is written as a literal.
     if limit and limit[0].literal is not None:
         most = limit[0].literal if limit[0].literal >= 0 else UNBOUNDED
     return Estimate(text.size.times(2 * TRAVERSAL), Size(0, most))
@@ -148,14 +153,16 @@ def _estimate_split(text: Argument, _separator: Argument, *limit: Argument) -> E
 
 def _estimate_join(parts: Argument, *separator: Argument) -> Estimate:
     count = parts.size.most
-    item = parts.item
+    item = parts.item  # describes each string of the list
     length = count * item.size.most if item is not None else 0
+    # `separator` has zero or one element.
     length += sum(max(count - 1, 0) * between.size.most for between in separator)
     size = Size(0, bounded(length))
     return Estimate(size.times(TRAVERSAL), size)
 
 
 def _estimate_quote(text: Argument) -> Estimate:
+    # Two quotes are added, and at worst every character is escaped.
     size = Size(text.size.least + 2, bounded(text.size.most * 2 + 2))
     return Estimate(text.size.times(TRAVERSAL), size)
 
@@ -164,14 +171,14 @@ def _member(
     name: str,
     function: Callable[..., Any],
     result: CelType,
-    costs: tuple[Callable[..., int], Callable[..., Estimate]] | None,
+    cost_functions: tuple[Callable[..., int], Callable[..., Estimate]] | None,
     *signatures: tuple[CelType, ...],
 ) -> tuple[Overload, ...]:
     """Return one overload of a method for each signature, whose first type is the receiver's.
 
-    `costs` has the functions for its cost and for its estimate. With None, a call costs 1.
+    `cost_functions` compute its run-time cost and its estimate. With None, a call costs 1.
     """
-    cost, estimate = costs or (1, None)
+    cost, estimate = cost_functions or (1, None)
     return tuple(
         Overload(name, signature, result, function, member=True, cost=cost, estimate=estimate)
         for signature in signatures
@@ -187,6 +194,7 @@ _THREE_STRINGS = (STRING, STRING, STRING)
 
 STRINGS: Final = Library(
     (
+        # The arguments: CEL name, function, result type, cost functions, and then the signatures.
         *_member("charAt", char_at, STRING, None, (STRING, INT)),
         *_member("indexOf", index_of, INT, _SEARCH, _TWO_STRINGS, (*_TWO_STRINGS, INT)),
         *_member("lastIndexOf", last_index_of, INT, _SEARCH, _TWO_STRINGS, (*_TWO_STRINGS, INT)),

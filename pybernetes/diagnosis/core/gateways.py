@@ -4,7 +4,8 @@ They report Gateways, listeners and routes with an unhealthy condition, and rout
 Gateway.
 
 A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One with
-`fallback_for` is shown only if no better cause affects that object.
+`fallback_for` is shown only if no better cause affects that object. `report_after` delays a report:
+APPLY_GRACE, for example, leaves time for objects that are applied together to appear.
 """
 
 from collections.abc import Iterator
@@ -30,7 +31,7 @@ _HEALTHY: Final = {
     "Programmed": "True",
     "PartiallyInvalid": "False",
 }
-"""The healthy status of each condition. A condition is listed before those that fail with it."""
+"""The healthy status of each condition. Root causes come first, so they are reported first."""
 _IN_PROGRESS: Final = ("Pending", "AddressNotAssigned")
 
 

@@ -5,6 +5,10 @@ They report pods that cannot be created, and stuck rollouts. Existing pods are e
 A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One with
 `fallback_for` is shown only if no better cause affects that object. Harmless states are reported
 only if the user asked about that object (`wants_details`).
+
+An `Inquiry` is one run of `why` over a snapshot of the cluster. `rollbacks.check` reports a failed
+release of a workload that uses Pybernetes' automatic rollback. `admission.explain_refusal` turns
+the API server's message for a refused creation into a Cause.
 """
 
 from collections.abc import Iterator
@@ -88,7 +92,7 @@ def check_replica_set(inquiry: Inquiry, replica_set: Any) -> Iterator[Cause]:
     if failure is not None and failure.status == "True" and failure.reason == "FailedCreate":
         # The condition keeps its first message, even if a later attempt fails for another reason.
         message = failure.message
-        events = inquiry.warning_events(replica_set, "FailedCreate")
+        events = inquiry.warning_events(replica_set, "FailedCreate")  # the newest first
         if events and last_seen(events[0]) > last_transition(failure):
             message = message_of(events[0]).removeprefix("Error creating: ")
         yield admission.explain_refusal(inquiry, replica_set, message, last_transition(failure))
@@ -143,9 +147,9 @@ def check_failed_create(
 ) -> Iterator[Cause]:
     """Yield why a controller that lacks pods or Jobs cannot create them, from its events.
 
-    `last_success` is when it last created one, which may no longer exist.
+    `last_success` is when the controller last created a pod or Job, which may since be deleted.
     """
-    events = inquiry.warning_events(owner, "FailedCreate")
+    events = inquiry.warning_events(owner, "FailedCreate")  # the newest first
     if not events:
         return
     last_failure = last_seen(events[0])
@@ -153,7 +157,7 @@ def check_failed_create(
         return
     creation_times = map(creation_time, inquiry.snapshot.owned_by(owner))
     last_creation = max([last_success or creation_time(owner), *creation_times])
-    if last_creation <= last_failure:
+    if last_creation <= last_failure:  # nothing has been created since the failure
         since = max(last_creation, min(map(first_seen, events)))
         message = message_of(events[0]).removeprefix("Error creating: ")
         yield admission.explain_refusal(inquiry, owner, message, since)
@@ -162,9 +166,9 @@ def check_failed_create(
 def _check_rejected_pods(inquiry: Inquiry, owner: Object) -> Iterator[Cause]:
     """Yield the pods that their nodes have just rejected or evicted."""
 
-    def by_owner() -> dict[str, list[Pod]]:
+    def recently_failed_pods_by_owner() -> dict[str, list[Pod]]:
         pods_by_owner_uid: dict[str, list[Pod]] = {}
-        for pod in inquiry.snapshot.suspect_pods():
+        for pod in inquiry.snapshot.suspect_pods():  # all but the plainly healthy ones
             if pod.status.phase == "Failed" and pod.metadata.deletion_timestamp is None:
                 ended = max(creation_time(pod), last_transition(find_condition(pod, "Ready")))
                 if inquiry.now < ended + FAILED_POD_LIFETIME:
@@ -172,7 +176,8 @@ def _check_rejected_pods(inquiry: Inquiry, owner: Object) -> Iterator[Cause]:
                         pods_by_owner_uid.setdefault(reference.uid, []).append(pod)
         return pods_by_owner_uid
 
-    for pod in inquiry.cached("failed pods", by_owner).get(owner.metadata.uid, ()):
+    failed_pods = inquiry.cached("failed pods", recently_failed_pods_by_owner)
+    for pod in failed_pods.get(owner.metadata.uid, ()):
         next_steps = steps.kubectl(
             "Fix the cause, or the next pod may fail too", "describe", Ref.of(pod)
         )

@@ -23,14 +23,18 @@ CONTAINER_MARKERS: Final = ("/.dockerenv", "/run/.containerenv", "/run/secrets/k
 
 
 def restriction(*, network: bool) -> Restriction | None:
-    """Return what forbids the namespaces, if anything. A fork tries to create them."""
+    """Return what forbids the namespaces, if anything.
+
+    A forked child probes this by trying to create them, with a network namespace if `network` is
+    set.
+    """
     extra_flags = namespaces.NET if network else 0
     return explain(namespace_probe.probe(is_root=is_root(), extra_flags=extra_flags))
 
 
 def can_trace() -> bool:
     """Return whether containers that cannot get namespaces can run under a tracer."""
-    from ..shim.traced import tracer  # few hosts need it
+    from ..shim.traced import tracer  # imported lazily, since few hosts need it
 
     return tracer.is_allowed()
 
@@ -55,25 +59,31 @@ def explain(result: int) -> Restriction | None:
 
 
 def _has_seccomp_filter() -> bool:
-    return "Seccomp:\t2" in read_if_present("/proc/self/status")
+    return "Seccomp:\t2" in read_if_present("/proc/self/status")  # 2 is SECCOMP_MODE_FILTER
 
 
 def _is_due_to_apparmor(result: int) -> bool:
     if result == namespace_probe.NO_USER_NAMESPACE and _has_seccomp_filter():
-        return False  # a container sees its host's settings, but the filter refuses first
+        # Inside a container, the host's AppArmor settings are visible, but it is the container's
+        # seccomp filter that refused the call.
+        return False
     if read_if_present(APPARMOR_RESTRICTS) == "1":
         return True
+    # Ubuntu's AppArmor allows creating a user namespace, but grants no capabilities in it.
     return result == namespace_probe.NO_CAPABILITIES and read_if_present(APPARMOR_ENABLED) == "Y"
 
 
 def with_profile(cause: Restriction) -> Restriction:
-    """Replace the fix that lifts AppArmor's restriction for all programs, if a profile will do.
+    """Return `cause` with a narrower fix, an AppArmor profile for us alone, where that works.
+
+    The default fix lifts AppArmor's restriction for all programs.
 
     A profile is tied to the `pybernetes` script, so it helps only a process that runs that script
     (`own_process.is_claimed`), and not a program that imports this package.
     """
     if cause != host_restrictions.APPARMOR or not own_process.is_claimed:
         return cause
+    # This file exists if AppArmor is new enough for the `userns` rule that the profile uses.
     has_profile_abi = os.path.exists(f"{apparmor.PROFILES}/{apparmor.ABI}")
     if has_profile_abi and (script := own_process.script()):
         return cause._replace(fix=apparmor.command_for(script) + host_restrictions.THEN_RESTART)

@@ -1,6 +1,7 @@
-"""Creates the files of a `tree_stream`.
+"""Recreates a directory tree from a stream of items, much as tar extracts an archive.
 
-The stream has a header for each file, followed by its content, as `tree_reader` yields them.
+The stream has a `FileHeader` for each entry, in depth-first order, followed by the `FileChunk`s of
+its content. For example, "a/b.txt" arrives as the name "a" at depth 0, then "b.txt" at depth 1.
 
 A header has a depth and a name instead of a path, and writing it never replaces an entry. So no
 stream can reach outside the directory that it is written to.
@@ -59,7 +60,10 @@ class _Writer:
         self._first_links: dict[int, bytes] = {}
         """The path of each file with hard links, by `FileHeader.inode`."""
         self._deferred_modes: dict[bytes, int] = {}
-        """The modes that forbid searching a directory, by path. A hard link may still lead in."""
+        """The final modes of directories that their owner may not search (no u+x), by path.
+
+        They are set at the very end, since a later hard link may need a file in such a directory.
+        """
 
     def create(self, header: FileHeader) -> None:
         self._finish_from(header.depth)
@@ -83,7 +87,7 @@ class _Writer:
             os.ftruncate(descriptor, header.size)
         elif not self._create_special(header, parent):
             return
-        if header.inode:
+        if header.inode:  # 0 for a file without hard links
             self._first_links[header.inode] = path
 
     def write_chunk(self, chunk: FileChunk) -> None:
@@ -125,6 +129,7 @@ class _Writer:
             except PermissionError as error:
                 self._report_refusal(header, error)
                 return False
+        # Such an entry is not opened, so name it through its directory's descriptor.
         self._set_metadata(b"/proc/self/fd/%d/%s" % (parent, header.name), header)
         return True
 
@@ -139,7 +144,9 @@ class _Writer:
                 self._set_metadata(descriptor, header)
 
     def _set_metadata(self, file: int | bytes, header: FileHeader) -> None:
-        follow_symlinks = isinstance(file, int)  # Python allows nothing else for a descriptor
+        """Set the owner, xattrs, mode and times of `file`, which is a descriptor or a path."""
+        # A path must not be followed. With a descriptor, Python rejects follow_symlinks=False.
+        follow_symlinks = isinstance(file, int)
         # The owner comes first, because chown clears setuid bits and file capabilities.
         os.chown(file, header.uid, header.gid, follow_symlinks=follow_symlinks)
         if not stat.S_ISLNK(header.mode):

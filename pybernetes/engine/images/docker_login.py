@@ -1,7 +1,7 @@
 """The node's registry logins: those that `docker login` keeps in a file or a credential helper.
 
 Both are read for each pull, so a new login needs no restart. A helper's output may contain secrets,
-and is never quoted. Source: docker/docker-credential-helpers, README.md.
+so error messages never include it. Source: docker/docker-credential-helpers, README.md.
 """
 
 import asyncio
@@ -50,6 +50,7 @@ class DockerLogin:
 
     def __init__(self, path: Path) -> None:
         self._path = path
+        # The lookups in progress, by image name. An entry vanishes if all its pulls are cancelled.
         self._lookups: WeakValueDictionary[str, _Lookup] = WeakValueDictionary()
 
     async def find(self, image: Reference) -> LookupResult:
@@ -112,7 +113,9 @@ async def _ask_helper(helper: str, server: str) -> tuple[Login, ...]:
 async def _run_helper(helper: str, server: str) -> tuple[int, bytes]:
     """Return a helper's exit code and output. Raises OSError, or ValueError for too much output."""
     child = await asyncio.create_subprocess_exec(
-        *as_host_user(helper, "get"),  # keychains check who asks
+        # Keychains check who asks, so the helper must see the user ID that we have on the host,
+        # not the one in our user namespace.
+        *as_host_user(helper, "get"),
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.DEVNULL,

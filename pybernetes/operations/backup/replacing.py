@@ -53,11 +53,14 @@ def exclusive(data_dir: Path) -> Iterator[None]:
 
 
 def stop_control_plane(spec: ClusterSpec) -> None:
-    """Kill the supervisor and the control plane. Pods keep running, and `up` replaces the rest."""
+    """Kill the supervisor and the control plane.
+
+    Pods keep running. The next `pybernetes up` replaces the cluster's remaining processes.
+    """
     if (supervisor := run_dir.locked_by(spec.run)) is not None:
-        launch.hand_over(spec, supervisor)
-        run_dir.end([supervisor], 0)  # no grace period: on SIGTERM it would stop the pods
-    local.kill_control_plane(spec, plan.MACHINE)
+        launch.hand_over(spec, supervisor)  # saves its settings for the next supervisor
+        run_dir.end([supervisor], grace_s=0)  # on SIGTERM it would stop the pods
+    local.kill_control_plane(spec, plan.MACHINE)  # also kills the machine agent
 
 
 def new_directory(data_dir: Path) -> Path:

@@ -3,6 +3,9 @@
 Each restore raises the cluster's epoch. A control-plane machine that learns of a higher epoch is
 "fenced": it stops its control plane. A drill (`restore --copy`) is an independent cluster, which
 must not know the original's other machines.
+
+In a spec, `machine` is this machine's name, which is empty in a single-machine cluster. `stores` is
+the number of local members of the built-in store, which is 0 with an external etcd.
 """
 
 from collections.abc import Iterable, Mapping
@@ -69,7 +72,7 @@ def restored_spec(
     spec = replace(original, backup_to="", provider_id="", etcd_servers="", stores=stores)
     if old is not None:
         spec = replace(spec, **{name: getattr(old, name) for name in MACHINE_FIELDS})
-        # the cluster became multi-machine after the backup
+        # The cluster became multi-machine after the backup was made, and it stays so.
         if old.machine and not original.machine:
             spec = replace(spec, machine=old.machine, images=old.images, cluster_id=old.cluster_id)
             spec = replace(spec, node_cpu="", node_memory="")
@@ -96,7 +99,8 @@ def as_machine(
 ) -> ClusterSpec:
     """Give a restored machine its name and subnet: a former machine's, or new ones.
 
-    Without a `name`, it succeeds the machine that had its address, or else is called `host_name`.
+    If `name` is empty, the machine takes the name of the former machine at the same address. If
+    there was none, it is called `host_name`.
     """
     former = list(core.present(machines).values())
     at_address = (machine.name for machine in former if machine.report.address == spec.api_address)
@@ -111,9 +115,10 @@ def as_machine(
 
 
 def new_epoch(spec: ClusterSpec, specs: Iterable[ClusterSpec], now_s: float) -> ClusterSpec:
-    """Return the spec of the only control-plane machine of a new epoch.
+    """Return `spec` with a new epoch, in which this is the only control-plane machine.
 
-    The epoch is a timestamp: a counter would give two restores of one archive the same epoch.
+    The epoch is higher than any that the earlier `specs` have had or have been fenced by. It is a
+    timestamp in milliseconds: a counter would give two restores of one archive the same epoch.
     """
     highest = max(max(earlier.epoch, earlier.fenced_epoch) for earlier in specs)
     return replace(

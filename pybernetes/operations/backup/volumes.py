@@ -1,7 +1,8 @@
 """The child process that packs a cluster's local PVs into an archive, and unpacks them.
 
-The archive consists of named *parts* (see `parts.py`). The part `volumes-N` has the directory trees
-of node N, in which a header of depth 0 is a PV. `volume-bytes` has the size of all their data.
+The archive consists of named *parts*, each a sequence of values. The part `volumes-N` has the
+directory trees of node N; each top-level directory (depth 0) is a PV. The part `volume-bytes` has
+the size of all their data.
 
 An archive may be unpacked by a user with other privileges. So a PV's directory has a *mark*, an
 extended attribute: REAL_IDS if its files belong to the users that wrote them, or ONE_OWNER if they
@@ -16,7 +17,8 @@ Unpacking sets the mark that is right for the new user:
 A tree is a stream of items: a `FileHeader` for each file, and `FileChunk`s with its content.
 
 Containers without namespaces run under a ptrace tracer, which cannot chown, and only *records* the
-owners in extended attributes. Those owners are packed as if they were real.
+owners in extended attributes. Those owners are packed as if they were real. A PV with such records
+has a separate *marker file* (`recorded_volumes.marker`), which is unrelated to the mark above.
 """
 
 import errno
@@ -84,7 +86,7 @@ def pack(data_dir: Path) -> None:
 
 
 def _mark_for_archive(volume: FileHeader, marks: dict[str, bytes]) -> None:
-    """Give a PV without a mark the one that it has by default, which the unpacker cannot know.
+    """Make a PV's default mark explicit, since the unpacker cannot know which user packed it.
 
     `marks` has the marks of the PVs with recorded owners, by name.
     """
@@ -108,17 +110,17 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
         if len(refused) < NAMED_MAX:
             refused.append(f"{path!r} ({error.strerror})")
 
-    owner_keeping = detect_owner_keeping()
+    owner_keeping = detect_owner_keeping()  # tells whether this host only records owners
     item_type: Any = TreeItem
     for part in filter(re.compile(r"volumes-\d+").fullmatch, source.places):
         root = data_dir / "nodes" / part.replace("volumes", "node") / "local-volumes"
         root.mkdir(parents=True, mode=0o700)
-        stop_inheritance(root)
+        stop_inheritance(root)  # of ACLs and the setgid bit, which would alter the new files
         items = _adapt_owners(source.values(part, item_type), owner_keeping)
         tree_writer.write_trees(root, items, note_refused)
         if owner_keeping.are_recorded:
             for volume in root.iterdir():
-                recorded_volumes.mark(volume)
+                recorded_volumes.mark(volume)  # creates the marker file
         sync_file_system(root)
     if refused:
         print(f"Devices or extended attributes are left out, such as of {', '.join(refused)}.")
@@ -139,7 +141,8 @@ def _check_free_space(data_dir: Path, needed_bytes: int) -> None:
 def _adapt_owners(items: Iterable[TreeItem], owner_keeping: OwnerKeeping) -> Iterator[TreeItem]:
     """Yield the items with owners that this process can set, and with the PVs' new marks.
 
-    An ID above this process's range becomes the highest one. If it cannot chown, it owns all files.
+    An ID above the range of this process's user namespace becomes the highest ID in that range. If
+    the process cannot chown, it becomes the owner of all files.
     """
     last_uid, last_gid = users.last_ids()
     may_chown = (
@@ -160,7 +163,7 @@ def _adapt_owners(items: Iterable[TreeItem], owner_keeping: OwnerKeeping) -> Ite
 
 def _has_owner(file: FileHeader, mark: bytes | None) -> bool:
     """Return whether a file's IDs are those of the user that wrote it, given its PV's mark."""
-    if mark == volume_owners.ONE_OWNER:  # root's files belong to the container's user
+    if mark == volume_owners.ONE_OWNER:  # here uid 0 only stands in for the container's user
         return file.uid != 0
     return mark == volume_owners.REAL_IDS
 

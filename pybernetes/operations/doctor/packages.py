@@ -1,6 +1,7 @@
 """Compares the installed packages with the versions that Pybernetes and its dependencies need.
 
-pip lets a later installation break those of an earlier one. This module must work even then.
+pip lets a later installation break the requirements of an earlier one, or overwrite its modules.
+This check of `pybernetes doctor` must work even then.
 """
 
 import shlex
@@ -17,7 +18,9 @@ from .checks import ERROR, OK, WARNING, Check
 
 
 def checks() -> list[Check]:
-    """Return an error for each unmet requirement and each overwritten module, or else one check."""
+    """Return an error for each unmet requirement and overwritten module; one OK if there are
+    none.
+    """
     try:
         package = metadata.distribution("pybernetes")
     except metadata.PackageNotFoundError:
@@ -43,7 +46,7 @@ def _check_requirements(package: metadata.Distribution, seen: set[str]) -> Itera
     """Yield an error for each unmet requirement of a package, and of its dependencies."""
     for needed in map(Requirement, package.requires or ()):
         if needed.marker and not needed.marker.evaluate({"extra": ""}):
-            continue
+            continue  # needed only for an extra, or on another platform
         try:
             installed = metadata.distribution(needed.name)
         except metadata.PackageNotFoundError:

@@ -1,6 +1,7 @@
 """Builds the image for `up --in-docker`, from deploy/Dockerfile and the installed package.
 
 The tag is a hash of those files, so a changed package gets a new image.
+The module `engine` runs the `docker` command.
 """
 
 import hashlib
@@ -28,6 +29,7 @@ PROXY_VARIABLES = tuple(
     for kind in ("http", "https", "all", "no")
     for spell in (str.lower, str.upper)
 )
+"""http_proxy, HTTP_PROXY, https_proxy, HTTPS_PROXY and so on."""
 CA_VARIABLE = "SSL_CERT_FILE"
 WHEEL = b"Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
 ERROR_LINES = 15
@@ -37,7 +39,7 @@ TAG_LENGTH = 12
 def ensure(base: str) -> str:
     """Return the name of the installed package's image; build it if it is missing.
 
-    `base` is empty for the Dockerfile's default. Raises ClusterError.
+    `base` is the base image, or empty for the Dockerfile's default. Raises ClusterError.
     """
     try:
         package = metadata.distribution("pybernetes")
@@ -138,6 +140,7 @@ def build(image: str, context: dict[str, bytes], build_args: list[str]) -> None:
     )
     if result.returncode != 0:
         last = result.stdout.decode(errors="replace").strip().splitlines()[-ERROR_LINES:]
+        # A Restriction prints as a cause and its fix.
         failure = Restriction(
             "The build needs the base image's registry and PyPI",
             "set HTTPS_PROXY, or choose an image with Python 3.11 or newer and pip with"

@@ -15,12 +15,13 @@ def kubeconfig_tree(spec: ClusterSpec, warn: Callable[[str], None]) -> Json:
     Raises ClusterError if there is no such address.
     """
     address = spec.api_endpoint
-    # Pods with a network of their own cannot reach the host's loopback, and use a node's IP.
+    # Pods with a network of their own cannot reach the host's loopback. For them, `api_endpoint` is
+    # the first node's IP instead of `api_address`, which the host uses.
     is_node_ip = address != spec.api_address
     if is_node_ip and spec.runtime == "fake":
         raise ClusterError("--internal: the runtime `fake` has no network for pods")
     if ip_address(address).is_loopback:
-        if spec.privileged:
+        if spec.privileged:  # with a node, the address would be that node's IP
             raise ClusterError(
                 f"--internal: the cluster has no node, so its API server listens only on {address},"
                 " which pods cannot reach"

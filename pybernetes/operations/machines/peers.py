@@ -19,7 +19,11 @@ CONNECT_TIMEOUT_S = 2.0
 
 
 def servers(spec: ClusterSpec, *rosters: Machines) -> dict[str, str]:
-    """Return the other control-plane machines' names, by the address of their Machines service."""
+    """Return the other control-plane machines' names, by the address of their Machines gRPC
+    service.
+
+    Each roster holds records of the cluster's machines. Removed machines are skipped.
+    """
     return {
         f"{machine.report.address}:{machine.report.port}": machine.name
         for machines in rosters
@@ -66,8 +70,9 @@ def with_quorum(spec: ClusterSpec, servers: Mapping[str, str]) -> dict[str, str]
         async with calls.connect(server, spec.pki / calls.CA) as client:
             try:
                 await client.call(client.stub.List, request, retry_s=0)
-            # any other error, such as for a removed machine, needed a quorum
             except ApiError as error:
+                # Any other error, such as that this machine was removed, proves that the server
+                # could read from its store.
                 return not isinstance(error, Unavailable | Timeout)
         return True
 

@@ -41,7 +41,7 @@ def parse(text: str) -> Token:
 
 
 def by_fingerprint(bundle: bytes) -> dict[str, bytes]:
-    """Return the certificates of a PEM bundle, in their order."""
+    """Return the certificates of a PEM bundle by their fingerprints, in the bundle's order."""
     return {_fingerprint(pem): pem + b"\n" for pem in _CERTIFICATE.findall(bundle)}
 
 

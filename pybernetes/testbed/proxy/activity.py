@@ -1,7 +1,7 @@
 """Tells when an operator has stopped making requests.
 
-The fault proxy counts each request and each pending watch event as work, so that a test can wait
-until the operator is idle.
+The fault proxy sits between the operator under test and the API server. It counts each request and
+each pending watch event as work, so that a test can wait until the operator is idle.
 """
 
 import asyncio
@@ -38,7 +38,7 @@ class Activity:
     async def wait_until_quiet(self, quiet_s: float) -> None:
         """Wait until there has been no work for `quiet_s` seconds.
 
-        Earlier silence does not count.
+        Idle time before this call does not count.
         """
         wait_s = quiet_s
         while wait_s > 0 or self._in_progress:

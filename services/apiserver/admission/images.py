@@ -38,7 +38,7 @@ class AlwaysPullImages:
                 raise attributes.forbidden(reason)
 
     def cache_key(self, attributes: Attributes) -> str:
-        """The result depends only on the pod."""
+        """Return a constant, since the result depends on nothing but the pod itself."""
         return ""
 
 

@@ -4,6 +4,9 @@ v2 is one document. v3 is an index, and one document for each group version, whi
 *root path*, such as `apis/apps/v1`. A document is built when its bytes are first read, which is
 slow and so happens in a thread. It is then cached until a CRD changes.
 
+A `Document` holds lazily computed bytes: `raw`, `compressed`, and their hash `digest`. An
+`_Encodings` is the pair of `Document`s, JSON and protobuf, for the same content.
+
 Source: Kubernetes staging/src/k8s.io/kube-openapi/pkg/handler and pkg/handler3.
 """
 
@@ -48,9 +51,9 @@ class OpenApi:
         self._external = external
         self._scheme = served.scheme
         self._clock = clock
-        self._custom: dict[str, _Document] = {}
+        self._custom: dict[str, _Encodings] = {}
         """Documents of group versions with custom resources, by root path."""
-        self._merge_cache: tuple[_Document, Mapping[str, Json], _Document] | None = None
+        self._merge_cache: tuple[_Encodings, Mapping[str, Json], _Encodings] | None = None
         """Cache of our document, the extension servers' documents, and their merge."""
         served.custom.listeners.append(self._on_crd_change)
 
@@ -77,6 +80,8 @@ class OpenApi:
         match parts:
             case ["v2"]:
                 document = self._merged_v2(swaggers).negotiated(request)
+                # Reading these properties computes and caches them, so that `respond` does not
+                # block.
                 await asyncio.to_thread(lambda: (document.raw, document.compressed))
                 return document.respond(request, Vary="Accept")
             case ["v3"]:
@@ -86,7 +91,7 @@ class OpenApi:
                 return await self._respond_v3("/".join(rest), request)
         return None
 
-    def _merged_v2(self, swaggers: Mapping[str, Json]) -> "_Document":
+    def _merged_v2(self, swaggers: Mapping[str, Json]) -> "_Encodings":
         """Return the merged OpenAPI v2 document, rebuilt when any input changes."""
         if not swaggers:
             return self._v2_document
@@ -95,22 +100,23 @@ class OpenApi:
             cached_local, cached_swaggers, combined = self._merge_cache
             if cached_local is local and cached_swaggers == swaggers:
                 return combined
-        combined = _Document(lambda: merged(orjson.loads(local.json.raw), swaggers), "v2")
+        combined = _Encodings(lambda: merged(orjson.loads(local.json.raw), swaggers), "v2")
         self._merge_cache = local, dict(swaggers), combined
         return combined
 
     async def _respond_v3(self, name: str, request: Request) -> Response | None:
         """Serve one v3 document; None if there is none. An outdated hash is redirected."""
-        part = self._v3_documents.get(name)
-        if part is None:
+        encodings = self._v3_documents.get(name)
+        if encodings is None:
             return None
-        document = part.negotiated(request)
-        await asyncio.to_thread(lambda: (document.raw, part.json.digest))
+        document = encodings.negotiated(request)
+        # As for v2, fill the cached properties in a thread.
+        await asyncio.to_thread(lambda: (document.raw, encodings.json.digest))
         digest = request.query.text("hash")
         if not digest:
             return document.respond(request, Vary="Accept")
-        if digest != part.json.digest:
-            location = f"/openapi/v3/{name}?hash={part.json.digest}"
+        if digest != encodings.json.digest:
+            location = f"/openapi/v3/{name}?hash={encodings.json.digest}"
             return Response(301, b"", JSON_TYPE, (("Location", location),))
         # The URL contains the content hash, so the response is immutable.
         response = document.respond(request, Vary="Accept", Cache_Control="public, immutable")
@@ -120,32 +126,32 @@ class OpenApi:
         )
 
     @cached_property
-    def _v2_document(self) -> "_Document":
+    def _v2_document(self) -> "_Encodings":
         custom_resources = list(custom_documents.resources(self._served))
         if not custom_resources:
-            return self._document(partial(openapi_v2.document, self._scheme), "v2")
+            return self._lazy_encodings(partial(openapi_v2.document, self._scheme), "v2")
         full_scheme = partial(custom_documents.scheme_with, self._scheme, custom_resources)
-        return self._document(lambda: openapi_v2.document(full_scheme()), "v2")
+        return self._lazy_encodings(lambda: openapi_v2.document(full_scheme()), "v2")
 
     @cached_property
-    def _v3_documents(self) -> Mapping[str, "_Document"]:
-        parts = dict(self._built_in_v3)
+    def _v3_documents(self) -> Mapping[str, "_Encodings"]:
+        documents = dict(self._built_in_v3)
         for (group, version), custom_resources in custom_documents.by_version(self._served).items():
             name = root(group, version)
             if name not in self._custom:
                 make = partial(
                     custom_documents.document, self._scheme, custom_resources, group, version
                 )
-                self._custom[name] = self._document(
+                self._custom[name] = self._lazy_encodings(
                     make, "v3", custom_documents.digest(custom_resources)
                 )
-            parts[name] = self._custom[name]
-        return parts
+            documents[name] = self._custom[name]
+        return documents
 
     @cached_property
-    def _built_in_v3(self) -> Mapping[str, "_Document"]:
+    def _built_in_v3(self) -> Mapping[str, "_Encodings"]:
         makers = openapi.documents(self._scheme)
-        return {name: self._document(make, "v3") for name, make in makers.items()}
+        return {name: self._lazy_encodings(make, "v3") for name, make in makers.items()}
 
     @cached_property
     def _index(self) -> Document:
@@ -153,15 +159,17 @@ class OpenApi:
             lambda: orjson.dumps(openapi.index(self._hashes(), self._external())), JSON_TYPE
         )
 
-    def _document(self, make: Callable[[], Json], version: str, digest: str = "") -> "_Document":
+    def _lazy_encodings(
+        self, make: Callable[[], Json], version: str, digest: str = ""
+    ) -> "_Encodings":
         """Return a lazily built document, adapted to the emulated release."""
-        return _Document(lambda: revised(make(), self._served.release), version, digest)
+        return _Encodings(lambda: revised(make(), self._served.release), version, digest)
 
     def _hashes(self) -> Mapping[str, str]:
-        return {name: part.json.digest for name, part in self._v3_documents.items()}
+        return {name: encodings.json.digest for name, encodings in self._v3_documents.items()}
 
 
-class _Document:
+class _Encodings:
     """An OpenAPI document in both JSON and protobuf."""
 
     def __init__(self, make: Callable[[], Json], version: str, digest: str = "") -> None:

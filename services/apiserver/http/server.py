@@ -2,6 +2,10 @@
 
 It converts between the transport's types and those of `wire/messages.py`. It also does what every
 request needs: an audit ID, metrics, a Status for an error, and gzip.
+
+`http.Request` is the transport's request, and `Reply` is where its response is written. `Request`
+is the handler's. The handler's `Answer` is a complete `Response`, a `Stream` of chunks, the
+`Events` of a watch, or an `Upgrade` that takes over the connection.
 """
 
 import asyncio
@@ -55,7 +59,7 @@ GZIP_BYTES_MIN = 128 << 10
 """Minimum response size for gzip; smaller responses cost more to compress than to send."""
 
 JOINED_BYTES_MAX = 256 << 10
-"""A list up to this size is sent in a single write."""
+"""A body that comes in pieces, such as a list of objects, is sent in one write up to this size."""
 
 LIMITS = HttpLimits(body_bytes_max=BODY_BYTES_MAX, headers_max=2048)
 """Many headers are allowed, because each group of a user may have its own."""
@@ -64,7 +68,10 @@ log = get_logger("http")
 
 
 class HttpServer:
-    """The REST listeners, which also serve gRPC if `grpc` is given."""
+    """Runs one listener (`Front`) for each address in `listen`.
+
+    If `grpc` is given, the listeners also serve gRPC, and `grpc_check` authenticates those calls.
+    """
 
     def __init__(
         self,
@@ -86,7 +93,7 @@ class HttpServer:
         self._handler = handler
         self._recorder = recorder
         self._is_secure = tls is not None
-        self._fan_out = FanOut()
+        self._fan_out = FanOut()  # the queue of all watches that have events to send
         context = lenient_ssl_context(tls) if tls is not None else None
         self._fronts = {
             address: Front(
@@ -117,6 +124,7 @@ class HttpServer:
         """Serve one request and record its metrics."""
         recording = self._recorder.begin(request)
         extra_headers = [(AUDIT_ID, self._audit_id(request))]
+        # Code that handles a write adds warnings to these notes, through a context variable.
         notes = request_notes.begin() if request.method != "GET" else None
         try:
             response = await self._handle(request, extra_headers)
@@ -165,7 +173,7 @@ class HttpServer:
             case Response():
                 await _send_response(request, reply, response, extra_headers)
             case Stream():
-                reply.allow_pauses()
+                reply.allow_pauses()  # the client may stop reading for a while, as a pager does
                 await _send_stream(reply, response, extra_headers)
             case Events():
                 headers = (*response.headers, *extra_headers)
@@ -206,7 +214,8 @@ async def _send_response(
     request: http.Request, reply: Reply, response: Response, extra_headers: Headers
 ) -> None:
     body = response.body
-    # A list, because the transport caches a tuple of headers, and each Audit-Id is different.
+    # Not a tuple: the transport would cache a tuple of headers, which is useless here because each
+    # Audit-Id is different.
     headers = [*extra_headers, *response.headers, ("Content-Type", response.content_type)]
     size = len(body) if isinstance(body, bytes) else body.size
     if size >= GZIP_BYTES_MIN and _wants_gzip(request, response):

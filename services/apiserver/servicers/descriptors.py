@@ -1,6 +1,7 @@
 """Protobuf descriptors of the typed gRPC services, loaded by the first call that needs them.
 
 They have their own pool, so that a test's generated stubs cannot conflict with them.
+They are read from `.fds` files, each a serialized FileDescriptorSet.
 `pybernetes.schema.scheme` also reads `kube.fds`, but derives only its own tables from it, so that
 startup does not pay for the message classes.
 """

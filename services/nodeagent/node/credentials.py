@@ -1,6 +1,7 @@
 """The node's TLS credentials: provided by flags, or requested from the cluster.
 
-Most nodes get theirs by flags, so `joining` is imported only for TLS bootstrapping.
+Most nodes get theirs by flags. The others "join" by TLS bootstrapping, and only they import the
+module `joining`.
 """
 
 import socket
@@ -36,10 +37,13 @@ class Credentials:
     directory: Path | None = None
     """The directory of bootstrapped certificates; None if flags provided them."""
     renew_errors: Counter[str] = field(default_factory=Counter, compare=False)
-    """Failed attempts to get a certificate, by its `Purpose.file_name`."""
+    """The number of failed attempts to get a certificate, by the certificate's file name."""
 
     def annotations(self) -> dict[str, str]:
-        """Return the Node annotation that names a joined node's own copy of the CA."""
+        """Return a Node annotation with the common name of the CA that a joined node trusts.
+
+        The result is empty for a node whose credentials came from flags.
+        """
         if self.directory is None or self.client is None:
             return {}
         first = certificates_in(self.client.ca.read_bytes())[0].decode()

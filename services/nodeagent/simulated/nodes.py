@@ -65,11 +65,12 @@ class Nodes:
         self._due_s: dict[str, float] = {}
         """The time of each node's next heartbeat."""
         self._written: dict[str, int] = {}
-        """The resourceVersion of each node's last patch. An older copy would be patched again."""
+        """The resourceVersion that our last patch gave each node, to detect a stale cache."""
         self._unreachable: set[str] = set()
         self._queue: WorkQueue[str] = WorkQueue(rng=rng, moved=client.progress.moved)
         self._cache = informers.of(Node, label_selector=nodes.LABEL)
         self._cache.add_handler(self._on_node_event)
+        # `client.progress` tells whether the cluster has settled. For that it calls our `left`.
         client.progress.add(self)
 
     def left(self) -> Iterator[str]:
@@ -94,7 +95,8 @@ class Nodes:
     async def register(self) -> None:
         """Create the configured nodes that are missing. Raises ApiError."""
         await self._cache.synced.wait()
-        # All workers take their next node from this one generator.
+        # All workers take their next node from this one generator. A group of identical nodes has a
+        # fixed `count`, or is autoscaled and starts with `min` nodes.
         missing = (
             (group, index)
             for group in self._settings.nodes
@@ -152,7 +154,7 @@ class Nodes:
         block = self._blocks.get(name)
         if node is None or block is None:
             return
-        if nodes.is_surplus(node, self._settings):
+        if nodes.is_surplus(node, self._settings):  # we created it, but the settings have shrunk
             with suppress(NotFound):
                 await self._client.delete(Node, name, uid=node.metadata.uid)
             return
@@ -167,7 +169,7 @@ class Nodes:
             self.on_reachable(name)
         await self._beat(node)
         if int(node.metadata.resource_version) < self._written.get(name, 0):
-            return
+            return  # the cache lacks our last patch, so we would send that patch again
         addresses = self._addresses(block)
         for subresource, patch in nodes.repair_patches(
             node, self._settings, addresses, self._clock.now(), self._release
@@ -196,7 +198,7 @@ class Nodes:
         return self._clock.monotonic_s() + period_s * self._rng.random()
 
     async def _renew_lease(self, node: Node, duration_s: int, *, is_new: bool = False) -> None:
-        """Renew a node's Lease, creating it if necessary."""
+        """Renew a node's Lease, creating it if necessary. With `is_new`, try creating it first."""
         name = node.metadata.name
         tree = lease_patch(name, node.metadata.uid, duration_s, self._clock.now())
         if not is_new:

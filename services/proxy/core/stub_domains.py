@@ -22,7 +22,11 @@ T = TypeVar("T")
 
 
 def parse(data: Mapping[str, str], cluster_domain: str, own_server: Server) -> Forwarding:
-    """Return the servers by domain. Raises ValueError, which names the key and the fault."""
+    """Return the (address, port) pairs of the servers, by domain in DNS wire format.
+
+    The upstream servers are listed under ROOT, the domain ".". `own_server` is cluster DNS itself,
+    which is refused as a target. Raises ValueError, which names the key and the fault.
+    """
     if unknown := sorted(data.keys() - {STUB_DOMAINS, UPSTREAM}):
         raise ValueError(f"{unknown[0]}: unknown key; supported: {STUB_DOMAINS}, {UPSTREAM}")
     forwarding = {}

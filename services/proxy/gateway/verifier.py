@@ -11,6 +11,7 @@ from pybernetes.formats.http1 import HttpError
 from ..core.gateway import passwords
 
 VERIFIED_MAX: Final = 4_096
+"""Maximum correct passwords to remember. At the limit, all are forgotten."""
 WAITING_MAX: Final = 64
 """Maximum requests that wait for one user's hash, so that guesses cannot lock out other users."""
 
@@ -42,7 +43,8 @@ class Verifier:
                 del self._waiting[hashed]
 
     def _verify(self, password: bytes, entry: tuple[bytes, bytes]) -> bool:
-        if entry not in self._verified:  # a browser sends several requests at once
+        # Look again: a request that was queued before this one may have verified the same password.
+        if entry not in self._verified:
             hashed, _ = entry
             if not passwords.verify(password, hashed):
                 return False

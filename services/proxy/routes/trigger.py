@@ -2,6 +2,7 @@
 
 The rest of the proxy calls `Trigger`, which does nothing while there is no controller. "The L4
 proxy" below is the part that serves Services and host ports; "the gateway" serves HTTP routes.
+Both may want the same `Front`, which is an address and port to listen on. The L4 proxy then wins.
 """
 
 from collections.abc import Awaitable, Container, Iterator
@@ -43,6 +44,7 @@ class Trigger:
         """Start watching. `claimed` are the L4 proxy's addresses, which the gateway avoids."""
         self._claimed = claimed
         config = self._proxy.config
+        # Remove the file with the Ingress URLs that an earlier run may have left.
         if config.data_dir is not None:
             with suppress(OSError):  # no such file, or a disk error that the controller reports
                 (config.data_dir / URLS_FILE).unlink()
@@ -73,7 +75,11 @@ class Trigger:
             self._controller.publisher.server.freeze()
 
     async def drain_with(self, others: Awaitable[None], *, keeps_idle: bool = False) -> None:
-        """Finish the requests in flight, while the rest of the proxy drains too."""
+        """Finish the gateway's requests while awaiting `others`, which drains the rest of the
+        proxy.
+
+        With `keeps_idle`, an idle HTTP/1 connection is closed only after its next response.
+        """
         async with TaskGroup() as tasks:
             if self._controller is not None:
                 tasks.create_task(self._controller.publisher.server.drain(keeps_idle=keeps_idle))
@@ -106,10 +112,14 @@ class Trigger:
             controller.serve_gateways()
 
     def _load_controller(self, informer: Informer[T]) -> "Controller | None":
-        """Return the controller, which replaces the informer; None if it cannot be imported."""
+        """Return the controller, creating it on first use, and stop the informer that triggered it.
+
+        If the controller cannot be imported, return None. The informer then keeps running, and each
+        of its objects gets a Warning event.
+        """
         try:
             from .controller import Controller
-        except ImportError as error:  # `--transport grpcio` must work without ngh2
+        except ImportError as error:  # the HTTP/2 library ngh2 is optional with --transport grpcio
             text = f"Ingress and Gateway API are not served: {error}"
             log.error(text)
 

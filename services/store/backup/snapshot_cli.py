@@ -127,7 +127,7 @@ def _restore(arguments: argparse.Namespace) -> str:
     addresses = members(arguments.initial_cluster.split(","))
     if arguments.name not in addresses:
         raise ValueError(f"--name: {arguments.name!r} is not in --initial-cluster")
-    cluster = asyncio.run(
+    cluster_id = asyncio.run(
         backups.restore(
             arguments.file,
             Restore(
@@ -141,4 +141,4 @@ def _restore(arguments: argparse.Namespace) -> str:
             ),
         )
     )
-    return f"restored {arguments.name} of cluster {cluster:x} to {arguments.data_dir}"
+    return f"restored {arguments.name} of cluster {cluster_id:x} to {arguments.data_dir}"

@@ -7,8 +7,10 @@ A key's versions are a list, oldest first. The history log holds every version f
 revision on, in order; `_base` holds the older versions that are still live at that revision.
 Compaction only sets the compacted revision; `sweep` then frees old versions in short steps.
 
-A deletion is a version too: a *tombstone*, whose `version` is 0. A key is *live* if its newest
-version is not one.
+Each version is a `KeyValue` record, whose field `version` counts the writes since the key was
+created, and whose `wire` is its encoded form. A deletion is stored as a *tombstone*: a record whose
+`version` is 0. So `if record.version` means "if it is not a tombstone". A key is *live* if its
+newest record is not a tombstone.
 """
 
 from bisect import bisect_left
@@ -148,7 +150,8 @@ class Mvcc:
         first_later = self._history_position(revision + 1)
         if total < len(self._history) - first_later:
             return sum(1 for _ in self.live_records(key, end, revision))
-        # Go back from the current count. Version 1 created a key, and version 0 deleted one.
+        # Start from the current count, and undo the later writes: subtract each creation (version
+        # 1), and add back each deletion (version 0).
         for record in self._history[first_later:]:
             if record.version <= 1 and covers(key, end, record.key):
                 count += -1 if record.version else 1
@@ -207,6 +210,7 @@ class Mvcc:
             history[position] = _SWEPT  # frees the value now; the slot is removed later
             position += 1
         self._swept = position
+        # Deleting from the front shifts the whole list, so wait until most of it is swept.
         if position > _HISTORY_SLACK and position * 2 > len(history):
             del history[:position]
             self._swept = 0
@@ -221,7 +225,7 @@ class Mvcc:
 
     @property
     def has_garbage(self) -> bool:
-        """Whether `sweep` would free anything now."""
+        """Whether `sweep` would free anything now: writes remain, and no snapshot holds them."""
         return self.is_compacting and not self._holds
 
     def _move_to_base(self, record: KeyValue) -> None:

@@ -4,8 +4,9 @@ Messages are built by hand here, and only here: the generated classes would deco
 every record of a list once more. Each function names the message that it writes.
 
 In protobuf, a field is its tag, and then either a varint, or a varint length and that many bytes.
-A record's `wire` is already a whole field with the number 2, which most messages use for it.
-`as_field_3` gives it the number of `prev_kv` in an Event, and of `prev_kvs`.
+A record is a stored `KeyValue`. Its `wire` attribute holds it encoded as a whole field with the
+number 2, as `RangeResponse.kvs`, `PutResponse.prev_kv` and `Event.kv` need. Its `as_field_3()`
+returns the same with the number 3, for `Event.prev_kv` and `DeleteRangeResponse.prev_kvs`.
 """
 
 from collections.abc import Iterable, Sequence
@@ -42,8 +43,9 @@ class Headers:
 
     def __init__(self, cluster_id: int, member_id: int) -> None:
         self._ids = _HEADER_CLUSTER_ID + varint(cluster_id) + _HEADER_MEMBER_ID + varint(member_id)
-        # Only the revision changes often, so the bytes around it are cached for each term. Those
-        # before it include the header's length, so they are listed by the size of the revision.
+        # A header is prefix + revision + suffix. Only the revision changes often, so the other two
+        # are cached until the Raft term changes. The prefix contains the header's length, so there
+        # are several: `_prefixes[n]` is the one for a revision whose varint has n bytes.
         self._term = -1
         self._prefixes: list[bytes] = []
         self._suffix = b""
@@ -120,7 +122,10 @@ def watch_id_field(id: int) -> bytes:
 
 
 def events(records: Iterable[KeyValue], previous: Sequence[KeyValue | None] | None) -> bytes:
-    """Return the events of a WatchResponse: bytes that follow its other fields."""
+    """Return the `events` fields of a WatchResponse, to be appended to its other fields.
+
+    If given, `previous[i]` is the record that the i-th of `records` replaced, or None.
+    """
     parts: list[bytes] = []
     for index, record in enumerate(records):
         # Version 0 marks a deletion. The type PUT is protobuf's default, so it is left out.

@@ -1,9 +1,16 @@
 """Makes writes behave as in an older Kubernetes release, or with other feature gates.
 
-The server implements the latest release, and `pybernetes/machinery/releases.toml` lists what each
-release and gate added; its header explains the lists that are read here, such as "drops". For the
-features that are missing, `Emulation` drops their fields from written objects, suppresses their
-validation errors, and applies the rules that they relaxed.
+The server implements the latest release, and the table `pybernetes/machinery/releases.toml` lists
+what each release and gate added. A feature is "missing" if the emulated release lacks it or has its
+gate off. `Emulation` acts on these lists of each missing feature:
+
+    fields, drops  fields to remove from written objects ("drops35": only from 1.35 on)
+    edits          names of functions in EDITS, which undo more than one field
+    rules          names of validation rules that the feature relaxed, and which apply again
+    functions      CEL functions that new expressions may not use
+    errors         patterns of validation errors to suppress
+
+`release.without("rules")` returns the "rules" entries of all missing features.
 
 The table's entries name types, such as `core.v1.PodSpec`. A "part" is a value of such a type
 anywhere in an object, so one entry covers pods and the templates of all workloads.
@@ -38,7 +45,7 @@ class Parts:
 
     def of(self, root: Type, obj: Json | None) -> Iterable[tuple[str, Json, str]]:
         """Return (type name, part, path) for the wanted parts of an object, parents first."""
-        is_custom = root.handling is not None
+        is_custom = root.handling is not None  # only the types of custom resources have it
         if not self._wanted or is_custom:
             return ()  # nothing in a custom resource depends on the release
         if (routes := self._routes.get(root)) is None:
@@ -99,9 +106,12 @@ def _object_type(type_: Type) -> Type:
 
 
 def _edits_by_type(release: Release) -> dict[str, list[tuple[str, Edit]]]:
-    """Return, by type name, each missing feature's name with an edit that removes it."""
+    """Return, by type name, each missing feature's name with an edit that removes it.
+
+    An edit takes a part, and returns new values for its fields; None means to delete the field.
+    """
     edits: dict[str, list[tuple[str, Edit]]] = defaultdict(list)
-    if release.keeps_gated_fields:
+    if release.keeps_gated_fields:  # a special case for 1.36 with its default gates
         return edits
     for feature in release.missing:
         if feature.is_gate and not feature.state(release.minor):
@@ -112,7 +122,8 @@ def _edits_by_type(release: Release) -> dict[str, list[tuple[str, Edit]]]:
         dropped = list(feature.lists.get("drops", ()))
         if release.minor >= 35:
             dropped += feature.lists.get("drops35", ())
-        # The API server itself sets some fields, so unknown ones are dropped too.
+        # "fields" are unknown to the release. They need dropping too, because the API server itself
+        # sets some of them.
         dropped += feature.lists.get("fields", ())
         for entry in dropped:
             type_name, _, field = entry.rpartition(".")

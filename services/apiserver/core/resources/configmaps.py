@@ -1,4 +1,11 @@
-"""v1 ConfigMap and Secret. Source: Kubernetes pkg/apis/core/validation/validation.go."""
+"""Strategies for v1 ConfigMap and Secret.
+
+A `Strategy` holds the defaults, validation and `kubectl get` columns of one kind. `trees` reads
+JSON by dotted path: `members` returns a dict and `items` a list, both empty if the field is absent.
+Validators yield field errors (`Causes`), which `checks` builds.
+
+Source: Kubernetes pkg/apis/core/validation/validation.go.
+"""
 
 import base64
 import binascii
@@ -146,4 +153,5 @@ def _validate_json(field: str, encoded: str) -> Causes:
 
 def _decoded_length(encoded: str) -> int:
     """Return the number of bytes that a base64 text stands for, without decoding it."""
+    # Four characters encode three bytes, and each "=" of padding means one byte less.
     return len(encoded) * 3 // 4 - encoded[-2:].count("=")

@@ -1,5 +1,9 @@
 """Strategies for VolumeAttachment, CSIDriver, CSINode and CSIStorageCapacity.
 
+A `Strategy` holds the defaults, validation and `kubectl get` columns of one kind. `trees` reads
+JSON by dotted path: `members` returns a dict and `items` a list, both empty if the field is absent.
+Validators yield field errors (`Causes`), which `checks` builds.
+
 Source: Kubernetes pkg/registry/storage, pkg/apis/storage/validation.
 """
 
@@ -32,7 +36,7 @@ class VolumeAttachments(Strategy):
 
     skips_schema_validation = True
     has_status = True
-    status_preserves = OBJECT_METADATA
+    status_preserves = OBJECT_METADATA  # a status update cannot change these metadata fields
     needs_resource_version = True
     columns = (
         cols.NAME,
@@ -232,6 +236,7 @@ class CsiNodes(Strategy):
         """Existing driver entries are immutable, except for `allocatable`."""
         before = {driver.get("name"): driver for driver in trees.items(old, "spec.drivers")}
         for driver in trees.items(new, "spec.drivers"):
+            # A newly added driver is compared with itself, and so passes.
             old_driver = before.get(driver.get("name"), driver)
             value = _immutable_fields(driver)
             if value != _immutable_fields(old_driver):

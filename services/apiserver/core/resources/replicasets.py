@@ -60,7 +60,7 @@ class ReplicationControllers(Strategy):
     has_generation = True
     field_paths = selectable("status.replicas")
     columns = (
-        *ReplicaSets.columns[:-1],
+        *ReplicaSets.columns[:-1],  # all but its Selector column
         cols.computed(
             "Selector",
             lambda obj: cols.label_text(trees.members(obj, "spec.selector")),
@@ -78,6 +78,7 @@ class ReplicationControllers(Strategy):
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         super().prepare_for_update(new, old, ctx)
+        # Default the labels again, since the body of a status update may have had no template.
         workloads.restore_labels(new)
 
     def validate(self, obj: Json) -> Causes:

@@ -1,5 +1,9 @@
 """resource.k8s.io/v1 ResourceSlice: the devices that a DRA driver publishes for one location.
 
+A `Strategy` holds the defaults, validation and `kubectl get` columns of one kind. `trees` reads
+JSON by dotted path: `members` returns a dict and `items` a list, both empty if the field is absent.
+Validators yield field errors (`Causes`), which `checks` builds.
+
 Source: Kubernetes pkg/registry/resource/resourceslice, pkg/apis/resource/validation.
 """
 
@@ -32,6 +36,7 @@ _SEMVER: Final = re.compile(
     r"(0|[1-9]\d*)(\.(0|[1-9]\d*)){2}(-[0-9A-Za-z-]+(\.[0-9A-Za-z-]+)*)?"
     r"(\+[0-9A-Za-z-]+(\.[0-9A-Za-z-]+)*)?"
 )
+"""MAJOR.MINOR.PATCH with an optional pre-release and build, such as 1.2.3-rc.1+build.5."""
 
 
 class ResourceSlices(Strategy):
@@ -39,7 +44,7 @@ class ResourceSlices(Strategy):
 
     skips_schema_validation = True
     has_generation = True
-    counts_dropped_fields = True
+    counts_dropped_fields = True  # fields that a feature gate drops still raise the generation
     field_paths: ClassVar[Mapping[str, str]] = {
         path: path for path in ("metadata.name", "spec.driver", "spec.nodeName", "spec.pool.name")
     }
@@ -99,6 +104,7 @@ class ResourceSlices(Strategy):
         """The pool name, driver and nodeName are immutable."""
         for path in ("spec.pool.name", "spec.driver", "spec.nodeName"):
             yield from checks.immutable(path, trees.at(new, path), trees.at(old, path))
+        # Report only errors that the update adds, so that an invalid stored object stays writable.
         yield from checks.newly_invalid(_validate_node_selectors, new, old)
 
 
@@ -127,7 +133,7 @@ def _validate_node_selection(spec: Json) -> Causes:
     if not set_fields:
         yield checks.required("spec", detail)
     elif len(set_fields) > 1:
-        value = f"{{{', '.join(set_fields)}}}"
+        value = "{" + ", ".join(set_fields) + "}"
         yield checks.invalid("spec", value, f"{detail}, but multiple fields are set")
 
 
@@ -166,7 +172,7 @@ def _validate_device(path: str, device: Json, *, per_device: bool) -> Causes:
             "`perDeviceNodeSelection` is set to true in the ResourceSlice spec"
         )
         if set_fields:
-            yield checks.invalid(path, f"{{{', '.join(set_fields)}}}", detail)
+            yield checks.invalid(path, "{" + ", ".join(set_fields) + "}", detail)
         else:
             yield checks.required(path, detail)
     elif not per_device and device.keys() & _DEVICE_NODE_SELECTIONS:

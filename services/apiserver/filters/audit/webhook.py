@@ -39,7 +39,7 @@ class Webhook:
         self._wait_s = wait_s
         self._backoff_s = backoff_s
         self._events: deque[Json] = deque()
-        self._is_full = asyncio.Event()
+        self._has_full_batch = asyncio.Event()
 
     def write(self, events: Sequence[Json]) -> None:
         """Buffer events. Those that do not fit are dropped, with an error logged."""
@@ -52,17 +52,17 @@ class Webhook:
         if lost:
             log.error("audit events lost", events=lost, why="audit buffer queue blocked")
         if len(self._events) >= self._batch_max:
-            self._is_full.set()
+            self._has_full_batch.set()
 
     async def run(self) -> None:
         """Send a batch when it is full or the maximum wait has passed, until cancelled."""
         while True:
             try:
                 async with asyncio.timeout(self._wait_s):
-                    await self._is_full.wait()
+                    await self._has_full_batch.wait()
             except TimeoutError:
                 pass  # send the partial batch
-            self._is_full.clear()
+            self._has_full_batch.clear()
             await self._send_all()
 
     async def close(self) -> None:

@@ -3,6 +3,9 @@
 Stabilization comes first: scale-up uses the lowest recommendation within its window, scale-down the
 highest. Then the policies limit the change per period, and minReplicas and maxReplicas limit the
 result. Source: Kubernetes pkg/controller/podautoscaler/horizontal.go.
+
+An HPA without `spec.behavior` follows the legacy rules: it uses the highest recent recommendation,
+may double its replicas (or go to 4) in one step, and may scale down at any rate.
 """
 
 import math
@@ -117,6 +120,7 @@ def stabilize(
     up_s, down_s = bounds.windows_s
     lowest = min([desired, *_counts_since(history.recommendations, now, up_s)])
     highest = max([desired, *_counts_since(history.recommendations, now, down_s)])
+    # The legacy rules take the highest. Otherwise, clamp the current count to [lowest, highest].
     replicas = highest if bounds.up is None else min(max(current, lowest), highest)
     if replicas == desired:
         return ScaleDecision(replicas, "ReadyForNewScale", "recommended size matches current size")
@@ -137,6 +141,7 @@ def limit(
 
     Kubernetes: `convertDesiredReplicasWithRules`, `convertDesiredReplicasWithBehaviorRate`.
     """
+    # The legacy rules (`up` and `down` are None) check both limits, whatever the direction.
     if desired > current or bounds.up is None:
         rate_limit = _scale_up_limit(current, history, bounds.up, now)
         if desired > min(bounds.max_replicas, rate_limit):
@@ -209,7 +214,11 @@ def _select_policy(
     max_change: Callable[[Iterable[int]], int],
     min_change: Callable[[Iterable[int]], int],
 ) -> int:
-    """Return the limit of the policy that selectPolicy chooses."""
+    """Return the limit of the policy that selectPolicy chooses.
+
+    `max_change` picks the limit that allows the biggest change: `max` when scaling up, `min` when
+    scaling down. `min_change` does the opposite.
+    """
     replica_limits = [*limits]
     if rules.select_policy == "Disabled" or not replica_limits:
         return current

@@ -60,22 +60,22 @@ def names_of(csr: "X509Request") -> Names:
     from cryptography.x509.oid import NameOID
 
     subject = subject_in(csr)
-    common = [
+    common_names = [
         str(attribute.value) for attribute in subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     ]
     organizations = subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
     alternative_names = subject_alt_names(csr) or ()
 
-    def of(kind: type["x509.GeneralName"]) -> tuple[str, ...]:
+    def sans_of_kind(kind: type["x509.GeneralName"]) -> tuple[str, ...]:
         return tuple(str(name.value) for name in alternative_names if isinstance(name, kind))
 
     return Names(
-        common[-1] if common else "",
-        tuple(str(attribute.value) for attribute in organizations),
-        hosts=of(x509.DNSName),
-        addresses=of(x509.IPAddress),
-        emails=of(x509.RFC822Name),
-        uris=of(x509.UniformResourceIdentifier),
+        common_name=common_names[-1] if common_names else "",
+        organizations=tuple(str(attribute.value) for attribute in organizations),
+        hosts=sans_of_kind(x509.DNSName),
+        addresses=sans_of_kind(x509.IPAddress),
+        emails=sans_of_kind(x509.RFC822Name),
+        uris=sans_of_kind(x509.UniformResourceIdentifier),
     )
 
 
@@ -127,7 +127,7 @@ def _client_error(usages: Sequence[str]) -> str:
 
 
 def _proxy_error(names: Names, usages: Sequence[str]) -> str:
-    """Validate the CSR of a machine's Service proxy, whose signer is our own."""
+    """Validate the CSR of a machine's Service proxy. Kubernetes has no such signer."""
     if not names.common_name.startswith(signers.PROXY_USER) or names.organizations:
         return f"the subject must be a common name that begins with {signers.PROXY_USER}"
     other_hosts = {*names.hosts, *names.addresses} - {*signers.PROXY_HOSTS}
@@ -149,7 +149,12 @@ def _node_error(names: Names, usages: Sequence[str], *, is_server: bool) -> str:
         return "DNS or IP subjectAltName is required"
     forbidden = {"Email": names.emails, "URI": names.uris}
     if not is_server:
-        forbidden = {"DNS": names.hosts, "Email": names.emails, "IP": names.addresses, **forbidden}
+        forbidden = {
+            "DNS": names.hosts,
+            "Email": names.emails,
+            "IP": names.addresses,
+            "URI": names.uris,
+        }
     for kind, values in forbidden.items():
         if values:
             return f"{kind} subjectAltNames are not allowed"

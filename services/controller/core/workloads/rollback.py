@@ -1,7 +1,7 @@
 """Automatic rollback: the state machine of one Deployment, StatefulSet or DaemonSet.
 
-Its goal is that a workload is never less available than it would be without it. So a rollback is
-only an attempt: the user's release is kept, and returns when the old revision is no better.
+The goal is that this feature never makes a workload less available. So a rollback is only an
+attempt: the user's release is kept, and is restored if the old revision is no better.
 
 A *revision* is the name of a ReplicaSet or ControllerRevision. The *release* is the revision of the
 template that the user last wrote. Its *window* is how long it is still watched after its rollout
@@ -10,8 +10,13 @@ has completed. A revision's *digests* are hashes of the ConfigMaps and Secrets t
 For example, web-1 is good, and the user applies web-2, whose pods crash. The spec gets the template
 of web-1 back. If the pods of web-1 then fail too, the rollback has not helped, and web-2 returns.
 
-The `State` is stored in an annotation of the workload. Its field `last` records the latest
-rollback, which has `recovered` once the good revision was fully available again. The states are:
+The `State` is stored in an annotation of the workload. Its fields `good` and `candidate` name
+revisions, and `started` and `completed` are the times of the candidate's rollout. `notice` tells
+the user why a failed revision still runs. `state.rejects(template)` tells whether a template is
+the one that was last rolled back. `last` records that rollback: `last.revision` is the failed
+release, and `last.recovered` is set once the good revision was fully available again.
+
+The states are:
 
     STABLE       The spec has the `good` revision, or no revision is known to be good.
     TRIAL        The user's release, the `candidate`, is rolling out or is within its window.
@@ -72,6 +77,7 @@ class Observed:
     """The inputs of one reconcile, in the same terms for all kinds."""
 
     owner: Workload
+    """The workload itself."""
     settings: Mapping[str, str]
     """The namespace's annotations, overridden by the owner's."""
     revisions: Mapping[str, Revision]
@@ -112,6 +118,7 @@ def is_rolled_back(observed: Observed, state: State) -> bool:
     """Whether the good revision runs in place of the user's release."""
     if not state.rejected or state.candidate or state.good not in observed.revisions:
         return False
+    # The spec has the good template, or a client has applied the rejected one again.
     return observed.current == state.good or state.rejects(observed.owner.spec.template)
 
 
@@ -151,7 +158,7 @@ def _watch_release(observed: Observed, state: State) -> Step:
     state = _update_good_revision(observed, state, available_revision)
     if not state.good or current in ("", state.good):
         return Step(state)  # STABLE: there is nothing to return to, or nothing new to try
-    started = None if _is_paused(observed) else (state.started or now)
+    started = None if _is_paused(observed) else (state.started or now)  # a pause resets the clock
     state = replace(state, candidate=current, started=started)
     if state.completed is None and available_revision == current:
         state = replace(state, completed=now, candidate_digests=_digests(observed, current))
@@ -229,8 +236,10 @@ def _roll_back(observed: Observed, state: State, failure: Failure) -> State:
         restored=state.good,
         at=observed.now.replace(microsecond=0),
         since=failing_since or state.started,
+        # If this release has failed before, remember whether the good revision recovered then.
         recovered=bool(earlier_rejections and previous and previous.recovered),
         digests=_digests(observed, state.candidate),
+        # The good revision's ConfigMaps and Secrets that have changed since its rollout.
         changed=tuple(
             title for title, digest in state.good_digests.items() if digests.get(title) != digest
         ),
@@ -247,7 +256,8 @@ def _watch_rollback(observed: Observed, state: State) -> Step:
     now = observed.now
     is_reapplied = observed.current != state.good
     if rollback is None or rollback.at is None or rollback.revision not in observed.revisions:
-        return Step(replace(state, rejected=()) if is_reapplied else state)  # nothing to return to
+        # There is no release to return to, or an older version of Pybernetes wrote the record.
+        return Step(replace(state, rejected=()) if is_reapplied else state)
     if _is_paused(observed):
         return Step(state)
     if not rollback.recovered and _fully_available_revision(observed, STEADY_S) == state.good:
@@ -279,11 +289,12 @@ def _may_return_to_release(observed: Observed, state: State, *, is_down: bool) -
     assert rollback is not None
     assert rollback.at is not None
     digests = _digests(observed, rollback.revision)
-    backoff = state.backoff
+    backoff = state.backoff  # zero after the release's first failure, and growing with each more
     has_never_recovered = is_down and not rollback.recovered
+    # The release reads a ConfigMap or Secret that had no digest when it failed.
     has_new_configuration = bool(digests.keys() - rollback.digests.keys())
     if has_never_recovered or has_new_configuration:
-        backoff = timedelta()  # each of these happens only once
+        backoff = timedelta()  # retry at once: neither case repeats, so this cannot loop
     elif is_down or digests != rollback.digests:
         backoff = min(backoff, URGENT_BACKOFF_MAX)
     return rollback.at + backoff <= observed.now and not any(
@@ -301,7 +312,7 @@ def _return_to_release(observed: Observed, state: State, failure: Failure | None
         notice = Notice(rollback.revision, auto_rollback.UNDONE, text + failure.message)
         state = replace(state, notice=notice)
         if not rollback.recovered:
-            return replace(state, good="", rejected=())
+            return replace(state, good="", rejected=())  # the rollback never helped: go to STABLE
     return replace(state, candidate=rollback.revision)
 
 

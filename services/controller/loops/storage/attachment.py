@@ -1,4 +1,8 @@
-"""The attach/detach controller."""
+"""Connects the attach/detach controller to its informer caches.
+
+The work queue holds the keys of CSI PersistentVolumes: ("", name), since they have no namespace.
+For each key, `observe` gathers the related objects, and `attachment.reconcile` decides what to do.
+"""
 
 from pybernetes.api.core_v1 import Node, PersistentVolume
 from pybernetes.api.storage_v1 import CSIDriver, VolumeAttachment
@@ -53,6 +57,7 @@ def attacher(context: ControllerContext, _: Config) -> Loop:
     )
 
     def enqueue(index: str, *values: str) -> None:
+        """Queue the volumes that have any of these values in the named index."""
         for value in values:
             for volume in volumes.by_index(index, value):
                 controller.queue.add(key_of(volume))
@@ -73,5 +78,6 @@ def attacher(context: ControllerContext, _: Config) -> Loop:
 
 
 def _claim_keys(volume: PersistentVolume) -> tuple[str, ...]:
+    """Return the "namespace/name" of a CSI volume's claim; nothing for any other volume."""
     ref = volume.spec.claim_ref
     return (f"{ref.namespace}/{ref.name}",) if ref and volume.spec.csi else ()

@@ -73,7 +73,7 @@ def memory_of(meminfo: str) -> Memory:
 
 def capacity_of(machine: Machine, settings: Settings, release: Release = DEFAULT) -> NodeCapacity:
     """Compute the node's capacity and allocatable."""
-    if release.disables("1.37"):  # older kubelets report whole KiB
+    if release.disables("1.37"):  # we emulate a release before 1.37, which reports whole KiB
         disk = f"{machine.disk_bytes // 1024}Ki"
     else:
         disk = quantity.canonical(machine.disk_bytes)
@@ -118,7 +118,10 @@ def with_extended(resources: NodeCapacity, node: Node) -> NodeCapacity:
 
 
 def images_of(images: Iterable[Image], limit: int) -> list[Json]:
-    """Return the `limit` largest images (-1 for all) for the Node's status, digests first."""
+    """Return the `limit` largest images (-1 for all) for the Node's status.
+
+    Among an image's names, those with a digest ("nginx@sha256:...") come before those with a tag.
+    """
     ordered = sorted(images, key=lambda image: (-image.size_bytes, image.id))
     return [
         {
@@ -200,7 +203,8 @@ def needs_report(
 ) -> bool:
     """Return whether the Node's status is out of date, or a heartbeat is due.
 
-    `stored` is the result of an earlier write of `desired`: an older API drops some fields.
+    `stored` is what the API server kept when this same `desired` was last written. If given, it is
+    compared instead, since an older API server drops some fields and `desired` would never match.
     """
     if reported_at is None or (now - reported_at).total_seconds() >= REPORT_INTERVAL_S:
         return True

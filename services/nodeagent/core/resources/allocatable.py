@@ -34,6 +34,7 @@ def reserved(name: str, settings: Settings) -> Decimal:
 
 
 def _eviction_reserve(name: str, total: Decimal, settings: Settings) -> int:
+    """Return a resource's hard eviction threshold, which may be a percentage of `total`; or 0."""
     for threshold in settings.thresholds():
         if threshold.is_hard and threshold.signal == _EVICTION_SIGNALS.get(name):
             return threshold.minimum.of(int(total))

@@ -70,7 +70,9 @@ def apply_behaviour(inputs: Inputs, behaviour: Behaviour) -> tuple[Inputs, Outlo
     now = inputs.now
     configured_failures = failures_of(pod, behaviour)
     failures = {**inputs.failures, **configured_failures}
-    if configured_failures:  # they prevent the start that would mount the volumes
+    if configured_failures:
+        # A container that is set to fail never starts, so its volumes are never mounted. Report a
+        # wait for volumes only if a failure is about a mount.
         inputs = replace(inputs, awaits_volumes=has_mount_failure(failures))
     start = starts_at(pod, behaviour, now)
     is_delayed = observed.sandbox is None and behaviour.starts_after_s > 0 and start > now
@@ -78,15 +80,16 @@ def apply_behaviour(inputs: Inputs, behaviour: Behaviour) -> tuple[Inputs, Outlo
         # A failure without a reason makes the agent wait before it creates the sandbox.
         failures[SANDBOX] = Failure(reason="", message="", retry_at=start)
     health = dict(inputs.health)
+    # A "run" is one attempt to run a container. Keep it unready until its configured delay is over.
     for run in observed.running():
         if run.name in health and behaviour.of(run.name, run.attempt).ready_after_s:
             is_ready = health[run.name].ready and ready_at(run, behaviour) <= now
             health[run.name] = replace(health[run.name], ready=is_ready)
     changes_at = next_change(inputs, behaviour, start if is_delayed else None)
-    inits = {init.name for init in pod.spec.init_containers if not is_sidecar(init)}
+    init_container_names = {init.name for init in pod.spec.init_containers if not is_sidecar(init)}
     outlook = Outlook(
         changes_at,
         is_changing=changes_at is not None and changes_at - now <= timedelta(seconds=JOB_S),
-        is_held=is_delayed or any(run.name in inits for run in observed.running()),
+        is_held=is_delayed or any(run.name in init_container_names for run in observed.running()),
     )
     return replace(inputs, health=health, failures=failures), outlook

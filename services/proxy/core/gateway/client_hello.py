@@ -20,12 +20,14 @@ class MalformedHello(ValueError):
 
 
 def server_name(data: bytes) -> str | int:
-    """Return the server name (empty if none), or the number of bytes needed to parse further.
+    """Return the server name, or "" if there is none. Raises MalformedHello.
 
-    Raises MalformedHello.
+    If `data` is incomplete, return an int instead: the total length that it needs for the next
+    attempt.
     """
-    # The message may span several TLS records. Its header is a type byte and three length bytes,
-    # and a record's header ends with two length bytes.
+    # The message may span several TLS records, and each iteration appends the body of one. A
+    # record's header ends with two length bytes. The message's own header is a type byte and three
+    # length bytes, `message[1:4]`, which read as 0 while the message is still empty.
     message = bytearray()
     start = 0
     while len(message) < _MESSAGE_HEADER_BYTES + int.from_bytes(message[1:4]):

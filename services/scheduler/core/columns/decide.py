@@ -50,7 +50,7 @@ class _PerNodeFilter:
 
 
 class Columns:
-    """The node table of a cluster, and the vectorised forms of the plugins."""
+    """Schedules pods, using the cluster's node table, which has a NumPy column per property."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.table = cluster.view(Table)
@@ -67,7 +67,8 @@ class Columns:
         """
         table = self.table
         table.refresh()
-        self._cache.check(nominations)
+        # An equivalent pod may already have been found unschedulable.
+        self._cache.check(nominations)  # clears the cache if the cluster or nominations changed
         nominated_node = nominations.node_of(pod.uid)
         if not nominated_node and (cached := self._cache.get(pod, profile)) is not None:
             return cached
@@ -77,15 +78,16 @@ class Columns:
 
         # Step 1: filter all rows at once.
         filtered = FilterResults(len(table))
-        if named := named_nodes(pod, profile):
-            filtered.reject(table.other_than(named), NOT_NAMED)
+        # A pod's node affinity may list the only nodes allowed, as a DaemonSet's pod does.
+        if pinned_node_names := named_nodes(pod, profile):
+            filtered.reject(table.other_than(pinned_node_names), NOT_NAMED)
         per_node_filters = self._filter_vectorised(pod, profile.filters, filtered)
         vectorised_codes_end = len(filtered.reasons)
         self._filter_nominated(pod, profile, nominations, filtered)
         rows = filtered.feasible
 
         # Step 2: filter node by node, beginning with the node that the pod is nominated for.
-        nominated_row = table.row(nominated_node)
+        nominated_row = table.row(nominated_node)  # -1 if there is no such node
         fits_nominated_node = nominated_row in rows and not _first_rejection(
             pod, table.nodes[nominated_row], per_node_filters
         )
@@ -140,9 +142,13 @@ class Columns:
         for plugin in filters:
             form = self._form(plugin)
             last_code_before = len(filtered.reasons) - 1
+            # `form.reject` returns False if the plugin must still run per node. `concerns` tells
+            # whether the plugin could reject any node for this pod at all.
             is_done = form is not None and form.reject(pod, self.table, filtered)
             if not is_done and concerns(plugin, pod):
-                # Such a plugin may add reasons for the nodes that its own form has rejected.
+                # A "rechecked" plugin may add reasons for nodes that its own form has rejected. Its
+                # form's codes count as later ones, so that `_fix_reason_order` revisits those
+                # nodes.
                 is_rechecked = getattr(form, "is_rechecked_per_node", False)
                 last_code = last_code_before if is_rechecked else len(filtered.reasons) - 1
                 per_node.append(_PerNodeFilter(plugin, last_earlier_code=last_code))
@@ -152,8 +158,9 @@ class Columns:
         self, pod: PodInfo, profile: Profile, nominations: Nominations, filtered: FilterResults
     ) -> None:
         """Reject nodes on which the pod would take resources reserved for nominated pods."""
-        names = nominations.ahead_of(pod)
-        if not names:
+        # Only other pods of equal or higher priority are "ahead of" this one.
+        nominated_node_names = nominations.ahead_of(pod)
+        if not nominated_node_names:
             return
 
         def check(pod: PodInfo, node: NodeInfo) -> Rejection | None:
@@ -166,20 +173,21 @@ class Columns:
             form = self._form(plugin)
             if isinstance(form, FitForm):
                 form.reject_with_reserved(reserved, pod, self.table, filtered, check)
-        for row in map(self.table.row, names):
+        for row in map(self.table.row, nominated_node_names):
             if row < 0 or filtered.codes[row]:
-                continue  # an already rejected node keeps its reason
+                continue  # the node is gone, or is already rejected and keeps its reason
             if rejection := check(pod, self.table.nodes[row]):
                 filtered.reject_one(row, rejection)
-        self.table.refresh()  # the simulation added nominated pods temporarily
+        self.table.refresh()  # `check` added the nominated pods to their nodes, and removed them
 
     def _candidate_order(
         self, pod: PodInfo, profile: Profile, rows: Ints, rng: random.Random
     ) -> Ints:
         """Order the nodes for the per-node filters.
 
-        Half of the first batch are the best by vectorised score, half are random. If an extender
-        rejects them all, the next attempt thus tries different ones.
+        The first FEASIBLE_NODES_MIN / 2 are the best by vectorised score. The rest follow from a
+        random starting point, so that the next attempt tries different nodes if a scheduler
+        extender rejects all of these.
         """
         if len(rows) <= FEASIBLE_NODES_MIN:
             return rows
@@ -238,7 +246,8 @@ class Columns:
         for scores, (_, weight) in zip(
             self._scores(pod, profile, rows), profile.scores, strict=True
         ):
-            if not isinstance(scores, int) or scores:  # skip a plain 0, which stands for all rows
+            # A form may return one int as the score of all rows. Adding a 0 would waste time.
+            if not isinstance(scores, int) or scores:
                 totals += weight * scores
         return totals
 
@@ -263,6 +272,7 @@ class Columns:
         totals = np.zeros(len(rows), np.int64)
         for plugin, weight in profile.scores:
             form = self._form(plugin)
+            # A form sets `scores_per_node` if it is too slow to rank all nodes.
             if form is not None and not getattr(form, "scores_per_node", False):
                 totals += weight * form.scores(pod, self.table, rows)
         return totals
