@@ -48,20 +48,20 @@ READ: Final[dict[str, Callable[[Any], Any]]] = {
 """Converters from JSON values to CEL values by type kind; CEL values pass through."""
 
 
-def reader(kind: CelType) -> Callable[[Any], Any] | None:
+def reader(cel_type: CelType) -> Callable[[Any], Any] | None:
     """Return a converter from JSON for a type, including list and map items; None if unneeded.
 
     An object needs none: its fields are converted when they are read. So, unlike in Kubernetes,
     objects are compared as JSON.
     """
-    if kind.kind in READ:
-        return READ[kind.kind]
-    if kind.kind not in ("list", "map"):
+    if cel_type.kind in READ:
+        return READ[cel_type.kind]
+    if cel_type.kind not in ("list", "map"):
         return None
-    convert = reader(kind.parameters[-1])
+    convert = reader(cel_type.parameters[-1])  # the type of a list's items, or of a map's values
     if convert is None:
         return None
-    if kind.kind == "list":
+    if cel_type.kind == "list":
         return lambda items: [convert(item) for item in items]
     return lambda entries: {key: convert(value) for key, value in entries.items()}
 
@@ -83,7 +83,8 @@ def _reject_null(obj: Any, key: str) -> None:
 def field(run: Run, key: str, slot: int | None) -> Run:
     """Return a closure that reads a field of an object.
 
-    `run` computes the object. If the object is a variable, its `slot` saves that call.
+    `run` computes the object. If the object is a variable, `slot` is its index in the frame, and
+    the closure reads it from there, which is faster than calling `run`.
     """
     if slot is not None:
 
@@ -113,6 +114,7 @@ def item(value: Any, key: Any) -> Any:
                 return value[key]
             except KeyError:
                 raise missing(key) from None
+        # `has_key` compares as CEL does. Python's `in` would take True for the key 1.
         if has_key(value, key):
             return value[key]
         raise missing(key)
@@ -139,7 +141,7 @@ def optional_item(value: Any, key: Any) -> Optional:
         if type(key) is not str:
             return Optional(value[key]) if has_key(value, key) else NONE
         try:
-            return Optional(value[key])  # may be computed lazily
+            return Optional(value[key])  # the mapping may compute its values on access
         except KeyError:
             return NONE
     if type(value) is list:
@@ -160,9 +162,9 @@ def has(value: Any, key: str, *, of_object: bool) -> bool:
     raise EvaluationError("no such overload")
 
 
-def variable(slot: int, kind: CelType) -> Run:
+def variable(slot: int, cel_type: CelType) -> Run:
     """Return a closure that reads a variable."""
-    convert = READ.get(kind.kind)
+    convert = READ.get(cel_type.kind)
     if convert is None:
         return itemgetter(slot)
     return lambda frame: convert(frame[slot])

@@ -25,9 +25,10 @@ SHARED_AFTER: Final = 100
 """Sharing starts when a cache has this many objects, and stops below half as many."""
 
 REMEMBERED_BYTES_PER_OBJECT: Final = 1 << 10
-"""The size of one generation of a kind's part caches, per cached object.
+"""How many bytes of parts make up one generation, for each object in the informer's cache.
 
-A part that does not recur within a generation is dropped.
+Once that many have been remembered, a new generation starts. A part that is not used for a whole
+generation is forgotten.
 """
 REMEMBERED_BYTES_MAX: Final = 1 << 20
 PART_BYTES_MAX: Final = 16 << 10
@@ -46,11 +47,15 @@ class CacheDecoder(Generic[T]):
 
     def __init__(self, kind: type[T], *, managed_fields: bool) -> None:
         self.live = 0
-        """The number of objects in the cache. Each decode adds one, until the cache corrects it."""
+        """The number of objects in the informer's cache.
+
+        This is an estimate: each decode adds one, and the informer resets it to the true number.
+        """
         self._kind = kind
         self._managed_fields = managed_fields
         self._plain_decoder = msgspec.json.Decoder(kind)
         self._shared: Callable[[bytes], T] | None = None
+        """The decoder that shares parts; None while sharing is off."""
 
     def decode(self, raw: bytes) -> T:
         """Return an object. Raises msgspec.DecodeError."""
@@ -109,6 +114,7 @@ class _PartCache:
     """A two-generation cache from JSON bytes to decoded values of one type."""
 
     def __init__(self, type_: Any, count: Callable[[int], None]) -> None:
+        """`count` is called with the size in bytes of each new entry."""
         self._decode = msgspec.json.Decoder(type_).decode
         self._count = count
         self._new: dict[bytes, Any] = {}
@@ -193,11 +199,14 @@ def _is_struct(type_: Any) -> bool:
 
 
 def _is_unique(type_: Any, ancestors: tuple[Any, ...] = ()) -> bool:
-    """Whether values of this type rarely repeat across objects because they hold timestamps."""
+    """Whether values of this type rarely repeat across objects because they hold timestamps.
+
+    `ancestors` are the enclosing types, which end the search in a recursive type.
+    """
     if not _is_struct(type_) or type_ in ancestors:
         return type_ is datetime
     return any(
         _is_unique(_without_none(field.type), (*ancestors, type_))
         for field in msgspec.structs.fields(type_)
-        if field.name != "metadata"  # a template's metadata
+        if field.name != "metadata"  # a template repeats, although its metadata has time fields
     )

@@ -1,7 +1,8 @@
 """Data directories that are not where their cluster.json says: moved, duplicated, or symlinked.
 
-A cluster's bridge, cgroups, sockets and container labels are named after its path. Its pid files
-and pod records would lead a duplicate to the processes of the original.
+A cluster's bridge, cgroups, sockets and container labels are named after its path, so a moved
+cluster would not find them. A copy has the original's pid files and pod records, so commands on the
+copy would act on the original's processes.
 """
 
 import json
@@ -17,7 +18,9 @@ class DisplacedError(ClusterError):
     """A data directory cannot be used in its new place."""
 
     def __init__(self, directory: Path, recorded: Path, cause: str) -> None:
+        """`cause` is a clause of the message that says when the directory was moved or copied."""
         has_original = _have_same_ca(directory, recorded)
+        # If a running cluster holds this directory's lock, the directory is not the copy.
         self.is_duplicate = has_original and not run_dir.locked_by(directory / "run")
         new = shlex.quote(str(directory))
         old = shlex.quote(str(recorded))
@@ -46,6 +49,8 @@ def locate(directory: Path, recorded: Path) -> Path:
         cause = "while a container engine keeps the containers of its pods"
     else:
         return directory
+    # A cluster is already running here. An older release started it, without recording the new
+    # path.
     if directory in run_dir.supervised():  # older releases did not record a new place
         return directory
     with suppress(OSError):  # nothing is there, or another user's directory
@@ -63,7 +68,8 @@ def is_recorded(directory: Path) -> bool:
 def _have_same_ca(first: Path, second: Path) -> bool:
     """Return whether two data directories have the same CA.
 
-    That tells the original of a duplicate from a new cluster in the place of a moved one.
+    If the recorded path has the same CA, it holds the original of a copy. If it has another CA,
+    the cluster was moved away, and a new one was created in its place.
     """
     with suppress(OSError):
         return (first / "pki/ca.crt").read_bytes() == (second / "pki/ca.crt").read_bytes()

@@ -6,8 +6,8 @@ that is restarting could lose such a port for as long as a connection lasts, so 
 below that range.
 
 A cluster listens seconds after it has chosen its ports. To keep other clusters from choosing them
-meanwhile, a caller passes a list as `claims`. It gets a socket for each port, which reserves that
-port until the caller closes it.
+meanwhile, a caller passes a list as `claims`. A socket is appended to that list for each chosen
+port, and reserves the port until the caller closes it.
 """
 
 import math
@@ -28,6 +28,7 @@ KUBELET_PORT = 10_250
 """The kubelet's standard port, where monitoring expects it."""
 
 MACHINES_PORT = 6_445
+"""The default port of the listener MACHINE, through which other machines join the cluster."""
 WELL_KNOWN = {MACHINE: MACHINES_PORT, "store-1-peer": 2_380}
 """The ports that a multi-machine cluster uses if they are free."""
 
@@ -48,7 +49,7 @@ def choose(
     new_ports = {}
     assigned = {spec.api_port, *spec.ports.values()}
     for name in listeners(spec):
-        port = spec.ports.get(name, 0)
+        port = spec.ports.get(name, 0)  # 0 if the listener has never had a port
         if not port and name in listening and name.endswith(METRICS_SUFFIX):
             continue  # a store that runs without a metrics port stays without one
         if name.startswith("node-") and name not in listening and not spec.is_loopback_only:
@@ -62,6 +63,7 @@ def choose(
         # `take` comes before `is_fixed`, so that a fixed port is reserved too.
         keeps_port = port and (name in listening or take(port, claims) or is_fixed)
         if not keeps_port:
+            # `spec.machine` is set only in a multi-machine cluster.
             well_known = WELL_KNOWN.get(name, 0) if spec.machine else 0
             if well_known and is_free(well_known, spec.api_address):
                 port = well_known
@@ -112,7 +114,7 @@ def reserved_port() -> Iterator[int]:
 
 
 def take(port: int, claims: list[socket.socket] | None, host: str = "127.0.0.1") -> bool:
-    """Return whether a port is free. If so, and `claims` is given, reserve it there."""
+    """Return whether a port is free. If so, append its reservation to `claims`, unless None."""
     if not is_free(port, host):
         return False
     if claims is not None:
@@ -140,6 +142,7 @@ def _candidate_ports() -> Iterator[int]:
     """Cycle through the port range, in an order that is random for each process.
 
     Processes with the same order would, after one collision, keep choosing the same ports.
+    `@cache` makes all calls share one iterator, so each search continues where the last one ended.
     """
     ephemeral_start = 49_152  # IANA's, which macOS uses
     with suppress(FileNotFoundError):

@@ -69,7 +69,8 @@ def trusting(pem: bytes, *, only_cas: bool = False) -> tuple[ssl.SSLContext, lis
     """Return a context that trusts a bundle, and the bundle's certificates.
 
     As in Go, malformed certificates are skipped. Raises SSLError if none is left. With `only_cas`,
-    the context leaves out those that only OpenSSL takes for CAs.
+    the context does not trust a certificate that OpenSSL would accept as a CA but Go would not.
+    Such a certificate is still in the returned list.
     """
     context = _verifying_context()
     loaded = []
@@ -103,16 +104,18 @@ def _verifying_context() -> ssl.SSLContext:
 
 
 def _host_cas() -> bytes:
-    """Read the CAs where Go looks for them, and those of this Python, which may have its own.
+    """Return, as PEM, the CAs in the places where Go looks and in Python's default locations.
 
     Source: Go crypto/x509/root_unix.go.
     """
-    python = ssl.get_default_verify_paths()
+    python_paths = ssl.get_default_verify_paths()
     bundle = os.environ.get("SSL_CERT_FILE") or next(filter(os.path.isfile, HOST_BUNDLES), "")
     directories = (os.environ.get("SSL_CERT_DIR") or HOST_DIRECTORIES).split(":")
-    files = [bundle, python.cafile or ""]
+    files = [bundle, python_paths.cafile or ""]
     contents = []
-    for directory in {os.path.realpath(path) for path in (*directories, python.capath) if path}:
+    for directory in {
+        os.path.realpath(path) for path in (*directories, python_paths.capath) if path
+    }:
         with suppress(OSError):
             files += [os.path.join(directory, name) for name in os.listdir(directory)]
     for file in filter(os.path.isfile, dict.fromkeys(files)):

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
 def queue_metrics(queues: Iterable[tuple[str, WorkQueue[Any]]]) -> "Iterator[Metric]":
     """Yield the metrics of work queues, labelled by name."""
+    # Pair each queue with its label values. The only label is `name`.
     labeled_queues = [((name,), queue) for name, queue in queues]
     now_s = monotonic()
 
@@ -50,11 +51,11 @@ def queue_metrics(queues: Iterable[tuple[str, WorkQueue[Any]]]) -> "Iterator[Met
         "workqueue_queue_duration_seconds",
         "Time that a key waits in the work queue.",
         ("name",),
-        [(name, queue.waited_s) for name, queue in labeled_queues],
+        [(labels, queue.waited_s) for labels, queue in labeled_queues],
     )
     yield labelled_histogram(
         "workqueue_work_duration_seconds",
         "Time to process a key.",
         ("name",),
-        [(name, queue.worked_s) for name, queue in labeled_queues],
+        [(labels, queue.worked_s) for labels, queue in labeled_queues],
     )

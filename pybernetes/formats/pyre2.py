@@ -23,6 +23,7 @@ class Re2Error(ValueError):
 def compile(pattern: str, bytes_max: int = PROGRAM_BYTES_MAX) -> Any:
     """Return a pattern that is compiled within this much memory. Raises Re2Error."""
     re2 = _module()
+    # By default, pyre2 falls back to Python's `re` for a pattern that RE2 rejects.
     re2.set_fallback_notification(re2.FALLBACK_EXCEPTION)
     try:
         return re2.compile(pattern, re2.ASCII, max_mem=bytes_max)
@@ -38,6 +39,7 @@ def _module() -> ModuleType:
     visible = util.find_spec(MODULE)
     if visible is None or isinstance(visible.loader, ExtensionFileLoader):
         return import_module(MODULE)
+    # Another package hides pyre2, so search the path for extension modules only.
     for directory in sys.path:
         spec = FileFinder(directory, (ExtensionFileLoader, EXTENSION_SUFFIXES)).find_spec(MODULE)
         if spec and spec.loader:

@@ -84,7 +84,10 @@ RTN_LOCAL = 2
 RTN_BROADCAST = 3
 RTN_THROW = 9
 PREFIX_BITS_MIN: Final = 8
-"""A broader route is part of a default route, which VPNs split: 0.0.0.0/1 and 128.0.0.0/1."""
+"""`specific_routes` treats a route with a shorter prefix as a default route.
+
+VPNs split the default route into such parts: 0.0.0.0/1 and 128.0.0.0/1.
+"""
 
 NLMSGHDR: Final = struct.Struct("=IHHII")
 """Length, type, flags, sequence number, port ID."""
@@ -97,6 +100,7 @@ IFADDRMSG: Final = struct.Struct("=BBBBI")
 RTMSG: Final = struct.Struct("=BBBBBBBBI")
 """Family, prefixes of destination and source, TOS, table, protocol, scope, type, flags."""
 RTATTR: Final = struct.Struct("=HH")
+"""The length and type of an attribute."""
 ALIGNMENT: Final = 4
 RESPONSE_BYTES_MAX: Final = 1 << 16
 """Receive buffer size; the kernel sends at most half of this at once."""
@@ -156,7 +160,9 @@ class Netlink:
     def _find_link(self, name: str) -> tuple[int, ...] | None:
         """Return a link's IFINFOMSG fields from one request, as it may be deleted at any time."""
         try:
-            (response,) = self._request(RTM_GETLINK, 0, _link_header() + _text(IFLA_IFNAME, name))
+            (response,) = self._request(
+                RTM_GETLINK, 0, _link_header() + _text_attribute(IFLA_IFNAME, name)
+            )
         except OSError as error:
             if error.errno != errno.ENODEV:
                 raise
@@ -194,7 +200,7 @@ class Netlink:
         self, name: str, hardware_address: bytes, kind: str, settings: Mapping[int, bytes]
     ) -> None:
         """Create a link of any kind, with its `link_settings`. Raises FileExistsError."""
-        body = _text(IFLA_IFNAME, name) + attribute(IFLA_ADDRESS, hardware_address)
+        body = _text_attribute(IFLA_IFNAME, name) + attribute(IFLA_ADDRESS, hardware_address)
         data = b"".join(attribute(number, value) for number, value in settings.items())
         self.change(RTM_NEWLINK, CREATE_EXCLUSIVE, _link_header() + body + _link_info(kind, data))
 
@@ -212,10 +218,16 @@ class Netlink:
         FileExistsError.
         """
         inside = (
-            _link_header() + _text(IFLA_IFNAME, peer) + attribute(IFLA_ADDRESS, hardware_address)
+            _link_header()
+            + _text_attribute(IFLA_IFNAME, peer)
+            + attribute(IFLA_ADDRESS, hardware_address)
         )
         inside += number_attribute(IFLA_NET_NS_FD, namespace)
-        outside = _link_header() + _text(IFLA_IFNAME, name) + number_attribute(IFLA_MASTER, bridge)
+        outside = (
+            _link_header()
+            + _text_attribute(IFLA_IFNAME, name)
+            + number_attribute(IFLA_MASTER, bridge)
+        )
         veth = _link_info("veth", attribute(VETH_INFO_PEER, inside))
         self.change(RTM_NEWLINK, CREATE_EXCLUSIVE, outside + veth)
 
@@ -280,8 +292,8 @@ class Netlink:
     def add_route(self, network: IPv4Network, hop: NextHop, owner: int = 0) -> None:
         """Add or replace a route to a network through a gateway. `routes` lists it.
 
-        With an `owner`, as for `own_network`, it goes into the local table and overrides a local
-        network.
+        A route with an `owner` goes into the kernel's local table instead of the main one. There it
+        can override a network that `own_network` has made local to this host.
         """
         body = _route_body(network, owner, RTNH_F_ONLINK if hop.link else 0)
         body += attribute(RTA_GATEWAY, hop.gateway.packed) + number_attribute(RTA_OIF, hop.link)
@@ -382,6 +394,7 @@ class Netlink:
                 if message_type in (NLMSG_ERROR, NLMSG_DONE):
                     return replies
                 replies.append(response)
+            # A plain query has a single reply, with no acknowledgement or NLMSG_DONE after it.
             if not flags & (NLM_F_ACK | NLM_F_DUMP):
                 return replies
 
@@ -410,6 +423,7 @@ def number_in(attributes: Mapping[int, bytes], kind: int) -> int:
 
 
 def _align_up(size: int) -> int:
+    """Round a size up to a multiple of ALIGNMENT."""
     return -(-size // ALIGNMENT) * ALIGNMENT
 
 
@@ -419,7 +433,7 @@ def attribute(kind: int, value: bytes) -> bytes:
     return RTATTR.pack(size, kind) + value + bytes(_align_up(size) - size)
 
 
-def _text(kind: int, value: str) -> bytes:
+def _text_attribute(kind: int, value: str) -> bytes:
     return attribute(kind, value.encode() + b"\0")
 
 
@@ -433,9 +447,9 @@ def _link_header(index: int = 0, *, is_up: bool = False) -> bytes:
     return IFINFOMSG.pack(socket.AF_UNSPEC, 0, index, flags, flags)
 
 
-def _link_info(name: str, data: bytes = b"") -> bytes:
+def _link_info(link_kind: str, data: bytes = b"") -> bytes:
     info_data = attribute(IFLA_INFO_DATA, data) if data else b""
-    return attribute(IFLA_LINKINFO, _text(IFLA_INFO_KIND, name) + info_data)
+    return attribute(IFLA_LINKINFO, _text_attribute(IFLA_INFO_KIND, link_kind) + info_data)
 
 
 def _table(owner: int) -> int:

@@ -64,7 +64,11 @@ class Reader:
 
 
 def services(directory: Path, name: str = "") -> list[str]:
-    """Return the services that have a log: all, or NAME, or NAME-1, NAME-2 and so on."""
+    """Return the services that have a log.
+
+    `name` selects a service and its numbered instances: `store` also matches `store-1`. An empty
+    name selects all services.
+    """
     names = sorted(file.stem for file in directory.glob("*.log"))
     return [service for service in names if name in ("", service, re.sub(r"-\d+$", "", service))]
 
@@ -74,7 +78,8 @@ def batches(
 ) -> Generator[Iterable[Line], None, None]:
     """Yield batches of lines from the logs that `name` selects, each ordered by time.
 
-    The first has all lines, or the last `tail` of each log. Each later one has the new lines.
+    The first batch has all lines, or the last `tail` of each log. Each later one has the lines
+    written since. The generator never waits or ends: the caller decides when to ask for more.
     """
     readers: dict[str, Reader] = {}
     with ExitStack() as stack:

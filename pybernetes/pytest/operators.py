@@ -1,6 +1,11 @@
 """`pyb.operator`: runs an operator on the host, for as long as the namespace of a test exists.
 
 pyb.py turns the function `operator` into a method, which is why its first parameter is `self`.
+
+Three objects stand for one operator. `testbed.Operator` controls its process. `StartedOperator`
+pairs that with `held`, an exit stack that the test's teardown closes. `Operator` and
+`AsyncOperator` are the handles that a test gets. They run their coroutines on a background thread,
+through `cluster.run` or `cluster.arun`.
 """
 
 import asyncio
@@ -160,6 +165,7 @@ async def operator(
         webhook_port=webhook_port,
         host_network=host_network,
     )
+    # Only a cluster that runs directly on this machine has a `spec`.
     if settings.has_webhooks and cluster.spec is None:
         subject = "deploy: a webhook" if project else "webhook_service:"
         raise ValueError(f"{subject} needs a cluster on this machine, outside Docker")
@@ -186,6 +192,8 @@ async def _prepare(
     held = AsyncExitStack()
     if settings.deploy:  # `apply` records what the teardown must delete
         await namespace.apply(*settings.deploy.objects, force=True)
+    # The operator reaches the API server through a proxy, which injects the test's faults and logs
+    # the requests.
     faults, log = faults_and_log(namespace)
     launching = launch(
         command,
@@ -207,6 +215,8 @@ async def _prepare(
 def _as_async(
     start: Callable[P, Coroutine[Any, Any, Operator]],
 ) -> Callable[P, Coroutine[Any, Any, AsyncOperator]]:
+    """Wrap `operator` so that it returns an `AsyncOperator`, with the same parameters."""
+
     @wraps(start)
     async def call(*args: P.args, **kwargs: P.kwargs) -> AsyncOperator:
         blocking = await start(*args, **kwargs)

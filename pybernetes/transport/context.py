@@ -21,7 +21,7 @@ RESPONSE_HEADERS = ((b":status", b"200"), (b"content-type", b"application/grpc")
 OK_TRAILERS = ((b"grpc-status", b"0"),)
 FINISHED = "RPC already finished."
 SMALL_BYTES = 16 << 10
-"""A message up to this size is copied after its prefix and sent in one write."""
+"""A message up to this size is joined with gRPC's length prefix and sent in one write."""
 
 
 class Context:
@@ -35,15 +35,16 @@ class Context:
     _trailing: Sequence[tuple[str, Any]] = ()
     _metadata: tuple[tuple[str, Any], ...] | None = None
     _deadline: float | None = None
-    _timer: asyncio.TimerHandle | None = None
+    _timer: asyncio.TimerHandle | None = None  # fires at the deadline
     _callbacks: list[Callable[[Any], None]] | None = None
     _has_aborted = False
-    _inbox: Inbox | None = None
-    _drained: asyncio.Future[None] | None = None
-    _has_responded = False
+    _inbox: Inbox | None = None  # the queue of streamed requests; None for a unary request
+    _drained: asyncio.Future[None] | None = None  # resolved when a blocked `write` may go on
+    _has_responded = False  # the response's headers have been sent
     _is_finished = False
     _is_cancelled = False
 
+    # The subclass sets these, and also `_deadline`, `_timer`, `_inbox` and `_is_cancelled`.
     _stream: ServerStream
     _method: Method
     _send_max: int
@@ -87,6 +88,7 @@ class Context:
         while not stream.is_writable and stream.is_open:
             if self._drained is None:
                 self._drained = self._loop.create_future()
+            # The future is shared, so a cancelled writer must not cancel it.
             await asyncio.shield(self._drained)
 
     async def send_initial_metadata(self, initial_metadata: Pairs) -> None:
@@ -109,7 +111,7 @@ class Context:
         if not self._has_responded:
             self._respond()
         stream = self._stream
-        head = prefix(0, size)
+        head = prefix(0, size)  # 0 means not compressed
         if size <= SMALL_BYTES:
             stream.send(b"".join((head, *chunks)) if is_chunked else head + raw)
             return
@@ -168,6 +170,7 @@ class Context:
         if self._is_finished:
             return
         code = OK if self._code is None else self._code
+        # The value of a StatusCode is a pair of its number and its name.
         trailers = [(b"grpc-status", b"%d" % code.value[0])]
         if self._details:
             trailers.append((b"grpc-message", encode_details(self._details)))
@@ -175,6 +178,7 @@ class Context:
         if self._has_responded:
             self._stream.trailers(trailers)
         else:
+            # gRPC's "Trailers-Only" response: headers and status in one block.
             self._stream.respond((*RESPONSE_HEADERS, *trailers), end=True)
         self._finish()
 

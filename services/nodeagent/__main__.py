@@ -18,7 +18,11 @@ def main() -> int:
 
 
 async def _start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
-    """Start the agent, or carry out `--cleanup` or `--stop-pods` and exit."""
+    """Start the agent, or carry out `--cleanup` or `--stop-pods` and exit.
+
+    `Service(once=True)` tells `run` that the work is done, so that it does not wait for SIGTERM.
+    """
+    # The node's kubeconfig may carry settings for all nodes. Explicit flags take precedence.
     config = with_cluster_settings(config)
     if config.cleanup:
         await cleanup(config, SystemClock())

@@ -50,7 +50,11 @@ class RenewingChannel:
             await asyncio.wait(self._closing)
 
     def _method(self, kind: str, *method: Any, **codecs: Any) -> Callable[..., Any]:
-        """Return a stub's method, which makes each call on the channel that is current then."""
+        """Return a stub's method, which makes each call on the channel that is current then.
+
+        A stub asks for it as in `channel.unary_unary("/pkg.Service/Get", request_serializer=...)`.
+        `kind` is then `unary_unary`, `method` holds the path, and `codecs` the keywords.
+        """
 
         @lru_cache(maxsize=1)
         def method_on(channel: grpc.aio.Channel) -> Any:

@@ -12,7 +12,10 @@ _LISTS = (
 
 
 def describe(pod: Json) -> list[Json]:
-    """Return `Container`s of static/protocol.d.ts: the default one first, init containers last."""
+    """Describe a pod's containers: the default one first, and init containers last.
+
+    static/protocol.d.ts declares the items for the browser, as `Container`.
+    """
     containers = []
     for role, spec_field, status_field in _LISTS:
         statuses = pod.get("status", {}).get(status_field) or ()

@@ -1,7 +1,15 @@
 """Computes what the web console shows beside one object: its findings and its related objects.
 
-Related are its owners, the objects that use it, those that it uses or owns, and its pods. Each is
-shown as a card, with its state. A `Key` is an object's name, namespace, kind and API group.
+A finding is a diagnosed problem. The related objects are the object's owners, the objects that use
+it, the objects that it uses or owns, and its pods. Each is shown as a card, with its state.
+
+Two types name an object. The console's `Key` has its name, namespace, kind and API group. The
+diagnosis package's `Ref` has a resource name, such as `pods`, in place of the group.
+
+The `Model` is the console's copy of the cluster. Its `snapshot` holds the objects, and its `routes`
+describe Ingresses and Gateway API routes. Its `workloads` are the owners of pods, and the pods
+without an owner. A root workload has no parent: a Deployment is one, and its ReplicaSets are its
+children.
 """
 
 import heapq
@@ -32,7 +40,7 @@ _USED_BY_PODS: Final = ("configmaps", "secrets", "serviceaccounts", "persistentv
 
 
 def relations(cards: Cards, ref: Ref, obj: Any, findings: Sequence[Finding]) -> Json:
-    """Return a `Relations` of static/protocol.d.ts.
+    """Return the data for the browser, which static/protocol.d.ts declares as `Relations`.
 
     `obj` is None if the object does not exist, and may have only its metadata if it is not in the
     snapshot. Owners come first and pods last.
@@ -47,14 +55,14 @@ def relations(cards: Cards, ref: Ref, obj: Any, findings: Sequence[Finding]) -> 
         *owned,
     ]
     keys = [key for key in dict.fromkeys(related) if key.name and key != object_key]
-    more = max(0, len(keys) - RELATED_MAX)
+    omitted_count = max(0, len(keys) - RELATED_MAX)
     keys = keys[:RELATED_MAX]
-    pods, total = _sample_pods(model, ref, obj, RELATED_MAX - len(keys))
+    pods, pod_count = _sample_pods(model, ref, obj, RELATED_MAX - len(keys))
     return {
         "findings": [to_json(finding) for finding in findings[:FINDINGS_MAX]],
         "urls": urls.of(model.snapshot, obj),
         "related": [cards.card(key, cards.summary(key)) for key in keys + pods],
-        "moreRelated": more + total - len(pods),
+        "moreRelated": omitted_count + pod_count - len(pods),
     }
 
 
@@ -86,7 +94,10 @@ def _owned_objects(model: Model, obj: Any) -> Iterator[Key]:
 
 
 def _users(model: Model, ref: Ref, obj: Any) -> list[Key]:
-    """Return the objects that refer to this one, or select it."""
+    """Return the objects that refer to this one, or select it.
+
+    `references.of(x)` yields the keys of the objects that x names, such as the Secrets of a pod.
+    """
     snapshot = model.snapshot
     object_key = key_of(ref)
     full_name = (ref.namespace, ref.name)
@@ -153,6 +164,7 @@ def _sample_pods(model: Model, ref: Ref, obj: Any, limit: int) -> tuple[list[Key
     snapshot = model.snapshot
     workload = None if ref.resource == "pods" else model.workloads.get(key_of(ref))
     if workload is not None:
+        # A batch is a group of pods in the same state. The worst state has the lowest RANK.
         batches = list(workload.batches())
         ranked = [(RANK[batch.state], name) for batch in batches for name in batch.pods]
         names = [name for _, name in heapq.nsmallest(limit, ranked)]
@@ -180,7 +192,11 @@ def _selector(policy: NetworkPolicy) -> labels.Selector:
 
 
 def _object_with_pod_spec(workload: Workload) -> Any:
-    """Return an object that has the workload's pod spec."""
+    """Return an object that has the workload's pod spec.
+
+    If the workload is a bare pod or is not in the snapshot, `workload.obj` is None. One of its pods
+    or children then stands in for it.
+    """
     return workload.obj or workload.any_pod() or next(iter(workload.children.values())).obj
 
 

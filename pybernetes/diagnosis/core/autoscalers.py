@@ -1,7 +1,11 @@
 """The rules of `pybernetes why` for HPAs that cannot find their target or its metrics.
 
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One with
-`fallback_for` is shown only if no better cause affects that object.
+A `Cause` is one problem. Its `chain` leads from the examined object to the object at fault. If its
+`fallback_for` names an object, it is shown only if no better cause affects that object. Its
+`report_after` ends a grace period in which the problem may resolve itself: APPLY_GRACE lets other
+manifests be applied, and CONTROLLER_GRACE lets a controller react.
+
+`inquiry.snapshot` holds the cluster's objects. `steps.kubectl` builds a command to suggest.
 """
 
 from collections.abc import Iterator
@@ -43,9 +47,10 @@ def check(inquiry: Inquiry, hpa: HorizontalPodAutoscaler) -> Iterator[Cause]:
     target = target_of(hpa)
     report_after = creation_time(hpa) + APPLY_GRACE
     workload = inquiry.snapshot.find(target) if target else None
-    missing = _missing_request(inquiry, hpa, workload) if workload else None
-    able = find_condition(hpa, "AbleToScale")
+    missing_request = _missing_request(inquiry, hpa, workload) if workload else None
+    able_to_scale = find_condition(hpa, "AbleToScale")
     active = find_condition(hpa, "ScalingActive")
+    # `is_absent` confirms that the target does not exist, rather than that it was not read.
     if target and workload is None and inquiry.snapshot.is_absent(target):
         summary = f"{target.title}, the target of an HPA, does not exist."
         advice = f"Create the {target.kind}, or correct scaleTargetRef"
@@ -57,8 +62,8 @@ def check(inquiry: Inquiry, hpa: HorizontalPodAutoscaler) -> Iterator[Cause]:
             next_steps=next_steps,
             report_after=report_after,
         )
-    elif target and missing:
-        container, resource = missing
+    elif target and missing_request:
+        container, resource = missing_request
         summary = (
             f'HPA "{ref.name}" cannot compute utilization: container "{container}" has no'
             f" {resource} request."
@@ -74,18 +79,18 @@ def check(inquiry: Inquiry, hpa: HorizontalPodAutoscaler) -> Iterator[Cause]:
             severity=WARNING,
             report_after=report_after,
         )
-    elif able is not None and able.status == "False":
+    elif able_to_scale is not None and able_to_scale.status == "False":
         # The target may have been created since the HPA controller failed to find it.
-        is_outdated = workload is not None and able.message.endswith("not found")
+        is_outdated = workload is not None and able_to_scale.message.endswith("not found")
         if not is_outdated:
             summary = f'HPA "{ref.name}" cannot scale its target.'
-            report_after = last_transition(able) + CONTROLLER_GRACE
+            report_after = last_transition(able_to_scale) + CONTROLLER_GRACE
             next_steps = steps.kubectl("Check the HPA's conditions and events", "describe", ref)
             yield Cause(
-                reason=able.reason,
+                reason=able_to_scale.reason,
                 summary=summary,
                 chain=(ref,),
-                evidence=[able.message],
+                evidence=[able_to_scale.message],
                 next_steps=next_steps,
                 report_after=report_after,
             )
@@ -99,8 +104,9 @@ def _explain_missing_metrics(
     """Return the cause for an HPA whose ScalingActive condition, `active`, is False."""
     ref = Ref.of(hpa)
     is_resource_metric = active.reason.endswith("ResourceMetric")
-    # The caller has checked a known target for missing requests. For any other, only the
-    # condition's message tells, which is worded as in Kubernetes.
+    # A missing request does not resolve itself, so it does not get METRICS_GRACE. If the target is
+    # in the snapshot, the caller has checked its requests. Otherwise, the only evidence is the
+    # condition's message, which is worded as in Kubernetes.
     lacks_request = not is_target_known and "missing request" in active.message
     grace = METRICS_GRACE if is_resource_metric and not lacks_request else CONTROLLER_GRACE
     advice = "Check the HPA's metrics and the API that serves them"

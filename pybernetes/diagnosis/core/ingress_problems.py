@@ -41,6 +41,7 @@ class _Cluster:
         return service
 
     def tls_secret(self, namespace: str, name: str) -> TlsSecret | str:
+        """Return a Secret's certificate, or an error message: `_UNREAD` if it was not read."""
         self.secrets_used.add((namespace, name))
         return self._snapshot.secrets.get((namespace, name), SecretContent(_UNREAD)).certificate
 
@@ -60,8 +61,10 @@ class _Cluster:
 def is_builtin(snapshot: Snapshot, ingress: Ingress) -> bool:
     """Return whether the built-in controller is known to serve an Ingress."""
     name = ingress_controller.class_name(ingress)
+    # CLASS is the name of the built-in IngressClass.
     if snapshot.has_read(IngressClass) or name == CLASS:
         return ingress_controller.is_managed(ingress, snapshot.list(IngressClass))
+    # The IngressClasses are unknown, so go by who has written the Ingress's status.
     return CONTROLLER_NAME in ingress_controller.status_writers(ingress)
 
 
@@ -70,12 +73,14 @@ def secrets_used(snapshot: Snapshot, namespace: str = "") -> list[tuple[str, str
     cluster = _Cluster(snapshot)
     for ingress in snapshot.list(Ingress, namespace):
         if is_builtin(snapshot, ingress):
+            # The result is not needed: `cluster` records the Secrets that are looked up.
             ingress_controller.compile_ingress(ingress, cluster, cluster.secret)
     return sorted(cluster.secrets_used)
 
 
 def problems_of(inquiry: Inquiry, ingress: Ingress) -> list[Problem]:
     """Return the problems that the controller has recorded as events, and that still hold."""
+    # This is computed once for all Ingresses. The class `Ingress` only serves as the cache key.
     problems = inquiry.cached(Ingress, lambda: _problems_by_ingress(inquiry.snapshot))
     return problems.get((ingress.metadata.namespace, ingress.metadata.name), [])
 
@@ -88,6 +93,7 @@ def _problems_by_ingress(snapshot: Snapshot) -> dict[tuple[str, str], list[Probl
         if is_builtin(snapshot, ingress):
             key = (ingress.metadata.namespace, ingress.metadata.name)
             compiled[key] = ingress_controller.compile_ingress(ingress, cluster, cluster.secret)
+    # Only the conflicts are of interest, so an empty default certificate will do.
     _, conflicts = ingress_controller.merge(compiled.values(), Certificate(chain=b"", key=b""))
     real_problems = {}
     for key, result in compiled.items():

@@ -22,12 +22,14 @@ def find_message(
 ) -> str | None:
     """Return the message of the newest event with this reason; None if the run has no such event.
 
-    Events outlive the fix of their cause, so those from before `started` do not count. The
-    exception is the current crash loop, whose later events may be rate-limited.
+    Events remain after their cause is fixed, so those from before `started` do not count. In a
+    crash loop, however, repeated events may be dropped by rate limiting. There, every event since
+    the loop's first back-off counts.
     """
     since = clamp_time(started)
     if reason in AT_CREATION:
         since -= CREATION_MAX
+    # `warning_events` returns the newest event first.
     if back_offs := inquiry.warning_events(pod, "BackOff"):
         since = min(since, first_seen(back_offs[0]))
     for event in inquiry.warning_events(pod, reason):

@@ -1,7 +1,10 @@
 """The directories of `RUN --mount=type=cache`, which outlive their builds.
 
-A container sees `KEY/files/`. Its build locks `KEY/`, whose mtime is the time of the last use. A
-directory appears and disappears by a rename, so no build finds half of one.
+Each cache mount has a directory `KEY/`, of which a container sees only `KEY/files/`. A build locks
+`KEY/` while it uses the mount, and that directory's mtime is the time of the last use.
+
+A directory is prepared, and later deleted, in a temporary directory of the layer store. It moves
+in and out by a rename, so no build sees it half created or half deleted.
 """
 
 import os
@@ -22,7 +25,7 @@ class CacheMounts:
         self.path = path
         self._layers = layers
         self.may_have_grown = False
-        """Whether this object has handed out a directory."""
+        """Whether `try_lock` has handed out a directory. If so, the builder calls `trim`."""
 
     def ensure(self, key: str, set_owner: Callable[[Path], None]) -> None:
         """Create a cache mount if it is missing. `set_owner` gets its new, empty directory."""
@@ -38,7 +41,10 @@ class CacheMounts:
                     files.parent.rename(path)
 
     def try_lock(self, key: str, locks: ExitStack, *, is_exclusive: bool) -> Path | None:
-        """Lock a cache mount and return its files; None if another build has it, or removed it."""
+        """Lock a cache mount until `locks` is closed, and return the directory with its files.
+
+        Returns None if another build holds a conflicting lock, or has removed the mount.
+        """
         path = self.path / key
         kind = directory_locks.EXCLUSIVE if is_exclusive else directory_locks.SHARED
         lock = directory_locks.lock(path, kind)
@@ -58,8 +64,12 @@ class CacheMounts:
         return sizes
 
     def trim(self, keep_bytes: int = CACHE_BYTES_MAX) -> int:
-        """Remove the least recently used cache mounts, and return their bytes; this may be slow."""
+        """Remove the least recently used cache mounts until the rest fit into `keep_bytes`.
+
+        Returns the bytes freed. Mounts in use are skipped. This may be slow.
+        """
         sizes = self.sizes()
+        # The mounts are described as layers, to reuse the layer store's eviction rule.
         candidates = []
         for key, size in sizes.items():
             with suppress(FileNotFoundError):
@@ -80,5 +90,5 @@ class CacheMounts:
         ):
             if lock is None:
                 return False
-            path.rename(trash / key)
+            path.rename(trash / key)  # `trash` is deleted at the end of the `with` block
             return True

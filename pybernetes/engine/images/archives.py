@@ -24,6 +24,7 @@ from .tar_format import CHUNK_BYTES
 
 DOCKER_LIST = "manifest.json"
 DOCKER_LIST_SHAPE: Final = [{"Config": str, "RepoTags": [str], "Layers": [str]}]
+"""A shape gives the JSON types that `unmarshal` requires; `object` accepts any value."""
 OCI_INDEX = "index.json"
 OCI_INDEX_SHAPE: Final = {
     "manifests": [{"digest": str, "size": int, "platform": object, "annotations": {str: str}}]
@@ -48,7 +49,8 @@ class ArchivedImage:
 async def load(store: UnpackingStore, path: Path, machine: str, name: str = "") -> list[str]:
     """Load an archive's images into the store; return their names. Raises ImageError.
 
-    `name` overrides the name of a single-image archive.
+    `machine` is the CPU architecture to choose from a multi-platform image. `name` overrides the
+    name of a single-image archive.
     """
     loaded_names: list[str] = []
     with open_files(path) as open_file:
@@ -120,6 +122,7 @@ class Archive:
 
     def _oci_image(self, document: Any, names: tuple[str, ...]) -> ArchivedImage:
         """Follow indexes, which may list other indexes, to the image for this machine."""
+        # `choose` returns None once the document is an image's manifest and not an index.
         while platform_manifest := manifests.choose(document, self._machine):
             document = self._read_json(_blob_path(platform_manifest.digest))
         manifest = manifests.parse(document)
@@ -146,6 +149,7 @@ class Archive:
 
 def _parse_json(name: str, data: bytes, shape: object = object) -> Any:
     try:
+        # As in Go, field names match regardless of their case.
         return unmarshal(json.loads(data), shape, folds_case=True)
     except (ValueError, RecursionError) as error:
         raise DamagedArchive(f"{name} is invalid: {error}") from error

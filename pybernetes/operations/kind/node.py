@@ -1,7 +1,8 @@
 """The node agent of a cluster made by `pybernetes kind`, our stand-in for the tool kind.
 
 It is the usual agent, plus the mounts and port mappings of the kind config. It also shows our
-control plane processes as mirror pods, as kind's static pods would appear.
+control plane processes (the services) as mirror pods, as kind's static pods would appear. Their
+status comes from the supervisor, the process that starts and restarts the services.
 """
 
 import asyncio
@@ -59,7 +60,8 @@ async def _start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitS
         insecure_registries=(*config.insecure_registries, *insecure),
         register_with_taints=(*config.register_with_taints, *node["taints"]),
         extra_mounts=(*config.extra_mounts, *node.get("mounts", ())),
-        private_host_paths="mounts" in node,  # not in a cluster of an earlier release
+        # A node that an earlier release created has no "mounts" key, and shares the host's paths.
+        private_host_paths="mounts" in node,
     )
     return await start(config, tasks, resources, KindNode(spec, node, config.node_ip))
 
@@ -78,12 +80,15 @@ def _with_configuration(config: Config, fields: dict[str, Any]) -> Config:
 class KindNode:
     """Extends a node agent with kind's port mappings, and with mirror pods for our services.
 
-    `node` is an item of `ClusterSpec.kind_nodes`, which `create.spec_fields` has written.
+    `node` holds this node's settings, which were stored when the cluster was created. The agent
+    forwards the ports in `host_ports`, runs `run`, and serves `kubectl logs` by `find` and `logs`.
     """
 
     def __init__(self, spec: ClusterSpec, node: dict[str, Any], node_ip: str) -> None:
         self._spec = spec
         self._node_ip = node_ip
+        # Each port mapping is requested like a pod's hostPort. No such pod exists, so it has no
+        # UID.
         self.host_ports = [
             Claim(
                 pod=f"kube-system/{node['name']}",
@@ -95,7 +100,8 @@ class KindNode:
             )
             for address, port, node_port, protocol in node["port_mappings"]
         ]
-        # a cluster of an earlier release lacks the namespace of an addon
+        # A cluster that an earlier release created lacks an addon's namespace, so it shows no
+        # mirror pods for addons.
         components = COMPONENTS + ADDONS if node.get("addons") else COMPONENTS
         has_mirror_pods = node["mirrors"]
         self._pods = [
@@ -130,7 +136,7 @@ class KindNode:
         pods.add_handler(self._on_pod)
         async with TaskGroup() as tasks:
             tasks.create_task(self._follow_supervisor())
-            delay_s: float | None = None
+            delay_s: float | None = None  # None waits for a change without a timeout
             while True:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(delay_s):
@@ -148,7 +154,10 @@ class KindNode:
             self._changed.set()
 
     async def _follow_supervisor(self) -> None:
-        """Read the supervisor's statuses until it dies; its successor restarts this agent."""
+        """Read the supervisor's status reports, one per line, until the supervisor exits.
+
+        There is no need to reconnect, because a new supervisor restarts this agent.
+        """
         with socket.socket(socket.AF_UNIX) as control, suppress(ConnectionError):
             # uvloop cannot connect to an abstract address
             control.connect(self._spec.control_address_of(user_namespace.host_ids().uid))
@@ -174,6 +183,8 @@ class KindNode:
             desired_status = status_of(
                 mirror or pod, self._processes[name], self._exit_codes.get(name), self._node_ip, now
             )
+            # The patch is None if the status is current. Writing also creates a missing mirror
+            # pod.
             if mirror is None or status_patch(mirror, desired_status):
                 is_current = False
                 await reporter.write_status(pod, desired_status)

@@ -22,6 +22,7 @@ def export(spec: ClusterSpec, directory: Path) -> list[str]:
 
 
 async def _export(spec: ClusterSpec, directory: Path) -> list[str]:
+    # The API server's address and the administrator's credentials, which work for HTTPS too.
     access = grpc_access(spec)
     problems = []
     tls = client_ssl_context(TlsFiles(*(Path(access[name]) for name in ("ca", "cert", "key"))))

@@ -1,4 +1,7 @@
-"""Reads a service's log file for `kubectl logs` on its mirror pod."""
+"""Reads a service's log file for `kubectl logs` on its mirror pod.
+
+A service is a control plane process, such as the scheduler. A mirror pod represents it in the API.
+"""
 
 import asyncio
 from collections import deque
@@ -15,6 +18,8 @@ from ..logs import Reader
 async def read(path: Path, *, follow: bool, tail: int | None) -> AsyncGenerator[LogLine, None]:
     """Yield the lines of a log, or the last `tail`; with `follow`, also across its rotation."""
     with closing(Reader(path, follow=follow)) as reader:
+        # The first read covers the whole log, so it runs in a thread. Each later call of `lines`
+        # yields only the new lines.
         lines = await asyncio.to_thread(deque, reader.lines(), maxlen=tail)
         while True:
             for line in lines:

@@ -10,8 +10,9 @@ plans are derived), and its timing. It learns from three kinds of undisturbed ru
 - attempts whose fault never fired;
 - *controls*, which wait as long as an attempt that seems to fail, to see what time alone does.
 
-A *race* is something on which undisturbed runs disagree. A difference's *symptom* is what it has in
-common with the same difference in other objects.
+A *race* is something on which undisturbed runs disagree. A `Difference` is one way in which a run
+departs from what is expected. Its *symptom* is the difference without the object's name, so that
+the same problem in several objects counts once. A `Stage` tracks progress for error messages.
 
 Nothing tells when an operator has finished a step, so that is decided by these times:
 
@@ -22,7 +23,7 @@ Nothing tells when an operator has finished a step, so that is decided by these 
     confirmation_s   how long a difference must last to be reported
 
 For example, with a `quiet_s` of 1 s, a stated retry delay of 10 s and no pauses, `patience_s` is
-12 s and `confirmation_s` is 22 s.
+10 * RETRY_MARGIN + 1 = 12 s, and `confirmation_s` is 12 + CONFIRMATION_S = 22 s.
 """
 
 import time
@@ -76,6 +77,7 @@ class Baseline:
     """What the operator does without faults. It grows with every undisturbed run."""
 
     reference: Reference
+    """The expected state after each step, and the races. It is computed from `_traces`."""
     _operator_report: str
     """The refused requests and the output of a reference run."""
 
@@ -92,7 +94,10 @@ class Baseline:
         self.transient_steps: set[int] = set()
         """The steps whose assertions hold only for a while."""
         self.late_races: dict[object, Race] = {}
-        """The races that are only changes long after a step."""
+        """The races that appeared only while a control waited.
+
+        They are not reported as findings.
+        """
         self.notes: dict[str, None] = {}
         """Notes for the report, as an ordered set."""
         self.blocked_pods: dict[str, str] = {}
@@ -156,12 +161,13 @@ class Baseline:
         kinds = options.faults or KINDS
         plans = [plan for plan in self._all_plans() if plan.kind in kinds]
         planned = {plan.kind for plan in plans}
+        # KINDS maps each kind of fault to a description of what it requires.
         untried = [f"{kind} needs {KINDS[kind]}" for kind in kinds if kind not in planned]
         if not plans:
             raise ExploreError(f"there is no fault to try: {'; '.join(untried)}")
         if options.plans:
             plans = select_by_name(plans, options.plans)
-        shard, shards = map(int, options.shard.split("/"))
+        shard, shards = map(int, options.shard.split("/"))  # "2/5" is the second of five parts
         selected = [plan for plan in plans if shard_of(plan, shards, options.namespace) == shard]
         return selected, untried
 
@@ -174,8 +180,9 @@ class Baseline:
         if not any(request.changed and is_compared_write(request) for request in requests):
             message = "the operator changed no object in the undisturbed runs"
             raise ExploreError(f"{message}\n{self._operator_report}")
-        # `stable` has the words of object names by which a plan may identify a request. That
-        # excludes the generated suffixes of the setup, which differ in the next exploration.
+        # A plan identifies a request by the stable words in its object's name: those that recur
+        # across runs. The generateName suffixes of the initial objects (`start`) recur too, but
+        # differ in the next exploration, so they are left out. RANDOM is as long as such a suffix.
         random_suffixes = {
             key.name[-len(RANDOM) :]
             for key, obj in start.items()
@@ -195,6 +202,7 @@ class Baseline:
 
     def judge(self, attempt: Attempt) -> list[Difference]:
         """Return the differences of an attempt that no undisturbed run so far has had."""
+        # The path REPEATS marks a write that is repeated without effect.
         return [
             difference
             for difference in findings.current_differences(attempt, self.reference)
@@ -208,6 +216,7 @@ class Baseline:
         Either its differences have turned out to be normal, or the operator was given too little
         time.
         """
+        # `patience_s` may have grown since the attempt. A shortfall of up to 1 s is ignored.
         was_hasty = 0 < suspect.waited_s < self.patience_s - 1
         return was_hasty or not self.judge(suspect)
 
@@ -223,8 +232,9 @@ class Baseline:
 
     def learn_from_unfired(self, attempt: Attempt) -> None:
         """Learn from a run whose fault never fired, if its objects differ nevertheless."""
-        # If the last step had already matched, the operator was then restarted to give it a stale
-        # view. That restart caused the differences, so the run was not undisturbed.
+        # `previous` is the last step that matched. If the attempt also ended at that step, the
+        # operator was restarted after the match, to give it a stale view. That restart caused the
+        # differences, so the run was not undisturbed.
         if attempt.previous == attempt.step:
             return
         if findings.current_differences(attempt, self.reference, only_objects=True):
@@ -233,6 +243,7 @@ class Baseline:
     def learn_from_control(self, control: Attempt) -> None:
         """Learn from a control: what differs in it is not caused by any fault."""
         for difference in control.differences:
+            # Differences in the objects' state are not violations; the trace below covers them.
             if difference.type in ("invariant", "crash", "busy", "scenario"):
                 self.violations.setdefault(difference.symptom, (control.step, difference))
         if control.trace:
@@ -290,6 +301,7 @@ class Baseline:
         end = max((self._idle_at.pop(run), *run.progress_times()))
         run.end_step()
         run.observer.end_step()
+        # Watches and an informer's first list (`allows_stale`) are kept however late they came.
         kept = (
             request
             for request in run.activities[-1].requests
@@ -330,6 +342,7 @@ class Baseline:
         if not any(request.verb == "watch" for request in run.operator.proxy.requests):
             wait_s = max(wait_s, self.patience_s)  # the operator polls
         is_among_first_runs = not self.activities
+        # The long wait applies at startup, and after a step in which objects have changed.
         if is_among_first_runs and (run.observer.history or step == 0):
             wait_s = max(wait_s, PATIENT_S * RETRY_MARGIN * min(1, quiet_s))
         return wait_s
@@ -361,6 +374,8 @@ class Baseline:
                 return
             left_s = deadline - time.monotonic()
             if left_s <= 0:
+                # The disagreement stays as a race, unless a stalled cluster may explain it, which
+                # raises.
                 for run in runs:
                     run.observer.check_not_stalled()
                 return

@@ -48,6 +48,7 @@ class Exchange:
         lines = [f"{self._method} {target} HTTP/1.1"]
         lines += [f"{name}: {value}" for name, value in fields]
         text = "\r\n".join(lines)
+        # The only line breaks must be those that the join has added.
         if "\n" in text.replace("\r\n", "") or text.count("\r") != len(lines) - 1:
             raise ValueError("a header contains a line break")
         await self._pipe.write(text.encode("latin-1") + b"\r\n\r\n" + body)
@@ -57,6 +58,7 @@ class Exchange:
         reader = self._reader
         status = 0
         with _parsing():
+            # Read on while the head is incomplete (status 0), and skip interim 1xx responses.
             while status < 200 and status != SWITCHING_PROTOCOLS:
                 if not await self._receive():
                     raise Unavailable("error trying to reach service: EOF")

@@ -28,11 +28,15 @@ class Identity:
     """The server's authentication, authorization and token issuing components."""
 
     callers: Callers
+    """Identifies the user of a request."""
     authenticators: Authenticators
+    """The chain that checks bearer tokens."""
     authorizers: Authorizers
     tokens: TokenRequests
+    """Issues ServiceAccount tokens."""
     signer: Signer
     issuer: str
+    """The issuer of those tokens, which is also the server's only audience."""
 
 
 def identity_of(
@@ -52,22 +56,22 @@ def identity_of(
     """
     issuer = config.service_account_issuer
     signer = Signer(config.service_account_key)
-    uses = TokenUses(resources, registry, clock)
+    uses = TokenUses(resources, registry, clock)  # labels legacy token Secrets with their last use
     chain: list[TokenAuthenticator] = [
         StaticTokens(load_tokens(config.token_file), (issuer,)),
         ServiceAccountTokens(resources, reader, signer, clock, uses, issuer=issuer),
     ]
     if config.enable_bootstrap_token_auth:
         chain.append(BootstrapTokens(Objects(resources, reader), clock, (issuer,)))
-    anonymous = None
+    anonymous_section = None
     if config.has_external_authenticators:
         from .external_authenticators import external_authenticators  # rarely configured
 
-        external, anonymous = external_authenticators(config, clock, issuer, closing)
+        external, anonymous_section = external_authenticators(config, clock, issuer, closing)
         chain += external
     authenticators = Authenticators(chain, (issuer,))
     return Identity(
-        _callers(config, authenticators, clock, tls, anonymous),
+        _callers(config, authenticators, clock, tls, anonymous_section),
         authenticators,
         authorizers,
         TokenRequests(
@@ -96,7 +100,7 @@ def _callers(
 
     `anonymous_section` is the `anonymous` field of the AuthenticationConfiguration, if it has one.
     """
-    anonymous = PUBLIC
+    anonymous = PUBLIC  # by default, anonymous requests may reach only the public paths
     proxy = None
     if config.anonymous_auth is not None:
         anonymous = Anonymous(everywhere=config.anonymous_auth)

@@ -23,6 +23,7 @@ from .nodes import Nodes
 from .rbac import Rbac
 
 _EVERYTHING = (ResourceGrant((ALL,), (ALL,), (ALL,)), PathGrant((ALL,), (ALL,)))
+"""Grants of every verb on every resource, and on every non-resource URL."""
 
 
 class ReloadedAuthorizers:
@@ -61,7 +62,10 @@ def authorizers_of(
     closing: AsyncExitStack,
     release: Release,
 ) -> Authorizers:
-    """Build the authorizer chain. Raises ValueError for invalid settings."""
+    """Build the authorizer chain. Raises ValueError for invalid settings.
+
+    A `Mode` describes one authorizer of the chain. `closing` closes the connections to webhooks.
+    """
     built_in: Mapping[str, Authorizer] = {
         "Node": Nodes(caches, release),
         "RBAC": rbac,
@@ -112,7 +116,7 @@ def _from_flags(options: AuthorizationOptions) -> Iterator[Mode]:
     if file is None and WEBHOOK in modes:
         raise ValueError("authorization-mode Webhook's authorization config file not passed")
     version = options.authorization_webhook_version
-    if version not in REVIEWS:
+    if version not in REVIEWS:  # the supported versions of SubjectAccessReview
         raise ValueError(
             f'unsupported authorization webhook version "{version}", supported versions are "v1", '
             '"v1beta1"'
@@ -120,10 +124,11 @@ def _from_flags(options: AuthorizationOptions) -> Iterator[Mode]:
     for mode in modes:
         webhook = None
         if mode == WEBHOOK and file is not None:
+            # `durations.parse` returns nanoseconds.
             allowed_s = durations.parse(options.authorization_webhook_cache_authorized_ttl) / 1e9
             denied_s = durations.parse(options.authorization_webhook_cache_unauthorized_ttl) / 1e9
             webhook = Webhook(file=file, version=version, allowed_s=allowed_s, refused_s=denied_s)
-        yield Mode(mode, mode.lower(), webhook)
+        yield Mode(type=mode, name=mode.lower(), webhook=webhook)
 
 
 def _from_file(options: AuthorizationOptions) -> list[Mode]:
@@ -138,6 +143,7 @@ def _from_file(options: AuthorizationOptions) -> list[Mode]:
         )
     settings = authorization_settings
     tree = load(file, settings.GROUP, settings.KIND, settings.VERSIONS, settings.FIELDS)
+    # The callback compiles a webhook's matchConditions: CEL with the variable `request`.
     modes, causes = settings.read(
         tree, lambda text: compile_expression(text, "request", is_condition=True)
     )

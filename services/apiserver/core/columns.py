@@ -1,5 +1,7 @@
 """Columns of kubectl's tables, and how kubectl prints ages, labels and lists.
 
+A `path` names a field with dots, such as `status.phase`. The `trees` module reads the value there.
+
 Source: Kubernetes pkg/printers/internalversion/printers.go and util/duration.
 """
 
@@ -103,6 +105,7 @@ def human_duration(seconds: float) -> str:
     """Return a duration as kubectl prints it, to two units at most: `95s`, `5m3s`, `2d4h`, `3y`."""
     total = int(seconds)
     if total < 0:
+        # A timestamp just in the future is tolerated, because the clocks of machines differ.
         return "0s" if total == -1 else "<invalid>"
     if total < 2 * _MINUTE_S:
         return f"{total}s"

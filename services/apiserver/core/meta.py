@@ -1,5 +1,8 @@
 """ObjectMeta on writes: the fields that are filled in, preserved or rejected.
 
+`keep(new, old, key)` makes one key of `new` the same as in `old`, also if it is absent there. The
+validators yield field errors (`Causes`). A `Strategy` holds the rules of one kind.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/registry/rest/{create,update}.go and
 staging/src/k8s.io/apimachinery/pkg/api/validation/objectmeta.go.
 """
@@ -105,6 +108,8 @@ def prepare_metadata_for_update(
     check_preconditions({"resourceVersion": named_version(metadata)}, old, resource)
     metadata.pop("managedFields", None)
     metadata.pop("selfLink", None)
+    # The UID and the deletion fields are not always overwritten, so that `validate_metadata_update`
+    # can reject an attempt to change them.
     if not metadata.get("uid"):
         keep(metadata, old_metadata, "uid")
     for key in ("creationTimestamp", "generation"):
@@ -251,7 +256,8 @@ def _validate_owners(references: list[Json]) -> Causes:
     first_controller = ""
     for reference in references:
         api_version = reference.get("apiVersion") or ""
-        if not api_version.rpartition("/")[2] or api_version.count("/") > 1:
+        _group, _, version = api_version.rpartition("/")
+        if not version or api_version.count("/") > 1:
             yield checks.invalid(f"{field}.apiVersion", api_version, "version must not be empty")
         for key in ("kind", "name", "uid"):
             if not reference.get(key):
@@ -273,6 +279,10 @@ def _validate_owners(references: list[Json]) -> Causes:
 
 
 def _validate_finalizers(finalizers: list[str], *, needs_path: bool) -> Causes:
+    """Validate finalizer names.
+
+    With `needs_path`, custom ones must look like `example.com/name`.
+    """
     for index, finalizer in enumerate(finalizers):
         yield from checks.named("metadata.finalizers", finalizer, names.qualified_name)
         if needs_path:

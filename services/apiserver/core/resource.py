@@ -1,18 +1,19 @@
 """Strategy: the behaviour of one resource that its schema does not describe.
 
-Every write, except a create from a cached template, goes through these steps in order:
+Every write goes through these steps in order. The exception is a create that reuses the result of
+an earlier one (see `Strategy.is_templated`).
 
-1. decode and normalise (`pybernetes.schema`), which fills in static defaults;
-2. `Strategy.default`: defaults that depend on other fields; then managedFields, and mutating
-   admission, so that what later steps add has no manager;
-3. `meta.prepare_metadata_for_create` or `…_for_update`; for updates `equality.alike`, after which
-   old and new compare equal exactly if they do in Kubernetes;
-4. `Strategy.prepare_for_create` or `prepare_for_update`: clear fields that clients may not set;
-5. validate: `meta.validate_metadata`, `Strategy.validate_metadata`, the schema's structure,
-   `Strategy.validate`, then `Strategy.validate_create`, or for updates
-   `meta.validate_metadata_update` and `Strategy.validate_update`;
-6. store; for an update, `Strategy.after_update` comes first, and `deletion.is_removable` decides
-   whether to delete the object now.
+1. The object is decoded and normalised, which fills in the schema's static defaults.
+2. `default` fills in the defaults that depend on other fields. Then managedFields are computed and
+   mutating admission runs. Fields that later steps add therefore have no field manager.
+3. The server sets its part of the metadata. For an update, the old and new object are brought into
+   a form in which they compare equal exactly if they do in Kubernetes.
+4. `prepare_for_create` or `prepare_for_update` clears the fields that clients may not set.
+5. The object is validated: by the common rules for metadata, `validate_metadata`, the schema and
+   `validate`. A create ends with `validate_create`. An update ends with the common rules for
+   metadata changes and `validate_update`. Each hook yields field errors (`Causes`).
+6. The object is stored. For an update, `after_update` runs first, and a terminating object is
+   removed instead if nothing holds it back any longer.
 
 A strategy mutates only the object that it is given. Every hook has a default implementation here;
 subclasses override what differs.
@@ -85,7 +86,7 @@ OBJECT_METADATA: Final = (
     "ownerReferences",
     "deletionTimestamp",
 )
-"""Metadata that newer kinds do not allow to change through the status subresource."""
+"""The `status_preserves` of newer kinds, whose status updates may change none of these fields."""
 
 
 class Strategy:
@@ -112,7 +113,10 @@ class Strategy:
     validates_spec_only: ClassVar[bool] = False
     """`validate` reads only the spec, so it is skipped for a spec that is unchanged or cached."""
     tolerates_stored_errors: ClassVar[bool] = True
-    """An update may keep what `validate` refuses, which an earlier release allowed."""
+    """An update may keep a stored value that `validate` rejects.
+
+    An earlier release may have accepted that value.
+    """
     allows_unqualified_finalizers: ClassVar[bool] = False
     """Finalizer names need not be qualified with a `/` path."""
     is_templated: ClassVar[bool] = False
@@ -156,15 +160,22 @@ class Strategy:
             self.count_generation(new, old)
 
     def unowned(self, subresource: str) -> Sequence[str]:
-        """Return the paths that an endpoint resets, so that its writers do not manage them."""
+        """Return the paths that a write to this subresource ("" for the object) cannot change.
+
+        They are left out of the writer's entry in managedFields.
+        """
         if subresource != "status":
             return ("status",) if self.has_status and not subresource else ()
+        # This constant stands for the metadata as a whole.
         if self.status_preserves is OBJECT_METADATA:
             return ("spec", "metadata")
         return ("spec", *(f"metadata.{name}" for name in self.status_preserves))
 
     def keep_all_but_status(self, new: Json, old: Json) -> None:
-        """Copy everything from `old` except the status and most of the metadata."""
+        """Undo a status update's changes outside the status, by copying from `old`.
+
+        Of the metadata, only the fields in `status_preserves` are copied.
+        """
         status = new.get("status")
         for key in [key for key in new if key not in _ENVELOPE]:
             del new[key]
@@ -210,11 +221,15 @@ class Strategy:
     def after_strategic_merge(
         self, type_: Type, merged: Any, old: Json, patch: Json, manager: str
     ) -> Any:
-        """Return the result of a strategic merge patch. `merged` shares parts with `old`."""
+        """Return `merged`, the result of a strategic merge patch, with any kind-specific changes.
+
+        `merged` shares parts with `old`, so an override must not change it in place. `type_` is the
+        kind's schema, and `manager` is the name of the patch's field manager.
+        """
         return merged
 
     def after_update(self, type_: Type, new: Json, old: Json, writer: Manager) -> None:
-        """Change, in place, a valid update whose managedFields are set."""
+        """Make last changes to `new`, in place, once it is validated and has its managedFields."""
 
     def row_conditions(self, obj: Json) -> list[Json]:
         """Return the conditions of the object's table row."""

@@ -46,7 +46,8 @@ def files_usage(files: Iterable[Path]) -> DiskUsage:
 def empty_dirs_usage(root: Path, pod: Pod) -> Mapping[str, Usage]:
     """Return the usage of a pod's emptyDir volumes by name. May block for a long time.
 
-    Memory-backed volumes are measured with statvfs; the others are walked.
+    `root` has a directory for each volume. A memory-backed volume is a mount, which `of_directory`
+    measures with statvfs; it walks the files of the others.
     """
     names = [volume.name for volume in pod.spec.volumes if volume.empty_dir is not None]
     return {name: of_directory(root / name) for name in names if (root / name).is_dir()}

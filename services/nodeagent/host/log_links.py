@@ -34,6 +34,7 @@ def root_of(data_dir: Path) -> Path:
 
 def link_of(data_dir: Path, pod: ObjectMeta, container: str, attempt: int) -> Path:
     """Return where collectors find the log of one run of a container."""
+    # Shorten the pod's name so that the directory's name fits the file system's limit.
     name = pod.name[: NAME_BYTES_MAX - len(f"{pod.namespace}__{pod.uid}")]
     directory = root_of(data_dir) / PODS / f"{pod.namespace}_{name}_{pod.uid}"
     return directory / container / f"{attempt}{SUFFIX}"
@@ -42,8 +43,9 @@ def link_of(data_dir: Path, pod: ObjectMeta, container: str, attempt: int) -> Pa
 def add(link: Path, container_id: str) -> None:
     """Prepare the links of a new run (one execution) of a container; errors are only logged.
 
-    This creates the link's directory and the symlink in `containers`, and removes the links of all
-    runs but the previous one.
+    `link` comes from `link_of`. This creates its directory and the symlink in `containers`, but not
+    `link` itself, which needs the log file (see `renew`). It also removes the links of all runs but
+    the previous one.
     """
     try:
         _add(link, container_id)
@@ -107,12 +109,13 @@ def remove_all(data_dir: Path) -> None:
 
 
 def _remove_container_symlinks(root: Path, path: Path) -> None:
-    """Remove the symlinks in `containers` that lead to a file, or into a directory."""
+    """Remove the symlinks in `containers` that point to `path`, or to anything below it."""
     target = f"../{path.relative_to(root)}/"
     pod_dir_name = path.relative_to(root / PODS).parts[0]
     pod = pod_dir_name.split("_")[1]  # NAMESPACE_POD_UID
     for name in names_in(root / CONTAINERS):
-        if pod.startswith(name.partition("_")[0]):  # a long name is truncated
+        # A symlink's name starts with the pod's name, which may have been truncated.
+        if pod.startswith(name.partition("_")[0]):
             # The entry may be another pod's link that was just removed, or a file that a pod wrote.
             with suppress(OSError):
                 destination = os.readlink(f"{root}/{CONTAINERS}/{name}")

@@ -27,7 +27,10 @@ async def perform(
     ip: str,
     emit: Callable[[str, str], None],
 ) -> bool:
-    """Run a hook to completion; return whether it succeeded. `emit` records an event.
+    """Run a hook to completion; return whether it succeeded.
+
+    `uid` and `ip` are the pod's. `prober` runs commands and HTTP requests, as it does for probes.
+    `emit(reason, message)` records an event.
 
     Kubernetes: the handler runner's `Run`.
     """
@@ -57,14 +60,14 @@ async def _http_get(
 
     Kubernetes: `runHTTPHandler`.
     """
-    agent = f"kube-lifecycle/{prober.release.name}"
+    user_agent = f"kube-lifecycle/{prober.release.name}"
     try:
         port = port_number(container, action.port)
-        await prober.get(action, ip, port, agent)
-    except http_probe.NotSecure as error:
+        await prober.get(action, ip, port, user_agent)
+    except http_probe.NotSecure as error:  # the server answered HTTPS with plain HTTP
         http_action = msgspec.structs.replace(action, scheme="HTTP")
         try:
-            await prober.get(http_action, ip, port, agent)
+            await prober.get(http_action, ip, port, user_agent)
         except http_probe.ProbeError:
             return str(error)
         prefix = f"request to HTTPS lifecycle hook {action.host or ip}:{port} got HTTP response"

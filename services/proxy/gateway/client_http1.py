@@ -5,12 +5,18 @@ The connection serves one request at a time:
 1. `_advance` parses a request's head, and `dispatch` routes it. That either responds at once, or
    sets `exchange`: the object that forwards the request to a backend.
 2. The rest of the body goes to the exchange as it arrives.
-3. The response comes back through the `Client` methods (see `peers`).
+3. The exchange delivers the response by calling `respond`, `send` and `finish`. When it is done,
+   it resets `exchange` to None.
 4. Once the response has ended, the connection closes, or goes on to the next request. Pipelined
    requests wait in the reader's buffer until then.
 
 A connection with unread input *lingers* before it closes: it sends its FIN, and discards input
 until the client closes too or `check` aborts it.
+
+The reader keeps unparsed input in `pending`. Its `is_complete` is False while a request's body is
+unfinished, and its `head_bytes` counts the bytes of an unfinished head. The base class provides
+`_write_soon`, which holds data until the loop's next iteration, and `_write`, which sends any held
+data and then its argument.
 """
 
 import asyncio
@@ -131,9 +137,9 @@ class Http1Client(BatchingProtocol):
         if not self._is_closing and not self._transport.is_closing():
             self._is_yielding = True
             self._transport.pause_reading()
-            self._loop.call_soon(self._continue)
+            self._loop.call_soon(self._resume_after_yield)
 
-    def _continue(self) -> None:
+    def _resume_after_yield(self) -> None:
         self._is_yielding = False
         self._advance()
         if not self._is_reading_paused:
@@ -144,6 +150,7 @@ class Http1Client(BatchingProtocol):
         reader = self._reader
         self._is_discarding = False
         self._is_head = request.method == b"HEAD"
+        # The site is the listener that accepted this connection.
         if not reader.keeps_alive or not self._site.is_open:
             self._is_last_request = True
         body = b"" if reader.is_complete else reader.read_body()
@@ -151,6 +158,7 @@ class Http1Client(BatchingProtocol):
         self._awaits_continue = request.expects_continue and not reader.is_complete
         self._is_responding = True
         dispatch(self._gateway, self._site.router, self, self._origin, request, body, is_end)
+        # The whole body came with the head. `dispatch` takes no trailers, so they follow here.
         if reader.trailers and self.exchange is not None:
             self.exchange.request_end(trailers_of(reader.trailers))
 
@@ -175,7 +183,7 @@ class Http1Client(BatchingProtocol):
             self._is_head = False
             refuse(self._gateway, self, error)
 
-    # --- Client ---
+    # --- the response, and flow control: called by the exchange ---
 
     def inform(self, response: Response) -> None:
         """Send an interim response."""
@@ -211,9 +219,12 @@ class Http1Client(BatchingProtocol):
         elif is_http_10:
             hop_headers += b"Connection: keep-alive\r\n"
         if is_end and self._is_last_request:
+            # Send the response together with the FIN, so that the client does not close first and
+            # keep its port in TIME_WAIT.
             tcp.hold_until_fin(self._transport)
-        # A backend's complete response is written in the loop's next iteration. One made during
-        # `_advance` needs no backend, and goes out at once: the client's EOF may be read next.
+        # A complete response from a backend is written in the loop's next iteration. A response
+        # that the gateway itself makes during `_advance` is written at once, because the client's
+        # EOF may be read next, which closes the transport.
         write = self._write_soon if is_end and not self._is_advancing else self._write
         write(http1.format_response(response, hop_headers, body))
         if is_end:
@@ -237,7 +248,8 @@ class Http1Client(BatchingProtocol):
         """Send a 101 response and hand over the transport."""
         hop_headers = b"Connection: Upgrade\r\nUpgrade: %b\r\n" % response.upgrade
         self._write(http1.format_response(response, hop_headers, b""))
-        # The transport belongs to the tunnel now. These keep a pending `_continue` away from it.
+        # The caller takes over the transport. These flags keep a pending `_resume_after_yield` away
+        # from it.
         self._is_closing = True
         self._is_reading_paused = True
         self._unregister()
@@ -273,7 +285,7 @@ class Http1Client(BatchingProtocol):
     def _close(self) -> None:
         """Close, lingering if input is unread: a TCP reset could destroy the response."""
         self._is_closing = True
-        self._write()
+        self._write()  # flush
         transport = self._transport
         reader = self._reader
         if transport.is_closing():
@@ -283,7 +295,7 @@ class Http1Client(BatchingProtocol):
         elif transport.can_write_eof():
             tcp.half_close(transport)
 
-    # --- Connection ---
+    # --- timeouts and shutdown: called by the gateway ---
 
     def check(self, now_s: float) -> None:
         """Enforce the timeouts outside an exchange."""
@@ -296,6 +308,7 @@ class Http1Client(BatchingProtocol):
         limits = self._gateway.limits
         reader = self._reader
         waited_s = now_s - self._since_s
+        # The cases: unsent output; lingering or discarding a body; an unfinished head; idleness.
         if self._is_write_blocked or transport.is_closing() or transport.get_write_buffer_size():
             if waited_s > limits.stall_s:
                 self.abort()

@@ -36,7 +36,7 @@ class Side(Struct, eq=False):
     fd: int
     peer: "Side | None" = None  # the other side; None once this one is closed
     pending: memoryview | None = None  # data to be written to this socket
-    pipe: Pipe | None = None  # the same, when splicing
+    pipe: Pipe | None = None  # holds that data instead, when it is moved with splice(2)
     piped_bytes: int = 0  # how much is in the pipe
     is_at_eof: bool = False  # EOF has been read
     is_ending: bool = False  # its FIN has arrived, perhaps behind unread bytes
@@ -46,7 +46,7 @@ class Side(Struct, eq=False):
 
     # Only on a backend's side.
     backend: Backend | None = None
-    started_s: float = 0.0
+    started_s: float = 0.0  # when the connection attempt began
 
     # Only on a client's side.
     chooser: Chooser | None = None

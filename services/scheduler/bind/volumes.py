@@ -1,5 +1,9 @@
 """Volume PreBind: writes the decisions for a pod's PVCs, and waits until they are bound.
 
+A `Plan` has the chosen node, the pairs of an existing PV and a PVC (`bindings`), and the PVCs that
+need a new volume (`provisions`). Meanwhile the pod is *assumed*: the scheduler's cache, `Cluster`,
+counts it on that node. A pod that stops being assumed is reported as preempted.
+
 The controller manager's PV binder completes each binding and triggers provisioning.
 """
 
@@ -26,7 +30,10 @@ class _Waiting:
 
     plan: Plan
     written: Mapping[str, int]
-    """The resourceVersions of the written PVs and PVCs, by name."""
+    """The resourceVersions of the written PVs and PVCs, by name.
+
+    They tell whether the cache has caught up with the writes.
+    """
     wakeup: asyncio.Event
 
 
@@ -48,6 +55,7 @@ class VolumeBinder:
 
     def _outcome(self, waiter: _Waiting) -> str | None:
         """Return "" if the pod's PVCs are bound, an error message, or None while pending."""
+        # An empty NodeInfo stands in for a node that has been deleted.
         node = self._cluster.node(waiter.plan.node) or NodeInfo(waiter.plan.node)
         return self._cluster.volumes.outcome_on(node, waiter.plan, waiter.written)
 
@@ -136,6 +144,7 @@ class VolumeBinder:
 
 
 def _result(error: str) -> tuple[Outcome, str]:
+    """Return the result of `bind` for an error message; "" means success."""
     prefix = 'running PreBind plugin "VolumeBinding": binding volumes: '
     return (Outcome.FAILED, prefix + error) if error else (Outcome.BOUND, "")
 

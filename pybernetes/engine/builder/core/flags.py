@@ -1,7 +1,7 @@
-"""Parses the flags of an instruction, such as `--from=build`. Pure.
+"""Parses the flags of a Dockerfile instruction, such as `--from=build`.
 
-An invalid flag is refused wherever it stands, as by BuildKit. A valid one that we cannot honour is
-refused only in a stage that is built.
+As in BuildKit, an invalid flag is an error even in a stage that the build skips. A valid flag that
+we do not support is an error only in a stage that is built.
 
 Source: Dockerfile reference.
 """
@@ -33,8 +33,10 @@ SUPPORTED_VALUES: Final[Mapping[str, tuple[str, ...]]] = {
     "security": ("sandbox",),
 }
 """A flag that is not listed is supported with every valid value."""
-QUOTED = quoted_pattern("\\")
+QUOTED = quoted_pattern(escape="\\")
+"""Matches a text in single or double quotes, or one escaped character."""
 FLAG = re.compile(rf"--(?P<flag>(?:{QUOTED}|\S)*)\s*")
+"""Matches one flag, up to the first space that is neither quoted nor escaped."""
 
 
 def split_flags(instruction_name: str, text: str) -> tuple[dict[str, list[str]], str]:

@@ -1,4 +1,4 @@
-"""The paths and patterns of .dockerignore and of COPY's sources. Pure.
+"""Matches paths against the patterns of .dockerignore and of COPY's sources.
 
 Source: Docker's manual, "Build context"; Go's path.Match.
 """
@@ -96,7 +96,11 @@ class IgnoreRules:
         """Parse the lines of a .dockerignore, without its comments. Raises ValueError."""
         self._rules = [_parse_rule(line.strip()) for line in lines if line.strip()]
         self._latest_by_depth: dict[int, _Verdict] = {}
-        """A cache that stays small: a walk only asks again about the directories above it."""
+        """The latest verdict at each depth.
+
+        This small cache is enough for a directory walk, which asks again only about the ancestors
+        of the current path.
+        """
 
     def excludes(self, path: str) -> bool:
         """Return whether a relative path is excluded."""

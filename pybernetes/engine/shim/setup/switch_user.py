@@ -3,9 +3,12 @@
 The process is a fork of the shim, which watches the container. In a rootless cluster, the shim is
 root of a user namespace, whose other IDs are the user's subordinate IDs.
 
-Usually the process just takes those IDs. In two cases it ends in a *nested* user namespace, one
-below the shim's: if the spec names one, and if a rootless container cannot have its IDs for real.
-The nested namespace then only renames the IDs that the process has.
+Usually the process sets the IDs that the container's spec asks for. In two cases it also enters
+a *nested* user namespace, one below the shim's:
+
+- `spec.userns` names a user namespace for the container.
+- A rootless container cannot have the requested IDs in the shim's namespace. The nested namespace
+  then makes the IDs that it does have appear as the requested ones.
 
 For example, a rootless container *wants* UID 70000, but the shim's namespace ends at 65536. The
 process takes that *nearest* UID, and then enters a nested namespace in which it is called 70000.
@@ -33,7 +36,10 @@ def needs_nested_namespace(spec: Spec) -> bool:
 
 
 def switch(spec: Spec, user_namespace: int | None) -> None:
-    """Take the spec's IDs, and drop all other groups. `user_namespace` is the open `userns`."""
+    """Take the spec's IDs, and drop all other groups.
+
+    `user_namespace` is an open file descriptor of `spec.userns`, or None.
+    """
     if spec.mode.is_rootless:
         _switch_rootless(spec)
     elif spec.mode.is_host_root:
@@ -44,7 +50,8 @@ def switch(spec: Spec, user_namespace: int | None) -> None:
 
 def _switch_as_root(spec: Spec, user_namespace: int | None) -> None:
     wanted = _wanted_ids(spec)
-    _give_streams_to(spec.first_user + wanted.uid)  # the user's UID on the host
+    # `first_user` is the host's UID of the container's root, so the sum is this user's host UID.
+    _give_streams_to(spec.first_user + wanted.uid)
     if user_namespace is None:
         _set_ids(spec.uid, spec.gid, spec.groups)
     else:
@@ -55,20 +62,22 @@ def _switch_as_root(spec: Spec, user_namespace: int | None) -> None:
 def _switch_rootless(spec: Spec) -> None:
     wanted = _wanted_ids(spec)
     nearest = _nearest_ids(spec)
+    # This is skipped for a non-root user without real IDs, which keeps the shim's IDs.
     if _has_real_ids(spec) or nearest == wanted:
         last_gid = users.last_ids().gid
         _give_streams_to(nearest.uid)
         _set_ids(nearest.uid, nearest.gid, [min(group, last_gid) for group in spec.groups])
     if nearest != wanted:
         prctl.prctl(prctl.SET_DUMPABLE)  # or the files of the ID maps would belong to root
-        users.enter(wanted.uid, wanted.gid)
+        users.enter(wanted.uid, wanted.gid)  # creates the nested namespace
 
 
 def _switch_without_namespaces(spec: Spec) -> None:
     if spec.uid is None and spec.gid is None and not spec.groups:
         return
     if spec.uid and os.geteuid() == 0:
-        with suppress(PermissionError):  # without CAP_CHOWN, only /dev/stdout cannot be opened
+        # This fails without CAP_CHOWN. The streams still work then, but cannot be opened again.
+        with suppress(PermissionError):
             _give_streams_to(spec.uid)
     _set_ids(spec.uid, spec.gid, spec.groups)
 
@@ -80,8 +89,9 @@ def _wanted_ids(spec: Spec) -> Ids:
 def _has_real_ids(spec: Spec) -> bool:
     """Return whether a rootless container's users are subordinate IDs.
 
-    Without `spec.real_ids`, the user is the namespace's root under another name, so that it keeps
-    its access to a volume. A container that runs as root has that access anyway.
+    If not, the container's user is the shim's user under another ID, so that it keeps the shim's
+    access to volumes. A container that runs as root has that access anyway, so it gets real IDs
+    whenever the shim is already in the cluster's user namespace (`inside_userns`).
     """
     return spec.real_ids or (spec.inside_userns and not spec.uid)
 
@@ -106,7 +116,7 @@ def _set_ids(uid: int | None, gid: int | None, groups: Sequence[int]) -> None:
     if gid is not None:
         os.setgid(gid)
     if uid is not None:
-        prctl.prctl(prctl.SET_KEEPCAPS)  # `confinement` decides which capabilities are kept
+        prctl.prctl(prctl.SET_KEEPCAPS)  # keep all capabilities; confinement.py drops the unwanted
         os.setuid(uid)
 
 

@@ -2,8 +2,9 @@
 
 The tracer emulates a container with ptrace where the host forbids namespaces. Nothing is really
 mounted: `Root` has a table of mounts, by which it translates the paths in system calls. This module
-fills that table as `setup/layout.py` directs, and creates the mount points. New files go into
-`scratch`, the container's writable directory, and their owners are only recorded.
+fills that table, and creates the mount points. `lay_out` decides what goes where, and calls the
+methods of `_TracedRoot` to do it. New files go into `scratch`, the container's writable directory.
+Their owner on the host does not change: `ownership_records` stores the one in the container.
 
 Each command that enters the container (`kubectl exec`) repeats these steps, and finds the files
 that the container's start has created.
@@ -22,7 +23,10 @@ from .layers import link_or_copy
 from .root import SHARED_WITH_HOST, Root
 
 ATOMIC_VERSION_PREFIX = "/.."
-"""How the directory with one version of a ConfigMap's or Secret's files begins."""
+"""Marks a path into one version of a ConfigMap or Secret volume.
+
+Each version is a directory whose name starts with `..`, and the next update deletes it.
+"""
 
 
 def build_root(spec: Spec, container_pid: int) -> Root:
@@ -90,7 +94,10 @@ class _TracedRoot:
 
 
 def _mount_shared_memory(root: Root, spec: Spec) -> None:
-    """Mount /dev/shm. Its default is beside `spec.ports`, which the pod's containers share too."""
+    """Mount /dev/shm, which the containers of a pod share.
+
+    By default it is created in the directory that holds `spec.ports`, because they share that too.
+    """
     directory = spec.shm or f"{os.path.dirname(spec.ports)}/shm"
     if not os.path.exists(directory):
         os.makedirs(directory, exist_ok=True)
@@ -110,11 +117,13 @@ def _create_path(root: Root, name: str, *, is_directory: bool) -> bytes:
     if file.exists:
         return file.path
     parent = _create_path(root, os.fsdecode(os.path.dirname(file.path)), is_directory=True)
-    # Only the container's start fails here. For an exec, the mount point may just have been
-    # deleted, which a real mount would have prevented.
+    # `is_new` is true at the container's start, and false for an exec. An exec must not fail here:
+    # the mount point may have been deleted since, which a real mount would have prevented.
     if root.is_new and root.is_read_only(parent):
         raise OSError(errno.EROFS, os.strerror(errno.EROFS), name)
-    if root.on_host(file.path) == file.path:  # nothing may be created among the host's own files
+    # A path that translates to itself is among the host's own files, where nothing may be created.
+    # It is redirected to a stand-in under `scratch`.
+    if root.on_host(file.path) == file.path:
         stand_in_parent = root.scratch + b"/mount-points" + parent
         os.makedirs(stand_in_parent, exist_ok=True)
         root.add_mount(file.path, os.path.join(stand_in_parent, os.path.basename(file.path)))
@@ -130,7 +139,10 @@ def _create_path(root: Root, name: str, *, is_directory: bool) -> bytes:
 
 
 def _give_to_root(host_path: bytes, *, mode: int) -> None:
-    """Record a new file as the container's root's. A setgid directory passes its group on."""
+    """Record that the container's root user owns a new file.
+
+    As in Linux, the file inherits the group of a setgid directory.
+    """
     parent_path = os.path.dirname(host_path)
     parent = ownership_records.read(parent_path, os.stat(parent_path).st_mode)
     gid = 0

@@ -1,5 +1,9 @@
 """Calls webhooks, behind a cluster Service or at a URL.
 
+A `location` is a webhook's parsed clientConfig: a URL, or a Service and port. It resolves to an
+`Upstream`, the host and port to connect to. A Service's pods may be reached through their node's
+agent (`Nodes`). An `Identity` holds the credentials that the API server presents to the webhook.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/{webhook,proxy}.
 """
 
@@ -40,16 +44,20 @@ SLICES = Resource("discovery.k8s.io", "v1", "EndpointSlice", "endpointslices", n
 CONTEXTS_BYTES_MAX = 8 << 20
 _CONTEXT_BYTES = 24 << 10
 _CONTEXT_BYTES_PER_CHAR = 4
-"""What OpenSSL needs for a TLS context, and for each character of its CA bundle."""
+"""The estimated memory of a TLS context: a fixed part, plus this per character of its CAs."""
 JSON_TYPE = "application/json"
 AGENT = "kube-apiserver-admission"
 _UNREACHABLE_PREFIX = "error trying to reach service: "
 """Kubernetes' prefix for a failed proxy request, which the error of a webhook call lacks."""
 _REFUSAL_PHRASES = ("Connect call failed", "Connection refused", diagnosed_messages.NO_POD_ADDRESS)
-"""How asyncio, the OS and the node agent word a refusal. Only text arrives from a node."""
+"""How asyncio, the OS and the node agent word a refused connection.
+
+The text must be searched because an error that a node agent relays has no errno.
+"""
 _EXPIRED = (9, 10)
 """OpenSSL verify codes: the certificate is not yet valid, or has expired."""
 _HOSTNAME_MISMATCH = (62, 64)
+"""OpenSSL verify codes: the certificate is for another host name, or another IP address."""
 
 
 class Calls:
@@ -81,6 +89,7 @@ class Calls:
             ("Content-Type", JSON_TYPE),
             ("Content-Length", str(len(payload))),
         ]
+        # The target is the URL's path, with the timeout as a query parameter.
         call = Call("POST", location.target(math.ceil(timeout_s)), fields, payload)
         response = await self._send(
             location, client_config, call, timeout_s, identity or Identity()
@@ -146,7 +155,7 @@ class Calls:
         service = self._cache_of(SERVICES).get(key)
         if service is None:
             raise Unavailable(f'service "{location.service}" not found')
-        return service.tree()
+        return service.tree()  # the cache entry as JSON
 
     def _ready_endpoint(self, service: Json, location: WebhookEndpoint) -> Upstream:
         """Return a ready endpoint of a service. Raises Unavailable."""
@@ -170,8 +179,8 @@ def _location(client_config: Json) -> WebhookEndpoint:
 _contexts: BoundedCache[tuple[Identity, str], PeerTls] = BoundedCache(CONTEXTS_BYTES_MAX)
 """The TLS contexts by identity and CA bundle.
 
-They have a cache of their own, because connections are pooled by context: evicting one means new
-handshakes.
+Connections are pooled by context, so evicting a context causes new handshakes. That is why the
+contexts do not share a cache with other values.
 """
 
 

@@ -16,6 +16,7 @@ from ..rules.checks import Causes
 
 TIMEOUT_S_MAX: Final = 30
 NAME_LABELS_MIN: Final = 3
+"""The minimum number of dot-separated parts in a webhook's name, as in `check.example.com`."""
 
 _SIDE_EFFECTS: Final = ("None", "NoneOnDryRun")
 
@@ -37,6 +38,7 @@ class ValidatingWebhookConfigurations(Strategy):
     def validate(self, obj: Json) -> Causes:
         """Require a unique name, a clientConfig and valid rules for each webhook."""
         seen: set[str] = set()
+        # `path` is the field path for error messages, such as `webhooks[0]`.
         for path, webhook in trees.indexed(obj, "webhooks"):
             yield from _validate_webhook(path, webhook, is_mutating=self.is_mutating)
             field = f"{path}.admissionReviewVersions"

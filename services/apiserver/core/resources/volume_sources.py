@@ -1,5 +1,8 @@
 """Validation of the volume sources of pods and PersistentVolumes (PVs).
 
+Each validator yields field errors (`Causes`). Its `field` is the source's path in those errors,
+such as `spec.volumes[0].nfs`.
+
 Source: Kubernetes pkg/apis/core/validation/validation.go (validateHostPathVolumeSource and its
 neighbours).
 """
@@ -48,11 +51,12 @@ _PORTAL_LENGTH_MAX = 64
 _TENANT_LENGTH_MAX = 64
 _BYTE_MAX = 255
 _ISCSI_NAME_FORMS = {
+    # For example, iqn.2001-04.com.example:storage
     "iqn": re.compile(r"iqn\.\d{4}-\d{2}\.([A-Za-z0-9.-]+)(:[^,;*&$|\s]+)$"),
     "eui": re.compile(r"^eui.[A-Za-z0-9]{16}$"),
     "naa": re.compile(r"^naa.[A-Za-z0-9]{32}$"),
 }
-_INITIATOR_KINDS = "must be valid format starting with iqn, eui, or naa"
+_UNKNOWN_ISCSI_PREFIX = "must be valid format starting with iqn, eui, or naa"
 _PORTAL_TOO_LONG = (
     "Total length of <volume name>:<iscsi.targetPortal> must be under 64 characters if "
     "iscsi.initiatorName is specified."
@@ -79,7 +83,10 @@ def validate_source(kind: str, source: Json, field: str) -> Causes:
 
 
 def validate_portal(source: Json, volume_name: str, path: str, reported_value: str) -> Causes:
-    """Check the combined length of an iSCSI volume's name and portal."""
+    """Check the combined length of an iSCSI volume's name and portal.
+
+    The error quotes `reported_value`, which is the volume's name for a pod and the portal for a PV.
+    """
     portal = f"{volume_name}:{source.get('targetPortal') or ''}"
     if source.get("initiatorName") is not None and len(portal.encode()) > _PORTAL_LENGTH_MAX:
         yield checks.invalid(path, reported_value, _PORTAL_TOO_LONG)
@@ -116,6 +123,7 @@ def _disk_validator(key: str) -> Callable[[Json, str], Causes]:
         if not source.get(key):
             yield checks.required(f"{field}.{key}")
         partition = source.get("partition") or 0
+        # 0 means that no partition is set, which is why the message starts at 1.
         if not 0 <= partition <= _BYTE_MAX:
             text = f"must be between 1 and {_BYTE_MAX}, inclusive"
             yield checks.invalid(f"{field}.partition", partition, text)
@@ -147,7 +155,7 @@ def _validate_iscsi(source: Json, field: str) -> Causes:
 def _validate_iscsi_name(name: str, field: str) -> Causes:
     form = _ISCSI_NAME_FORMS.get(name[:3])
     if form is None:
-        yield checks.invalid(field, name, _INITIATOR_KINDS)
+        yield checks.invalid(field, name, _UNKNOWN_ISCSI_PREFIX)
     elif not form.search(name):
         yield checks.invalid(field, name, "must be valid format")
 
@@ -188,6 +196,7 @@ def _validate_quobyte(source: Json, field: str) -> Causes:
         yield checks.required(f"{field}.tenant", text)
     else:
         for pair in registry.split(","):
+            # Only the colon before the port counts, not those in an address like `[::1]:7861`.
             _, _, after_ipv6_address = pair.rpartition("]")
             if after_ipv6_address.count(":") != 1:
                 yield checks.invalid(f"{field}.registry", registry, _INVALID_REGISTRY)

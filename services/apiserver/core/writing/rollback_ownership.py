@@ -6,14 +6,18 @@ conflict with it. Once they are the user's, that apply has no conflicts, and rem
 fields that it does not name.
 
 For example, a release drops the variable DEBUG and fails, and the rollback puts DEBUG back. The
-user's next release, also without DEBUG, must remove it again. Each kind of client needs other help:
+user's next release, also without DEBUG, must remove it again. How that works depends on the client:
 
     server-side apply   `hand_over` moves DEBUG to the user's entry in managedFields
     client-side apply   `_update_last_applied` adds it to the last-applied annotation
     Helm 3              `without_unnamed` removes it when Helm's patch arrives
 
 Field sets are in the FieldsV1 form of managedFields. Each key is a *step*: `f:NAME` for a member,
-or `k:JSON` for the list item with those keys. A `Shape` tells how a value is merged.
+or `k:JSON` for the list item with those keys. LEAF is the value of a step with nothing below it.
+
+A `Shape` is the part of a schema that tells how a value is merged. An ATOMIC value is replaced as a
+whole. `shape.items` is the shape of a list's items, and `shape.at(name)` is that of a member.
+`steps(shape, items)` pairs each item of a list with its step.
 """
 
 import json
@@ -44,11 +48,14 @@ def hand_over(type_: Type, new: Json, old: Json, rollback: Manager) -> None:
     before = _managers(old)
     after = _managers(new)
     restored = after.pop(rollback, None)
-    users = [manager for manager, owned in before.items() if trees.at(owned.fields, _TEMPLATE)]
-    if restored is not None and users:
-        user = max(users, key=lambda manager: _rank_as_user(manager, before, after))
+    template_managers = [
+        manager for manager, owned in before.items() if trees.at(owned.fields, _TEMPLATE)
+    ]
+    if restored is not None and template_managers:
+        user = max(template_managers, key=lambda manager: _rank_as_user(manager, before, after))
         kept = after[user].fields if user in after else {}
         after[user] = Owned(fieldsets.union(kept, restored.fields), before[user].time)
+    # An object that had no managedFields does not get any here.
     if before:
         new["metadata"]["managedFields"] = entries.write(after)
     with suppress(ValueError, TypeError, KeyError):  # the annotation is missing or malformed
@@ -107,7 +114,12 @@ def _unnamed_items(shape: Shape, patch: Any, owned: Fields) -> Fields:
 
 
 def _is_listed(step: str, order: Any) -> bool:
-    """Return whether a `$setElementOrder` list names an item, if only by its first key."""
+    """Return whether `order`, the value of a `$setElementOrder` directive, names a list item.
+
+    A subset of the item's keys is enough: `{"containerPort": 80}` names the step
+    `k:{"containerPort":80,"protocol":"TCP"}`. A directive that is not a list counts as naming every
+    item, so that nothing is removed.
+    """
     keys = json.loads(step.removeprefix("k:")).items()
     return not isinstance(order, list) or any(members(item).items() <= keys for item in order)
 
@@ -119,6 +131,7 @@ def names_containers(obj: Json, writer: Manager) -> bool:
 
 
 def _names_containers(fields: Fields) -> bool:
+    """Whether a field set has a container's `name`, and not just a field such as its image."""
     containers = trees.members(fields, f"{_TEMPLATE}.f:spec.f:containers")
     return any("f:name" in container for container in containers.values())
 

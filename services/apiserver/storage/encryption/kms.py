@@ -5,6 +5,7 @@ once per seed, not once per object. A stored object has the encrypted seed (the 
 source"), the random `info` from which its own key was derived, and the ciphertext.
 
 Only `prepare_writing` and `prepare_reading` call the plugin. `seal` and `open` then do no I/O.
+Their `path` is the object's storage key, which is authenticated along with the value.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/value/encrypt/envelope/kmsv2, and
 encrypt/aes/aes_extended_nonce.go.
@@ -45,13 +46,13 @@ RETRY_S: Final = 2.0
 _UNREACHABLE: Final = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
 
 Source = tuple[int, bytes, str, tuple[tuple[str, bytes], ...]]
-"""The identity of an encrypted seed, used as a cache key."""
+"""The cache key of an encrypted seed: its type, ciphertext, key ID and annotations."""
 
 log = get_logger("kms")
 
 
 @dataclass(frozen=True, slots=True)
-class _Current:
+class _CurrentSeed:
     """The seed that new objects are encrypted with."""
 
     seed: bytes
@@ -70,7 +71,8 @@ class Kms:
         self._channel = dial(f"unix:{urlsplit(provider.endpoint).path}", None)
         self._stub = pb_grpc.KeyManagementServiceStub(self._channel)
         self._seeds: dict[Source, bytes] = {}
-        self._current: _Current | None = None
+        """The decrypted seeds."""
+        self._current: _CurrentSeed | None = None
         self._healthy_s = float("-inf")
         """When the plugin last reported that it is healthy."""
         self._failures: dict[Source | None, tuple[float, str]] = {}
@@ -97,6 +99,7 @@ class Kms:
             if self._status_age_s() >= STATUS_INTERVAL_S and not self._recent_failure(None):
                 await self._refresh()
         if self._status_age_s() >= SEED_VALID_S:
+            # The status can only be this old if `_refresh` has failed, which recorded the reason.
             _, reason = self._failures[None]
             raise self._error(reason)
 
@@ -162,18 +165,19 @@ class Kms:
         """Decrypt a value. Call `prepare_reading` first. Raises ValueError."""
         encrypted = _parse(data)
         seed = self._seeds[_source(encrypted)]
-        text = encrypted.encrypted_data
-        if encrypted.encrypted_dek_source_type == pb.AES_GCM_KEY:  # it is the key itself
-            return AesGcm(seed).open(text, path)
-        info = text[:INFO_BYTES]
-        text = text[INFO_BYTES:]
-        return AesGcm(_derive_key(seed, info)).open(text, path)
+        ciphertext = encrypted.encrypted_data
+        # With this type, the DEK source is not a seed, but the AES key itself.
+        if encrypted.encrypted_dek_source_type == pb.AES_GCM_KEY:
+            return AesGcm(seed).open(ciphertext, path)
+        info = ciphertext[:INFO_BYTES]
+        ciphertext = ciphertext[INFO_BYTES:]
+        return AesGcm(_derive_key(seed, info)).open(ciphertext, path)
 
     def key_of(self, data: bytes) -> str:
         """Return the ID of the key that an object is encrypted with."""
         return str(_parse(data).key_id)
 
-    async def _new_seed(self) -> _Current:
+    async def _new_seed(self) -> _CurrentSeed:
         seed = os.urandom(SEED_BYTES)
         request = pb.EncryptRequest(plaintext=seed, uid=self._ids.uid())
         reply = await self._stub.Encrypt(request, timeout=self._timeout_s)
@@ -184,7 +188,7 @@ class Kms:
             encrypted_dek_source_type=pb.HKDF_SHA256_XNONCE_AES_GCM_SEED,
         )
         self._seeds[_source(head)] = seed
-        return _Current(seed, head)
+        return _CurrentSeed(seed, head)
 
     def _error(self, why: str) -> Internal:
         return Internal(f"Internal error occurred: KMS provider {self._name}: {why}")

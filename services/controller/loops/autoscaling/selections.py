@@ -14,7 +14,9 @@ from ...caches import key_for, label_keys
 class Selections:
     """The selectors of all HPAs, to detect pods that several of them select.
 
-    Each is indexed under one of its label pairs, so a pod is matched against few selectors.
+    An HPA's `Key` is its namespace and name. Its selector is filed under one index key, which
+    `key_for` builds from a label that the selector requires: `default/app=web`, or `default/` if it
+    requires none. `label_keys` yields all such keys for a pod, so few selectors need to be tried.
     """
 
     def __init__(self) -> None:

@@ -1,4 +1,11 @@
-"""Wires up the pod garbage collector (PodGC), whose decisions are in `core/nodes/pod_gc.py`."""
+"""Wires up the pod garbage collector (PodGC), whose decisions are in `core/nodes/pod_gc.py`.
+
+For each queue key, `observe` gathers the input of `pod_gc.reconcile`, or None if the pod is gone.
+
+The pods of a node are deleted once it has been missing for QUARANTINE. The cache may be stale, so
+the API server is asked before that happens. A missing node is forgotten when it returns, or when
+its last pod is gone.
+"""
 
 from datetime import datetime, timedelta
 
@@ -24,7 +31,7 @@ def pod_garbage(context: ControllerContext, _: Config) -> Loop:
     """Delete the pods of deleted nodes, and the oldest terminated pods above the threshold."""
     caches = context.caches
     clock = context.clock
-    missing_nodes: dict[str, datetime] = {}  # when each was first missed, while pods name it
+    missing_nodes: dict[str, datetime] = {}  # when each node's absence was first noticed
 
     async def observe(key: Key) -> pod_gc.Observation | None:
         if key == SWEEP:
@@ -37,7 +44,7 @@ def pod_garbage(context: ControllerContext, _: Config) -> Loop:
         return pod_gc.Observed(pod, node, missing, clock.now())
 
     async def missing_since(node: str) -> datetime | None:
-        """Return since when a node is missing, or None; a live read confirms it before deletion.
+        """Return since when a node is missing; None if it exists, or the name is empty.
 
         Kubernetes: `discoverDeletedNodes`.
         """

@@ -22,11 +22,12 @@ def node_ttls(context: ControllerContext, _: Config) -> Loop:
     """Annotate every node with the TTL for the cluster's size."""
     nodes = context.caches.nodes
     clock = context.clock
-    count = 0
-    step = 0  # the size class of the cluster; see `ttl.next_step`
+    node_count = 0
+    step = 0  # the cluster's size class, which sets the TTL; any above 0 counts as large
     last_join_s = clock.monotonic_s()
 
     async def observe(name: str) -> ttl.Observed | None:
+        """Return the input of `ttl.reconcile` for a queue key; None if there is nothing to do."""
         if name == ALL:
             enqueue_outdated()
             return None
@@ -54,14 +55,14 @@ def node_ttls(context: ControllerContext, _: Config) -> Loop:
     )
 
     def node_changed(old: Node | None, new: Node | None) -> None:
-        nonlocal count, step, last_join_s
+        nonlocal node_count, step, last_join_s
         if new is None:
-            count -= 1
+            node_count -= 1
         if old is None:
-            count += 1
+            node_count += 1
             last_join_s = clock.monotonic_s()
         old_step = step
-        step = ttl.next_step(step, count)
+        step = ttl.next_step(step, node_count)
         is_outdated = new is not None and not ttl.has_ttl(new, ttl.ttl_s(step))
         if step != old_step or (is_outdated and is_growing()):
             controller.queue.add_after(ALL, GROWING_S if step else 0)

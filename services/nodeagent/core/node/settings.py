@@ -1,4 +1,4 @@
-"""Parses a node's KubeletConfiguration. Pure.
+"""Parses a node's KubeletConfiguration, without any I/O.
 
 Unknown fields and invalid values are rejected by name. Valid fields that have no effect here are
 returned, so that the agent can warn about them.
@@ -20,7 +20,7 @@ from ..resources.thresholds import DEFAULT_HARD, Threshold, thresholds
 API_VERSION: Final = "kubelet.config.k8s.io/v1beta1"
 KIND: Final = "KubeletConfiguration"
 
-_NANOS: Final = 1e9
+_NANOSECONDS_PER_S: Final = 1e9
 _PERCENT_MAX: Final = 100
 _RESTART_PERIOD_MAX_S: Final = 300
 _LOG_FILES_MIN: Final = 2
@@ -214,8 +214,9 @@ def settings_of(tree: object) -> tuple[Settings, tuple[str, ...]]:
 
 
 def _convert(type_: type, value: Any) -> Any:
+    """Decode a value for one of the field types that msgspec does not know."""
     if type_ is Seconds:
-        return Seconds(durations.parse(value) / _NANOS)
+        return Seconds(durations.parse(value) / _NANOSECONDS_PER_S)
     if type_ is Bytes:
         return Bytes(quantity.value(value))
     if type_ is Path:

@@ -62,7 +62,11 @@ class Readings:
             self._readings.append(reading)
 
     def before(self, now_s: float) -> Reading | None:
-        """Return the baseline for a rate: the newest reading that is old enough."""
+        """Return the baseline for a rate, and drop the readings before it.
+
+        That is the newest reading that is at least INTERVAL_S old, or else the oldest. Returns None
+        if there is no reading from the last AGE_MAX_S.
+        """
         while self._readings and now_s - self._readings[0].at_s > AGE_MAX_S:
             self._readings.popleft()
         while len(self._readings) > 1 and now_s - self._readings[1].at_s >= INTERVAL_S:
@@ -107,13 +111,17 @@ def nanocores(current: Reading, previous: Reading, run: Run | None = None) -> in
 
 
 def accumulated_cpu_s(previous: Reading, cpu_s: Mapping[Run, float]) -> float:
-    """Return the CPU time of all runs so far; it does not fall when one ends."""
+    """Return a node's CPU time as the previous total plus what each run has used since.
+
+    Unlike the sum over the current runs, this does not fall when a run ends.
+    """
     increases = (used_s - previous.cpu_s.get(run, 0.0) for run, used_s in cpu_s.items())
     return previous.node_cpu_s + sum(max(0.0, increase) for increase in increases)
 
 
 def node_cpu_ticks(stat: str) -> int:
     """Return the total busy CPU ticks from /proc/stat."""
+    # The first line has the totals of all CPUs. `rest` is irq, softirq and steal.
     user, nice, system, _idle, _iowait, *rest = map(int, stat.splitlines()[0].split()[1:9])
     return user + nice + system + sum(rest)
 

@@ -12,6 +12,11 @@ The pod worker calls `decide` in each sync. The first of these cases that applie
 Cases 5 and 6 also start ephemeral containers and apply resizes. A *run* is one execution of a
 container, so each restart is a new run.
 
+`Inputs` has the pod, its sandbox and runs (`observed`), the probe results (`health`), and recent
+failures to start a container or the sandbox (`failures`). Its `ending` is the reason why the node
+terminates the pod, such as an eviction. A `Plan` has the steps to take now, the time of the next
+sync (`recheck_at`), and the pod's final phase (`terminal`), which is "" until that is known.
+
 The plan is recomputed from the current state, so performing part of it and deciding again converges
 on the same result. Source: kubelet, pkg/kubelet/kuberuntime.
 """
@@ -52,7 +57,7 @@ def decide(inputs: Inputs) -> Plan:
     Kubernetes: `computePodActions`.
     """
     if inputs.pod.metadata.deletion_timestamp is not None:
-        return terminate(inputs, terminal="")
+        return terminate(inputs, terminal="")  # the exit codes will decide the phase
     if inputs.pod.status.phase in ("Succeeded", "Failed"):
         return terminate(inputs, inputs.pod.status.phase)
     deadline = _deadline(inputs)
@@ -109,6 +114,7 @@ def _may_start_over(inputs: Inputs, reset: Reset | None) -> bool:
         return True
     for container in spec.containers:  # a container's own policy or rules override the pod's
         run = inputs.observed.newest(container.name)
+        # A container without a recorded exit counts as failed: UNKNOWN_CODE is 137.
         exit_code = run.exit_code if run and run.finished_at else UNKNOWN_CODE
         if should_restart(container, "Never", exit_code):
             return True
@@ -156,6 +162,7 @@ def _plan_init(inputs: Inputs, current: Observed) -> Plan | None:
     spec = inputs.pod.spec
     if not spec.init_containers:
         return None
+    # Once a regular container has started, initialization is over.
     if any(current.newest(container.name) for container in spec.containers):
         return None
     runs = [(init, current.newest(init.name)) for init in spec.init_containers]
@@ -227,10 +234,10 @@ def _plan_container(inputs: Inputs, container: Container, run: ContainerRun) -> 
         message += ", will be restarted"
     grace_s = probe_grace_s(inputs.pod, container, health.failed)
     stop = StopContainer(container.name, grace_s, message)
-    is_due = inputs.backoffs.get(container.name, Backoff()).until(run) <= inputs.now
+    is_backoff_over = inputs.backoffs.get(container.name, Backoff()).until(run) <= inputs.now
     # The restart is planned together with the stop: if the container exits with 0 on its stop
     # signal, the next sync would take it for completed.
-    if policy == "OnFailure" and is_due:
+    if policy == "OnFailure" and is_backoff_over:
         return Plan((stop, *_plan_start(inputs, container.name).steps))
     return Plan((stop,))
 
@@ -267,7 +274,11 @@ def _plan_finish(inputs: Inputs, terminal: str) -> Plan:
 
 
 def _plan_ephemeral(inputs: Inputs, plan: Plan) -> Iterator[Plan]:
-    """Plan to start each ephemeral container once. The start fails if its target has never run."""
+    """Plan to start each ephemeral container once.
+
+    It waits if its target container has stopped, or is about to start for the first time. Otherwise
+    the start is attempted, and fails if the target has never run.
+    """
     for container in inputs.pod.spec.ephemeral_containers:
         target = inputs.observed.newest(container.target_container_name)
         if target is None:
@@ -296,7 +307,8 @@ def _plan_resize(inputs: Inputs, plan: Plan) -> Iterator[Plan]:
         elif change.restarts:
             text = f"Container {change.name} resize requires restart"
             stop = StopContainer(change.name, spec_grace_s(inputs.pod), text)
-            yield Plan((stop, *_plan_start(inputs, change.name).steps))  # whatever its exit code
+            # The start is planned here, so that it does not depend on the restart policy.
+            yield Plan((stop, *_plan_start(inputs, change.name).steps))
         else:
             yield Plan((ResizeContainer(change.name, change.limits),))
 

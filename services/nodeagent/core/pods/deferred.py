@@ -1,4 +1,4 @@
-"""Decides which pending resizes get the free resources of a node. Pure.
+"""Decides which pending in-place pod resizes get the free resources of a node.
 
 Source: kubelet, pkg/kubelet/allocation/allocation_manager.go (sortPendingResizes).
 """
@@ -33,11 +33,14 @@ def deferral_reason(pod: Pod, others: Iterable[Pod], host: Host, queue: Sequence
     positions = {uid: position for position, uid in enumerate(queue)}
 
     def rank(candidate: Pod) -> tuple[int, bool, int]:
+        """Return a sort key; the pod with the lowest key is served first."""
         position = positions.get(candidate.metadata.uid, len(queue))
         return -(candidate.spec.priority or 0), qos_class(candidate) != "Guaranteed", position
 
     active = {other.metadata.uid: other for other in others if not is_terminal(other)}
     undeleted = (other for other in active.values() if not other.metadata.deletion_timestamp)
+    # Simulate granting each resize that comes before this pod's and fits beside the other pods.
+    # This pod's resize must then fit into what is left.
     for rival in sorted(filter(requests_increase, undeleted), key=rank):
         rest = [pod, *(other for other in active.values() if other is not rival)]
         if rank(rival) < rank(pod) and insufficient_resource(rival, rest, host) is None:

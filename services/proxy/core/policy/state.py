@@ -1,8 +1,8 @@
 """Everything that the proxy knows for NetworkPolicy: policies, pods, nodes and its own ports.
 
-Policies are enforced in two places, and `State` serves both. The kernel filters packets with the
-set elements of `compiler`. The proxy relays connections to Services itself, so it asks `allows`
-before it connects a client to a backend. `policy/enforcer.py` feeds in the changes.
+Policies are enforced in two places, and `State` serves both. The kernel filters packets by nftables
+sets, whose elements `State.compiler` computes. The proxy relays connections to Services itself, so
+it calls `allows` before it connects a client to a backend. `policy/enforcer.py` feeds in changes.
 
 A *front* is an address and port of the proxy. The *gateway* is its built-in Ingress and Gateway
 controller, which policies can select as if it were a pod. A `Member` is the part of a pod that
@@ -61,6 +61,9 @@ class State:
         self._pod_network = [Prefix(int(pod_network.network_address), pod_network.prefixlen)]
         self._is_local = is_local
         self._built_in_servers = [GATEWAY]
+        """The gateway and the cluster's DNS server, as `Member`s that policies can name as
+        peers.
+        """
         if dns_address:
             self._built_in_servers.append(cluster_dns(dns_address))
         self._pods_in_namespace: dict[str, set[Key]] = {}
@@ -101,7 +104,7 @@ class State:
         return old is None or (old.uid, old.address) != (pod.uid, pod.address)
 
     def put_route(self, front: Front, backends: tuple[Backend, ...]) -> None:
-        """Set the distinct backends of a Service port or host port; none removes it.
+        """Set the distinct backends of a Service port or host port; () removes the route.
 
         `allows` reflects this at once. The compiler is not updated before `compile_fronts`.
         """
@@ -158,7 +161,8 @@ class State:
     ) -> Iterator[tuple[Key, str]]:
         """Check all policies against the quota, then compile the admitted ones.
 
-        Deleted policies keep isolating until the end.
+        Deleted policies are removed last, so that a pod stays isolated while one policy replaces
+        another. A policy over the quota still isolates its pods, but allows nothing.
         """
         changed = set[Key]()
         for key, spec in specs:
@@ -172,8 +176,10 @@ class State:
                 quota.put(key, None if spec is None else parse(key, spec))
                 yield key, ""
         for namespace in sorted({namespace for namespace, _ in changed}):
+            # A change may push other policies over the quota or back under it; `decide` returns
+            # them.
             changed |= self._quotas[namespace].decide()
-            if not self._quotas[namespace].sizes:
+            if not self._quotas[namespace].sizes:  # the namespace has no policies left
                 del self._quotas[namespace]
         deleted_last = sorted(changed, key=lambda key: (key not in self.policies, key))
         for key in deleted_last:
@@ -235,10 +241,13 @@ class State:
         client = self._endpoint(client_ip)
         if client is None:
             return False
+        # An endpoint without labels is not a pod.
         if not via_gateway and client.labels is None and self._is_local(client_ip):
             return True  # policies do not apply from the host
         if protocol == UDP and Front(*backend, UDP) in self._routes:
-            return False  # the flow would follow that route to later backends, unchecked
+            # The backend is another front of the proxy. A UDP flow would go on to any backends
+            # that front has later, without another check.
+            return False
         gateway = self.compiler.pod(GATEWAY.address) if via_gateway else None
         destinations = self._final_backends(backend, protocol)  # none in a cycle of Services
         return bool(destinations) and all(
@@ -248,8 +257,8 @@ class State:
     def _final_backends(self, backend: Backend, protocol: str) -> set[Backend]:
         """Return the final destinations, following backends that are the proxy's own ports.
 
-        The proxy would be its own client there, so the real client must be allowed to reach all of
-        them.
+        On such a second hop, the connection comes from the proxy, and the real client is unknown.
+        So the client is checked beforehand against every destination that it could reach.
         """
         destinations = set[Backend]()
         seen = {backend}
@@ -267,7 +276,7 @@ class State:
         self, client: Endpoint, backend: Backend, protocol: str, gateway: Endpoint | None
     ) -> bool:
         """Return whether the client's egress and the backend's ingress policies both allow it."""
-        selecting = self.compiler.selecting
+        selecting = self.compiler.selecting  # returns the policies that select an endpoint
         # The gateway cannot apply the client's egress policies, so a client with any is refused.
         if backend.address == GATEWAY.address:
             return not any(EGRESS in policy.rules for policy in selecting(client))
@@ -291,6 +300,7 @@ class State:
     def _assign_address(self, address: str) -> None:
         """Tell the compiler which pod has an address. Several pods may report the same one."""
         candidates = [self.pods[key] for key in self._pods_at.get(address, ())]
+        # The highest precedence goes to a pod that is not being deleted, and then to the newest.
         pod = max(
             candidates, key=lambda candidate: (candidate.precedence, candidate.uid), default=None
         )

@@ -1,6 +1,6 @@
 """Parses the ingress-nginx annotations that the built-in Ingress controller supports.
 
-Differs: without annotations, there is no limit on the body size and no read or send timeout.
+Unlike in ingress-nginx, there is by default no limit on the body size and no read or send timeout.
 """
 
 import re
@@ -25,7 +25,9 @@ _PROTOCOLS: Final[Mapping[str, BackendProtocol]] = {
     "GRPCS": "h2",
 }
 _SIZE_SHIFTS: Final = {"k": 10, "m": 20, "g": 30}
+"""The power of two that each size suffix stands for."""
 _GROUP_REFERENCES_MAX: Final = 16
+"""How many references to regex groups, such as `$1`, a rewrite-target may have."""
 _TRAEFIK: Final = "traefik.ingress.kubernetes.io/router."
 
 
@@ -49,16 +51,22 @@ class Settings:
     """The value of ssl-passthrough."""
 
     def enables_regex(self, path: str) -> bool:
-        """Return whether a path is a regex. As in ingress-nginx, a rewrite makes it one too."""
+        """Return whether a path is a regex.
+
+        As in ingress-nginx, a rewrite-target that differs from the path makes it one too.
+        """
         return self.use_regex or self.rewrite_target not in ("", path)
 
 
 def parse(owner: str, meta: ObjectMeta, destinations: Destinations, secrets: Secrets) -> Settings:
     """Return the settings of an Ingress. Raises Invalid, which names the annotation.
 
-    `owner` names the Ingress in its rules, such as `Ingress default/shop`.
+    `owner` names the Ingress in its rules, such as `Ingress default/shop`. `destinations` and
+    `secrets` resolve the hosts and Secrets that the authentication annotations name.
     """
-    read = Reader(meta.annotations)  # called as read(name without its prefix, parser, default)
+    # `read(name, parser, default)` returns the parsed value of the annotation
+    # `nginx.ingress.kubernetes.io/NAME`, or the default if it is absent.
+    read = Reader(meta.annotations)
     redirect = None
     for name, code in (("permanent-redirect", 301), ("temporal-redirect", 302)):
         status = read(f"{name}-code", int, code)

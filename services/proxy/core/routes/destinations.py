@@ -16,7 +16,10 @@ ALIASES_MAX: Final = 8
 
 
 class Destinations:
-    """Turns names into targets. A name in the cluster's domain becomes its Service."""
+    """Turns names into targets, which say where the proxy sends a request.
+
+    A name in the cluster's `domain`, such as `web.shop.svc.cluster.local`, becomes that Service.
+    """
 
     def __init__(self, cluster: Cluster, domain: str) -> None:
         self._cluster = cluster
@@ -57,7 +60,8 @@ class Destinations:
         if host.endswith(f".{self._domain}"):
             raise Invalid(f"{host} is not a Service's name, NAME.NAMESPACE.svc.{self._domain}")
         is_local = f".{host}".endswith(".localhost")
-        with suppress(ValueError):  # a name is checked when it has been resolved
+        # ValueError means that the host is a DNS name. Its addresses are checked on resolution.
+        with suppress(ValueError):
             is_local = is_forbidden(IPv4Address(host))
         if is_local:
             raise Invalid(f"{host} is a loopback, link-local or multicast address")

@@ -19,9 +19,14 @@ class DynamicResourcesForm:
         self._plugin = plugin
 
     def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
-        """Reject the nodes without devices; return False if the others still need the plugin."""
+        """Record in `filtered` that the nodes without devices cannot run the pod.
+
+        Returns True if filtering is complete because the pod needs no devices. False means that the
+        caller must still run the plugin on each remaining node.
+        """
         if not self._plugin.concerns(pod):
             return True
+        # None means that no node can be ruled out without checking it.
         if (device_nodes := self._plugin.device_nodes(pod)) is not None:
             nodes, extended_resources = device_nodes
             lacking = table.other_than(nodes)  # a mask of the nodes without devices
@@ -34,7 +39,12 @@ class DynamicResourcesForm:
         return False
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
-        """Score nodes by the rank of the firstAvailable subrequests that they satisfy."""
+        """Score the nodes in `rows`, scaled so that the best gets SCORE_MAX.
+
+        A claim may list alternatives in `firstAvailable`. While filtering, the plugin has ranked
+        each node by the alternatives that it satisfies. Without ranks, a single 0 stands for all
+        nodes.
+        """
         if not (ranks_by_node := self._plugin.ranks(pod)):
             return 0
         names = (table.names[row] for row in rows.tolist())

@@ -1,7 +1,10 @@
 """NodeAffinity: required and preferred node affinity, by node labels.
 
+A `Rejection` with `is_final` cannot be resolved by preempting pods. A rejected pod is retried after
+one of the cluster changes in `wakes_on`.
+
 Source: kube-scheduler plugin of the same name, component-helpers/scheduling/corev1/nodeaffinity.
-Differs: a preferred term with an invalid value does not fail the pod's attempt.
+Differs: a preferred term with an invalid value does not fail the pod's scheduling attempt.
 """
 
 from collections.abc import Mapping
@@ -21,6 +24,7 @@ AFFINITY_MISMATCH = Rejection(
 _REASON = "node(s) didn't match scheduler-enforced node affinity"
 ENFORCED_AFFINITY_MISMATCH = Rejection(NAME, (_REASON,), is_final=True)
 NOT_NAMED = Rejection(NAME, (f"node(s) didn't satisfy plugin(s) [{NAME}]",), is_final=True)
+"""The rejection that callers of `named_nodes` give to all other nodes."""
 _CONFLICT = Rejection(NAME, ("pod affinity terms conflict",))
 
 
@@ -32,6 +36,7 @@ class NodeAffinity:
 
     def __init__(self, args: NodeAffinityArgs | None = None) -> None:
         self.added = args.added_affinity if args is not None else None
+        """The scheduler profile's addedAffinity, which applies to every pod."""
 
     def prefilter(self, pod: PodInfo) -> Rejection | None:
         """Reject a pod whose terms name nodes, but contradict each other.
@@ -67,6 +72,7 @@ class NodeAffinity:
         )
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
+        """Scale the scores so that the highest becomes 100."""
         return scaled(scores)
 
 
@@ -88,6 +94,7 @@ def _pinned_node_names(pod: Pod) -> set[str] | None:
     if not required or not required.node_selector_terms:
         return None
     names: set[str] = set()
+    # matchFields can only test a node's name. Terms are ORed, and their requirements are ANDed.
     for term in required.node_selector_terms:
         allowed = [
             {*requirement.values}

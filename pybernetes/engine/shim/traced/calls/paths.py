@@ -1,7 +1,8 @@
-"""Handles the calls that set where a process's paths start, and those that return a path.
+"""Handles the system calls chdir, chroot, getcwd and readlink for an emulated container.
 
-The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
-call's result, a `Rewrite` of the call, or None to let it run.
+The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns an
+`Action`: the call's result (a negative errno for an error), a `Rewrite` that makes the kernel run
+the call with other arguments, or None to run it unchanged. Raising `failure` also fails the call.
 
 `root` translates between the container's paths and the host's. `where` says how a call names its
 file: by PATH, by DESCRIPTOR, or by a path relative to a descriptor (PATH_AT). `find_file` returns
@@ -49,7 +50,8 @@ def _chdir(where: FileArgument, root: Root, thread: Thread) -> Action:
         path = root.path_of_descriptor(thread, as_int(thread.arguments[0]))
     else:
         path = directory.path
-    # A host directory may be mounted at several paths. getcwd must report the one that was used.
+    # A host directory may be mounted at several paths, and getcwd must report the one that was
+    # used. So remember its mount point under AT_FDCWD, which stands for the working directory.
     thread.paths.opened_through[AT_FDCWD] = root.mount_point_of(path)
     return Rewrite(arguments)
 
@@ -68,7 +70,8 @@ def _getcwd(root: Root, thread: Thread) -> Action:
     buffer, buffer_size = thread.arguments[:2]
     link = b"/proc/%d/task/%d/cwd" % (thread.pid, thread.tid)
     path = thread.paths.strip_chroot(root.read_link(link, thread))
-    # The suffix alone proves nothing: it may be part of the directory's name.
+    # The kernel appends " (deleted)" to a removed directory. A real name may end like that too, so
+    # the link count decides.
     if path.endswith(DELETED_SUFFIX) and file_of_descriptor(thread, AT_FDCWD).status.st_nlink == 0:
         return -errno.ENOENT
     terminated_path = path + b"\0"
@@ -86,10 +89,12 @@ def _readlink(where: FileArgument, root: Root, thread: Thread) -> Action:
     if not stat.S_ISLNK(link.status.st_mode):
         return -errno.EINVAL
     buffer_size = as_int(size_argument)
+    # Leave these cases to the kernel, which also reports the invalid size.
     if buffer_size <= 0 or link.path in LINKS_TO_THE_READER:
         return Rewrite(arguments)
     target = root.read_link(link.path, thread)
     if link.host_path.startswith(b"/proc/"):
+        # A link such as /proc/PID/cwd shows its target relative to the reader's chroot.
         target = thread.paths.strip_chroot(target)
     target = target[:buffer_size]
     thread.write(buffer, target)
