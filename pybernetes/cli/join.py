@@ -81,7 +81,9 @@ def _join(arguments: argparse.Namespace) -> int:
     text = arguments.token_file.read_text() if arguments.token_file else arguments.token
     token = None if text is None else token_text.parse(text)
     overrides = given_values(arguments, SPEC_FIELDS)
-    systemd.before_up(directory, None)  # a rejoin may kill the supervisor
+    # If the cluster is installed as a service, let systemd manage its supervisor (the process that
+    # runs this machine's services), because a rejoin may kill the supervisor.
+    systemd.before_up(directory, owner=None)
     saved = load(directory)
     # A machine also counts as new if it has been removed, or if its last join did not finish.
     markers = (directory / local.REMOVED, directory / local.JOINING)
@@ -96,12 +98,14 @@ def _join(arguments: argparse.Namespace) -> int:
         _save_identity(spec, saved)
 
     def register() -> int:
+        """Register with the cluster, and return the fork's exit code."""
         from pybernetes.operations.machines import join
 
         host, port = arguments.server
         options = join.JoinOptions(host, port, token, arguments.timeout)
         try:
-            # A member that joins again keeps all of its own settings.
+            # `own_fields` are the settings that the cluster's reply must not override. A member
+            # that joins again keeps all of its own settings.
             own_fields = frozenset(overrides if is_new else SPEC_FIELDS)
             join.join(spec, options, own_fields)
         except (ClusterError, OSError) as error:
@@ -112,11 +116,11 @@ def _join(arguments: argparse.Namespace) -> int:
     # In a fork: the services will be forked from this process, and must not inherit keys or gRPC.
     if code := forks.wait(forks.fork(register)):
         if code == REFUSED and saved is None:
-            purge(directory)
+            purge(directory)  # neither side knew the machine before, so leave nothing behind
         return 1
     if saved is not None and not is_new:
         _stop_if_settings_changed(saved)
-    spec = bring_up(directory, spec.name, {}, arguments.timeout)
+    spec = bring_up(directory, spec.name, overrides={}, timeout_s=arguments.timeout)
     role = "a worker" if spec.worker else "a control-plane machine"
     print(f"{spec.machine} has joined as {role} ({time.monotonic() - started_s:.2f} s).")
     return 0
@@ -166,7 +170,8 @@ def _spec_to_register(
             api_address=address,
             ports=saved.ports if saved else {},
         )
-    # If the cluster has an external etcd, the reply sets `stores` to 0.
+    # `stores` is the number of members of the store (our etcd) on this machine. If the cluster has
+    # an external etcd, its reply to the registration sets that to 0.
     spec = replace(base, **overrides, worker=worker, stores=0 if worker else 1)
     validate(spec)
     preflight.check_flags(spec, overrides)
@@ -182,7 +187,8 @@ def _save_identity(spec: ClusterSpec, previous: ClusterSpec | None) -> None:
     if previous is not None and (spec.data_dir / local.REMOVED).exists():
         from pybernetes.operations.machines.leave import delete_credentials
 
-        stop(previous, run_dir.locked_by(previous.run), remove_pods=True)
+        supervisor_pid = run_dir.locked_by(previous.run)
+        stop(previous, supervisor_pid, remove_pods=True)
         delete_credentials(previous)
     spec.data_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
     (spec.data_dir / local.JOINING).touch()
@@ -193,11 +199,12 @@ def _save_identity(spec: ClusterSpec, previous: ClusterSpec | None) -> None:
 
 def _stop_if_settings_changed(before: ClusterSpec) -> None:
     """Stop the supervisor of a machine that has rejoined with different settings."""
-    supervisor = run_dir.locked_by(before.run)
+    supervisor_pid = run_dir.locked_by(before.run)
     after = load(before.data_dir)
     if after is None or after == before:
         return
+    # If the pod CIDR of the machine's first node has changed, the pods must stop too.
     if after.node_cidr(1) != before.node_cidr(1):
-        stop(before, supervisor)
-    elif supervisor is not None:
-        run_dir.end([supervisor], 0)  # the next supervisor adopts the pods
+        stop(before, supervisor_pid)
+    elif supervisor_pid is not None:
+        run_dir.end([supervisor_pid], grace_s=0)  # the next supervisor adopts the pods

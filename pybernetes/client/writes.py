@@ -13,9 +13,9 @@ from .kinds import Kind
 K = TypeVar("K", bound=Hashable)
 
 SWEEP_KEYS_MIN: Final = 16
-"""The keys whose writes were all seen are dropped once there are this many keys.
+"""The number of keys at which `Writes` first sweeps: it drops the keys whose writes were seen.
 
-After that sweep, the next is due at twice as many keys as it left.
+The next sweep is due when the number of remaining keys has doubled.
 """
 
 
@@ -23,6 +23,7 @@ class Cache(Protocol):
     """The part of an Informer that this module uses."""
 
     is_dropped: bool
+    """Whether the informer has stopped for good, so that there is no point in waiting for it."""
 
     @property
     def revision(self) -> int:
@@ -37,8 +38,9 @@ class Cache(Protocol):
 class Writes(Generic[K]):
     """The writes under each key that the caches do not reflect yet.
 
-    An unsettled key usually needs no retry: the awaited watch event enqueues it again. A caller
-    whose handlers may map that event to another key adds the key again after a short delay.
+    A key is *settled* once the caches reflect all of its writes. A controller that skips an
+    unsettled key usually need not retry, because the write's watch event enqueues the key again.
+    If that event might enqueue a different key, the controller must retry after a short delay.
     """
 
     def __init__(self) -> None:

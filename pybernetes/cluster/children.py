@@ -45,9 +45,14 @@ STOP_ORDER = (STOP_BEFORE_PODS, ("proxy",), ("apiserver",), ("store-",))
 
 @dataclass(slots=True)
 class Child(Supervised):
-    """The state of one supervised process."""
+    """The state of one supervised process.
+
+    The base class tracks its liveness (`is_paused`, `is_unresponsive`), the time of its last start
+    (`started_s`, 0 before the first), and the delay before a restart (`delay_s`).
+    """
 
     plan: Process
+    """How to run the process. `plan.after` names a process that must be ready first, or is ""."""
     state: str = "starting"
     """starting, ready, waiting (for a start or restart) or stopped."""
     pid: int = 0
@@ -79,7 +84,7 @@ class Child(Supervised):
         self.pid = 0
         self.restarts += 1
         self.detail = detail
-        self.back_off(now_s, was_killed=was_killed)
+        self.back_off(now_s, was_killed=was_killed)  # sets `delay_s`
         self.state = "waiting"
         self.due_s = now_s + self.delay_s
 
@@ -142,6 +147,7 @@ class Processes:
         return orjson.dumps(body) + b"\n"
 
     def _waiting(self) -> list[Child]:
+        """Return the waiting children that will start as soon as their `due_s` is reached."""
         if self.stopping:
             return []
         waiting = [child for child in self.children.values() if child.state == "waiting"]

@@ -48,9 +48,10 @@ def listen(spec: ClusterSpec) -> socket.socket:
 
 
 def _address(spec: ClusterSpec) -> AbstractContextManager[str]:
-    """Return the address of the control socket: an abstract one, or else a file.
+    """Return a context manager that gives the address of the control socket.
 
-    Hosts with only 127.0.0.1 have no abstract sockets either.
+    Normally that is an abstract Unix socket. A host that is `is_loopback_only` (it has only
+    127.0.0.1, like macOS) has no abstract sockets either, so a socket file is used there.
     """
     if spec.is_loopback_only:
         return socket_address(spec.run / SOCKET)
@@ -60,6 +61,7 @@ def _address(spec: ClusterSpec) -> AbstractContextManager[str]:
 def _remove_stale(spec: ClusterSpec) -> None:
     """Delete the socket file that a dead supervisor has left behind."""
     with socket.socket(socket.AF_UNIX) as probe, _address(spec) as address:
+        # A living supervisor holds the lock of the run directory, `spec.run`.
         if probe.connect_ex(address) == errno.ECONNREFUSED and not run_dir.locked_by(spec.run):
             os.unlink(address)
 
@@ -101,9 +103,10 @@ def statuses(spec: ClusterSpec, timeout_s: float) -> Iterator[Status]:
 
 @contextmanager
 def reporting_signal(supervisor: int) -> Iterator[None]:
-    """If a signal has killed the supervisor, raise that in place of the block's ClusterError.
+    """Replace the block's ClusterError with one that names the signal that killed the supervisor.
 
-    This works only in the supervisor's parent, which can read its exit status.
+    If no signal has killed it, the original error is raised. `supervisor` is a PID. This works only
+    in the supervisor's parent, which can read its exit status.
     """
     try:
         yield
@@ -117,6 +120,7 @@ def reporting_signal(supervisor: int) -> Iterator[None]:
 
 def nodes(spec: ClusterSpec, timeout_s: float) -> int:
     """Return the number of running node agents, which may differ from the spec."""
+    # Only the first status is read. If the supervisor exits without one, the spec's number is used.
     for status in statuses(spec, timeout_s):
         return sum(process["name"].startswith("node-") for process in status["processes"])
     return spec.nodes

@@ -17,12 +17,16 @@ def of_kubeconfig(path: Path | None = None, context: str = "") -> ClusterSpec | 
     None if that cluster is not local, or the kubeconfig is missing or invalid.
     """
     # RuntimeError: the user has no home directory. TypeError: a section is not a list.
-    with suppress(KubeconfigError, OSError, RuntimeError, TypeError), temporary_directory() as keys:
+    with (
+        suppress(KubeconfigError, OSError, RuntimeError, TypeError),
+        temporary_directory() as scratch,
+    ):
         # Look beside the kubeconfigs too, because `data_dirs.find` misses a cluster that has its
         # own --data-dir and is down or in Docker.
         kubeconfigs = [path] if path else default_paths()
         directories = [data_dirs.resolve(kubeconfig).parent for kubeconfig in kubeconfigs]
-        return local_cluster(load(keys, path, context), *directories)
+        access = load(scratch, path, context)  # writes embedded certificates to `scratch`
+        return local_cluster(access, *directories)
     return None
 
 
@@ -32,7 +36,8 @@ def local_cluster(access: Access, *directories: Path) -> ClusterSpec | None:
     The data directories in `directories` are tried first, then those of the user's clusters.
     """
     with suppress(OSError, ClusterError):  # the caller may have nothing but the kubeconfig
-        # A running one first: a restored cluster has the port and the CA of its original.
+        # Running clusters, which have a supervisor, come first. Several may match, because a
+        # cluster that was restored from a backup has the port and the CA of its original.
         clusters = sorted(data_dirs.find(), key=lambda cluster: cluster.supervisor is None)
         directories += tuple(cluster.directory for cluster in clusters)
     for directory in directories:
@@ -48,6 +53,7 @@ def is_same_cluster(spec: ClusterSpec, access: Access) -> bool:
 
     Nothing stricter works: a host has many names, and a CA rotation adds a CA.
     """
+    # Without a client certificate, `access.tls` is only the path of the CA, or None.
     ca = access.tls.ca if isinstance(access.tls, TlsFiles) else access.tls
     if ca is None or not access.target.endswith(f":{spec.api_port}"):
         return False

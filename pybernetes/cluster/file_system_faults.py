@@ -1,4 +1,7 @@
-"""Finds out what a directory's file system denies to containers. No trial leaves a file behind."""
+"""Finds out which features that containers need are missing from a directory's file system.
+
+Some features are tested by trying them on a temporary file, which is always removed.
+"""
 
 import errno
 import os
@@ -30,7 +33,7 @@ class Fault(Enum):
     An NFS server ignores the capabilities of a user namespace, and may squash the real root.
     """
     NO_RECORDS = auto()
-    """There are no extended attributes, in which containers without namespaces record owners."""
+    """Extended attributes are missing. Containers without namespaces store file owners in them."""
 
 
 def find_faults(directory: Path) -> list[Fault]:
@@ -39,7 +42,7 @@ def find_faults(directory: Path) -> list[Fault]:
     faults = []
     if os.statvfs(existing).f_flag & MS.NOEXEC:
         faults.append(Fault.NOEXEC)
-    # The trial starts three processes, which `up` is spared on an ordinary disk.
+    # Trying a chown starts three processes, so it is skipped on an ordinary local disk.
     if not location.is_local(existing) and _refuses_chown(existing):
         faults.append(Fault.NO_CHOWN)
     if _refuses_records(existing):
@@ -52,15 +55,16 @@ def _refuses_chown(directory: Path) -> bool:
 
     def is_refused() -> bool:
         if not privileges.is_root():
-            users.enter_own()
-        has_other_user = min(users.last_ids()) >= OTHER_ID
+            users.enter_own()  # become root of a new user namespace
+        highest_uid_and_gid = users.last_ids()
+        has_other_user = min(highest_uid_and_gid) >= OTHER_ID
         return has_other_user and not _can_give_file_away(directory)
 
     return namespaces.is_true_in_fork(is_refused)
 
 
 def _can_give_file_away(directory: Path) -> bool:
-    """Try a chown. With root_squash, root may be refused even the file to try it on."""
+    """Return whether a chown works. With NFS root_squash, even creating the file may be refused."""
     try:
         with NamedTemporaryFile(dir=directory, prefix=TRIAL_PREFIX) as file:
             os.chown(file.name, OTHER_ID, OTHER_ID)

@@ -24,13 +24,16 @@ OLD_PROXY: Final = "proxy-old"
 NAMES: Final = (PROXY, OLD_PROXY)
 CONNECT_TIMEOUT_S: Final = 5.0
 BUSY_CHECKS: Final = 45
-"""How long to wait for a proxy that uses the CPU or waits for it. The supervisor is blocked."""
+"""How many CHECK_INTERVAL_S to wait for a busy proxy. The supervisor is blocked meanwhile."""
 UCRED: Final = struct.Struct("=3i")
 """The result of SO_PEERCRED: pid, uid and gid."""
 
 
 def begin_handover(spec: ClusterSpec) -> socket.socket | None:
-    """Prepare for a new proxy; return its connection to the serving proxy, if any. Blocks."""
+    """Prepare for a new proxy, and return a connection to the old one for it to use. Blocks.
+
+    Returns None if no proxy runs, or if the old one cannot hand over and has been killed.
+    """
     if proxy_pids := _running_proxies(spec):
         connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         try:
@@ -49,13 +52,17 @@ def _running_proxies(spec: ClusterSpec) -> set[int]:
 
 
 def _request_handover(spec: ClusterSpec, connection: socket.socket, proxy_pids: set[int]) -> None:
-    """Return once the serving proxy has closed its status port. Raises OSError."""
+    """Ask the serving proxy for a handover, and wait for its response. Raises OSError.
+
+    Connecting is the request. The proxy responds once it has closed its status port. The response
+    is left unread for the new proxy.
+    """
     connection.settimeout(CONNECT_TIMEOUT_S)
     with socket_address(spec.run / HANDOVER_SOCKET) as address:
         connection.connect(address)
     peer = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, UCRED.size)
     pid, _, _ = UCRED.unpack(peer)
-    # Any other proxy has not taken over yet, or is draining.
+    # Kill any other proxy: it has not taken over yet, or is draining after an earlier handover.
     run_dir.end(proxy_pids - {pid}, grace_s=0)
     run_dir.write_pid(spec.run, OLD_PROXY, pid)
     _wait_for_response(connection, pid)

@@ -3,9 +3,12 @@
 The supervisor starts what `processes` returns. A listener is a name for one port of a process, such
 as store-1-peer; `spec.ports` has the port that was allocated for it.
 
-`spec.machine` is this machine's name in a multi-machine cluster, and otherwise empty. There, a
-machine runs no control plane if it is a `worker`, or is `fenced_by` one that restored the cluster
-without it. `spec.unless_patched` drops a flag that the user's kind config sets itself.
+`spec.machine` is this machine's name in a multi-machine cluster, and otherwise empty. Such a
+machine runs no control plane if it is a `worker`, or if it is *fenced*: another machine
+(`spec.fenced_by`) has restored the cluster from a backup without it.
+
+The *store* is our etcd. A cluster may be created from a config file of the tool `kind`; then
+`spec.unless_patched(flag)` drops the flag if that file sets it too.
 """
 
 from collections.abc import Iterator
@@ -85,7 +88,7 @@ class Process:
     program: str
     flags: tuple[str, ...]
     health: str
-    """Address of its gRPC health service."""
+    """Address of its gRPC health service; empty if it has none."""
     authority: str = ""
     """The subdirectory of pki/ with the CA that it trusts."""
     after: str = ""
@@ -137,7 +140,7 @@ def processes(spec: ClusterSpec) -> list[Process]:
 
 
 def _declared_flags(spec: ClusterSpec, service: Service) -> list[str]:
-    """Return the flags of the settings that are `passed_to` a service in settings.py."""
+    """Return a flag for each non-default setting that is declared as `passed_to` this service."""
     return [
         f"{flag_of(name)}={value}"
         for name, value in non_default_values(spec).items()
@@ -201,11 +204,15 @@ def _proxy(spec: ClusterSpec) -> Process:
 
 
 def _if_single_machine(spec: ClusterSpec, flag: str) -> tuple[str, ...]:
-    """Return the flag of a short timeout. Multi-machine clusters get Kubernetes' defaults."""
+    """Return `flag`, which shortens a timeout, only for a single-machine cluster.
+
+    Multi-machine clusters keep Kubernetes' longer defaults.
+    """
     return () if spec.machine else spec.unless_patched(flag)
 
 
 def _api_servers(spec: ClusterSpec) -> str:
+    """Return the value of --apiserver: a file that lists all API servers, or the only address."""
     return f"file:{spec.api_servers_file}" if spec.machine else _address(spec, "apiserver-grpc")
 
 
@@ -267,6 +274,7 @@ def _tls_files(pki: Path, certificate: str) -> tuple[Path, ...]:
 
 
 def _tls_flags(prefix: str, files: tuple[Path, ...]) -> tuple[str, ...]:
+    """Return --PREFIX-ca, --PREFIX-cert and --PREFIX-key; nothing if `files` is empty."""
     names = ("ca", "cert", "key")
     return tuple(f"--{prefix}-{name}={file}" for name, file in zip(names, files, strict=False))
 
@@ -304,8 +312,12 @@ def store_metrics_addresses(spec: ClusterSpec) -> dict[str, str]:
     There are none if the user has set PYBERNETES_STORE_METRICS_LISTEN, or until the next `up` of a
     cluster that an older version started.
     """
-    names = {f"store-{i}": f"store-{i}{METRICS_SUFFIX}" for i in _one_to(spec.stores)}
-    return {name: _address(spec, port) for name, port in names.items() if port in spec.ports}
+    by_process = {f"store-{i}": f"store-{i}{METRICS_SUFFIX}" for i in _one_to(spec.stores)}
+    return {
+        process: _address(spec, listener)
+        for process, listener in by_process.items()
+        if listener in spec.ports
+    }
 
 
 def scrape_targets(spec: ClusterSpec) -> list[Target]:
@@ -373,7 +385,13 @@ def _stores(spec: ClusterSpec) -> Iterator[Process]:
             f"--data-dir={spec.data_dir / name}",
             *_own_tls_flags(spec.pki / STORE_CA_DIRECTORY, name),
         )
-        yield Process(name, "pybernetes-store", flags, _address(spec, name), STORE_CA_DIRECTORY)
+        yield Process(
+            name,
+            "pybernetes-store",
+            flags,
+            health=_address(spec, name),
+            authority=STORE_CA_DIRECTORY,
+        )
 
 
 def _apiserver(spec: ClusterSpec) -> Process:
@@ -421,7 +439,7 @@ def _release_flags(spec: ClusterSpec) -> Iterator[str]:
 
 
 def _component(spec: ClusterSpec, name: str, *own_flags: str) -> Process:
-    """Return the process of a client of the API server, with the flags that all such have."""
+    """Return the process of a service that uses the API server: common flags plus `own_flags`."""
     # Machines may share a host name and a loopback port, so leader election needs another identity.
     is_replica = spec.machine and name in ("scheduler", "controller")
     flags = (

@@ -38,6 +38,7 @@ async def kinds(cluster: Cluster, params: Nothing) -> Json:
 async def namespaces(cluster: Cluster, params: Nothing) -> AsyncGenerator[Json, None]:
     """Yield the names of all namespaces, or only the user's own if listing them is forbidden."""
     try:
+        # All views of the same selection share one mirror, which stores its objects in a `Rows`.
         with cluster.mirrors.shared(Selection(await cluster.kind("namespaces")), Rows) as mirror:
             async for rows in mirror.updates():
                 yield {"names": rows.names(), "all": True}
@@ -54,12 +55,14 @@ async def table(cluster: Cluster, params: Listing) -> AsyncGenerator[Json, None]
     selection = Selection(kind, params.namespace if resource.namespaced else "")
     # Lists of pods and nodes also show CPU and memory, which a task of the mirror polls.
     enrich = partial(_follow_usage, cluster, selection) if kind.name in usage.LISTED else None
-    # Each row of an Event links to the object that it is about, which takes its resource name.
+    # The row of an Event links to its subject, the object that it is about. The Event gives the
+    # subject's group and kind, but the link needs the name of the resource.
     all_kinds = (await cluster.kinds()).values() if kind.name in EVENTS else ()
     resource_names = {
         (other.resource.group, other.resource.kind): other.name for other in all_kinds
     }
     with cluster.mirrors.shared(selection, partial(Rows, kind.name), enrich) as mirror:
+        # With `partial=True`, rows are shown while the first list is still being read.
         async for rows in mirror.updates(partial=True):
             page = rows.page(params)
             if resource_names:

@@ -3,6 +3,19 @@
 Each container has a shim: a small process that starts it, logs its output and outlives the caller.
 Shims are forked from one fork server, so they start quickly. This module is that server's client
 (see `shim/protocol.py`), and finds running shims by their command lines.
+
+Each request has a *verb*, which also appears in the command line of the process that serves it:
+
+    RUN       start a container, and stay as its shim
+    ENTER     run a command in a container
+    PAUSE     start a pause process, which holds a PID namespace that containers share
+    USERS     create a user namespace that containers share
+    ASSEMBLE  build the root directory of a traced container from its image's layers
+    PROBE     test whether the host allows namespaces
+    TRACE     test whether the host allows ptrace
+
+SERVE is the verb of the fork server itself. A *traced* container is emulated with ptrace, by a
+*tracer*, on a host that forbids namespaces.
 """
 
 import asyncio
@@ -33,11 +46,13 @@ from .spec import Spec, StartError
 
 SHIM = Path(__file__).with_name("shim") / "main.py"
 ARGV_PADDING = " " * 512
-"""Padding in the command line, which each process overwrites with its directory."""
+"""Reserves room in the server's command line, where each fork writes its verb and directory."""
 START_TIMEOUT_S = 20
 SERVER_VARIABLES = ("PATH", "LD_LIBRARY_PATH", "LANG", "LC_ALL", "LC_CTYPE")
-"""All of the caller's environment that the fork server gets: a container may read /proc/1/environ
-of a pause process or a tracer. The locale decides how paths are encoded.
+"""The only environment variables that the fork server gets.
+
+Others could leak, since a container may read /proc/1/environ of a pause process or a tracer. The
+locale is needed because it decides how paths are encoded.
 """
 
 
@@ -97,7 +112,7 @@ class Engine:
         """Create a container in a new directory. Raises StartError."""
         scratch = path / "scratch"
         scratch.mkdir(parents=True)
-        stop_inheritance(scratch)
+        stop_inheritance(scratch)  # of the parent directory's ACLs and group
         container = Container(path)
         container.write_spec(spec._replace(scratch=str(scratch)))
         if spec.mode.is_traced and spec.layers:
@@ -155,7 +170,8 @@ class Engine:
         if self._has_namespaces:
             return None
         response = await self._call(PROBE, self._root, is_root=is_root())
-        # fork failed or the probe was killed; the container start will report any error
+        # The response is a numeric result, unless the fork failed or the probe was killed. In that
+        # case, starting a container will report any error.
         if not response.isdigit():
             return None
         restriction = restrictions.explain(int(response))
@@ -212,8 +228,8 @@ def shims(root: Path, verb: str) -> Iterator[tuple[int, Path]]:
 async def kill_unfinished(root: Path, recorded: Callable[[Path], Collection[int]]) -> None:
     """Kill the unfinished work that a previous caller left below `root`.
 
-    That is its fork server, shims whose container has not started, and the pause processes
-    that are not `recorded` for their directory.
+    That is its fork server, shims whose container has not started, and unknown pause processes.
+    `recorded(directory)` returns the PIDs of a pause process and its shim that the caller knows.
     """
     while servers := await _find_shims(root, SERVE):
         await _kill(servers)  # repeat until no server can fork another shim

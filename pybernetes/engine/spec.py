@@ -61,11 +61,11 @@ class Mount(NamedTuple):
 
 
 class Spec(NamedTuple):
-    """A container. An empty path means none."""
+    """Everything that a shim needs to run a container. A path that is "" is not set."""
 
     mode: Mode
     labels: Mapping[str, Any] = {}
-    """The caller's own values. In the file they stand beside the fields."""
+    """Values that the caller stores with the container, as extra top-level keys in `spec.json`."""
 
     # --- the process ---
     argv: Sequence[str] = ()
@@ -105,7 +105,10 @@ class Spec(NamedTuple):
     scratch: str = ""
     """The directory for what the container writes, which `Engine.create` sets."""
     scratch_bytes: int = 1 << 30
-    """The size of `scratch` if it is a tmpfs: without an image, or on some file systems."""
+    """The size limit of `scratch` if that is a tmpfs.
+
+    It is a tmpfs for a container without an image, and on some of the host's file systems.
+    """
     layers: Sequence[str] = ()
     """The directories of the image, topmost first; none for a container on the host's files."""
     volume_layers: Sequence[str] = ()
@@ -117,7 +120,10 @@ class Spec(NamedTuple):
     files: Mapping[str, str] = {}
     """The texts of files to create, by path."""
     etc: Mapping[str, str] = {}
-    """The host's files that several containers mount over `files`, by the container's path."""
+    """Files that the containers of a pod share. Maps a path in the container to the host's file.
+
+    Such a file takes the place of an entry in `files` with the same path.
+    """
     shm: str = ""
     """The directory to mount at /dev/shm."""
     devices: Mapping[str, str] = {}
@@ -129,7 +135,7 @@ class Spec(NamedTuple):
     shared: Sequence[str] = ()
     """Paths inside the hidden directories that stay visible."""
     masked: Sequence[str] = ()
-    """Directories that are covered wherever they are visible."""
+    """Directories with the host's secrets, which are covered at every path that shows them."""
     public_only: bool = False
     """Even the container's root can read only world-readable files."""
 
@@ -152,13 +158,16 @@ class Spec(NamedTuple):
 
     # --- under the tracer: its addresses ---
     ip: str = ""
-    """The address that a server binds in place of all addresses; if empty, nothing is changed."""
+    """The address to which the tracer redirects a bind to 0.0.0.0; if empty, it does not."""
     ports: str = ""
     """The directory in which the containers with that address record their ports."""
     high_ports: bool = False
-    """The ports below 1024 are really higher; see `pybernetes.linux.high_ports`."""
+    """Whether the tracer adds 64000 to ports below 1024, which the host's user may not bind."""
     diverted_ports: str = ""
-    """The directory with the ports that the host has taken; by default, one in `ports`."""
+    """The directory that records the replacements for ports that the host itself listens on.
+
+    The default is the subdirectory `diverted` of `ports`.
+    """
 
     # --- its restrictions ---
     privileged: bool = False
@@ -216,6 +225,7 @@ class Started(NamedTuple):
     """In RFC 3339."""
     pid: int = 0
     shim: int = 0
+    """The shim's PID. `pid` is that of the container's first process."""
     shim_started: str = ""
     """The shim's start time, which tells it from a later process with its PID."""
     boot: str = ""

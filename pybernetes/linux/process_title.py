@@ -33,14 +33,20 @@ def set_process_title(name: str, command: str) -> None:
     if (memory := _argument_memory()) is None:
         return
     start, args_end, env_end = memory
+    # The title and its final zero byte must fit before `env_end`. A short title is padded with
+    # zeros, to erase the rest of the old arguments.
     text = command.encode()[: env_end - start - 1]
     size = max(len(text) + 1, args_end - start)
     ctypes.memmove(start, text.ljust(size, b"\0"), size)
 
 
-@cache  # forks inherit the result; a title changes the length of /proc/self/cmdline
+@cache
 def _argument_memory() -> tuple[int, int, int] | None:
-    """Return where the arguments start and end, and where the environment ends; None if unknown."""
+    """Return where the arguments start and end, and where the environment ends; None if unknown.
+
+    The result is cached, and forks inherit it. It could be wrong if it were computed again, because
+    a title changes the length of /proc/self/cmdline.
+    """
     fields = _read("stat").rpartition(b")")[2].split()
     start = int(fields[_ARG_START])
     args_end = int(fields[_ARG_END])

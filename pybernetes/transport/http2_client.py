@@ -1,4 +1,9 @@
-"""The HTTP/2 client connection: requests and responses on one connection."""
+"""The HTTP/2 client connection: requests and responses on one connection.
+
+The *engine* implements the protocol without doing I/O: it turns received bytes into events. The
+base class, `MultiplexedConnection`, feeds the engine, passes its events to `handle`, and sends
+keepalive pings. Its method `control` handles the events that concern the whole connection.
+"""
 
 from collections.abc import Callable
 from typing import Any, Protocol
@@ -71,15 +76,23 @@ class ClientConnection(MultiplexedConnection):
         on_goaway: Callable[["ClientConnection"], None],
         on_silent: Callable[["ClientConnection"], None] = lambda connection: None,
     ) -> None:
+        """Set the callbacks, each of which gets this connection.
+
+        `on_ready`: the server's first SETTINGS frame has arrived, so requests can start.
+        `on_lost`: the connection has closed.
+        `on_goaway`: the server accepts no more requests.
+        `on_silent`: the server has left a ping unanswered for `limits.suspect_s`.
+        """
         super().__init__(limits)
         self.before_tick: Callable[[], None] = lambda: None
-        """Called once in a keepalive period; it may replace `limits`."""
+        """Called whenever the keepalive timer fires. The callback may replace `self.limits`."""
         self._on_ready = on_ready
         self._on_lost = on_lost
         self._on_goaway = on_goaway
         self._on_silent = on_silent
         self._streams: dict[int, ClientStream] = {}
         self._waiting = {}
+        """The streams whose send queue is full, by ID. The base class adds and wakes them."""
         self._is_ready = False
         self._is_draining = False
         self.reason = "connection closed by the peer"
@@ -110,9 +123,10 @@ class ClientConnection(MultiplexedConnection):
             engine.send_data(stream_id, body, end_stream=True)
             stream.is_ended = True
         self.schedule_data_flush()
-        # After an answered ping, the timer still runs to that ping's timeout. Restarting it lets a
-        # client that can fail over notice a silent server sooner.
-        if self._is_ping_pending and self._has_received and self.limits.suspect_s is not None:
+        # After a ping is answered, the keepalive timer still runs until that ping's timeout. A
+        # client with `suspect_s` can fail over, so it restarts the timer to notice silence sooner.
+        is_ping_answered = self._is_ping_pending and self._has_received
+        if is_ping_answered and self.limits.suspect_s is not None:
             self.restart_keepalive()
         return stream
 
@@ -121,7 +135,7 @@ class ClientConnection(MultiplexedConnection):
         super()._tick()
 
     def on_ping_overdue(self) -> None:
-        """Let the connector look for another server."""
+        """Report the silent server to the connection's owner, which may look for another one."""
         self._on_silent(self)
 
     def handle(self, events: list[Event]) -> None:
@@ -188,7 +202,7 @@ class ClientConnection(MultiplexedConnection):
     def connection_lost(self, exc: Exception | None) -> None:
         """Close every stream."""
         super().connection_lost(exc)
-        self.before_tick = lambda: None  # it may refer to the transport
+        self.before_tick = lambda: None  # the old callback may keep the transport alive
         if exc is not None:
             self.reason = str(exc) or type(exc).__name__
         self._on_lost(self)

@@ -1,4 +1,7 @@
-"""Creates the parts of pybernetes-store, connects them and starts their tasks."""
+"""Creates the parts of pybernetes-store, connects them and starts their tasks.
+
+The store is an etcd-compatible server. Its *replica* is this member's Raft node with its data.
+"""
 
 import asyncio
 import random
@@ -44,7 +47,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
         config, directory, disk, tls, SystemClock(), rng, space=disk_reserve
     )
     store = replica.store
-    hub = replica.hub  # the watches
+    hub = replica.hub  # delivers changes to the clients' watches
 
     rpc = RpcServer(config.listen, tls, send_max=RESPONSE_BYTES_MAX)
     tokens = Tokens(store, rng, config.auth_token_ttl)
@@ -70,7 +73,8 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
 
     close_peer_listener = await replica.start(tasks)
     resources.callback(close_peer_listener)
-    tasks.create_task(disk_reserve.run(replica.hand_over))
+    # A leader whose disk is full hands its leadership over to another member.
+    tasks.create_task(disk_reserve.run(on_full=replica.hand_over))
     tasks.create_task(candidates.run())
     tasks.create_task(tokens.run())
     tasks.create_task(_notify_progress(hub, config.progress_s()))

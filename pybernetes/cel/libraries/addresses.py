@@ -15,6 +15,7 @@ _GROUPS_MAX: Final = 8
 
 def address(text: str) -> Address:
     """Parse an IP address. Raises ValueError with Go's wording."""
+    # The first separator decides the family: "." means IPv4, and ":" means IPv6.
     separator = re.search("[.:%]", text)
     kind = separator[0] if separator else ""
     try:
@@ -72,6 +73,7 @@ def _ipv4_error(text: str) -> str:
         if part and int(part) > 255:
             return "IPv4 field has value >255"
         if not part:
+            # Quote the text from the dot before the empty field, if there is one.
             start = max(offset - 1, 0) if index else 0
             return f"IPv4 field must have at least one digit (at {quoted(text[start:])})"
         if index > 3:
@@ -88,6 +90,7 @@ def _ipv6_error(text: str) -> str:
     offset = 2 if text.startswith("::") else 0
     groups = 0
     has_double_colon = offset > 0
+    # Each iteration reads one group of hex digits, and the ":" or "::" after it.
     while groups < _GROUPS_MAX:
         hex_match = re.compile("[0-9A-Fa-f]*").match(text, offset)
         assert hex_match is not None
@@ -98,7 +101,7 @@ def _ipv6_error(text: str) -> str:
             return f"each colon-separated field must have at least one digit {position}"
         offset = hex_match.end()
         groups += 1
-        if text[offset : offset + 1] == ".":
+        if text[offset : offset + 1] == ".":  # the group begins an IPv4 address: ::ffff:1.2.3.4
             if not has_double_colon and groups != _GROUPS_MAX - 1:
                 message = "embedded IPv4 address must replace the final 2 fields of the address"
                 return f"{message} {position}"

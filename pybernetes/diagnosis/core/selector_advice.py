@@ -50,7 +50,10 @@ class _NearMiss(NamedTuple):
 
 
 def advise_on_selector(inquiry: Inquiry, service: Service) -> tuple[list[str], Steps]:
-    """Return the evidence and the steps for a selector that matches no pod."""
+    """Return the evidence, and the steps that the user should take, if a selector matches no pod.
+
+    `inquiry` is the running diagnosis. It holds a snapshot of the cluster's objects, and a cache.
+    """
     ref = Ref.of(service)
     selector = service.spec.selector
     advice = "Correct the selector, or create pods that match it"
@@ -73,7 +76,9 @@ def advise_on_selector(inquiry: Inquiry, service: Service) -> tuple[list[str], S
     owner, similar_labels = nearest
     evidence = [f"{owner.title} has similar labels: {labels.from_map(similar_labels)}"]
     missing = selector.keys() - {*similar_labels, *PER_POD_LABELS, *_REVISION_LABELS}
-    if missing and len(similar_labels) < len(selector):  # there may be no leader yet
+    # If the candidate lacks one of the selector's labels altogether, the application may still set
+    # that label, for example once it has elected a leader.
+    if missing and len(similar_labels) < len(selector):
         advice = f"Unless the application sets {abbreviate(missing)} later, correct the selector"
         return evidence, steps.kubectl_get(advice, ref.namespace, "pods", "--show-labels")
     advice = f"If the Service is meant for {owner.title}, change its selector"
@@ -96,7 +101,8 @@ def _find_pod_labelled_at_runtime(inquiry: Inquiry, service: Service) -> _NearMi
             continue
         static_keys = {*template_of(controller).metadata.labels, *PER_POD_LABELS, *_REVISION_LABELS}
         differing = {key for key, value in selector.items() if pod_labels.get(key) != value}
-        if differing <= pod_labels.keys() - static_keys:
+        runtime_keys = pod_labels.keys() - static_keys
+        if differing <= runtime_keys:
             near_misses.append(_NearMiss(Ref.of(pod), {key: pod_labels[key] for key in differing}))
     return min(near_misses, key=lambda near_miss: near_miss.ref, default=None)
 
@@ -115,6 +121,7 @@ def _find_similar_labels(inquiry: Inquiry, service: Service) -> _NearMiss | None
             if not inquiry.owners(obj)
         )
 
+    # A score is the sum of the similarities of all labels in the selector.
     best_score = SIMILARITY_MIN * len(selector)
     nearest = None
     for ref, candidate_labels in inquiry.cached(("labels", namespace), candidates):
@@ -133,7 +140,7 @@ def _nearest_label(key: str, value: str, candidate_labels: Mapping[str, str]) ->
     """
     if key in candidate_labels:
         value_similarity = SequenceMatcher(None, value, candidate_labels[key]).ratio()
-        # The value weighs three times as much as the key.
+        # This is a weighted mean: the equal key (1) counts once, and the value three times.
         return (1 + 3 * value_similarity) / 4, key
     for other_key in sorted(candidate_labels):
         if candidate_labels[other_key] == value:

@@ -17,7 +17,7 @@ from typing import NamedTuple, TypedDict
 
 from pybernetes.linux import (
     capabilities,
-    mounting,  # noqa: F401 (`remove_tree` cannot import it later)
+    mounting,  # noqa: F401 (extraction imports it lazily, after `_confine` has disabled imports)
     namespaces,
     users,
 )
@@ -52,11 +52,14 @@ class _Confinement(NamedTuple):
     root: str
     """The path of the layer's directory from now on; empty after a chroot."""
     last_ids: users.Ids
-    """The highest IDs that a file can get."""
+    """The highest UID and GID that can own a file in this user namespace."""
 
 
 def main(directory: str, bytes_max: str, records_owners: str) -> int:
-    """Print the report or the error, and return the exit code."""
+    """Print the report or the error, and return the exit code.
+
+    The arguments come from the command line. `records_owners` is empty for false.
+    """
     exit_code = 1
     try:
         report = _unpack(directory, int(bytes_max), records_owners=bool(records_owners))
@@ -72,13 +75,13 @@ def main(directory: str, bytes_max: str, records_owners: str) -> int:
 
 def _unpack(directory: str, bytes_max: int, *, records_owners: bool) -> UnpackReport:
     with open(sys.stdin.fileno(), "rb", closefd=False) as source:
-        reader = LayerReader(source)  # while imports still work
+        reader = LayerReader(source)  # before `_confine`, which disables imports
         root, last_ids = _confine(directory)
         implied_directories = []
-        if reader.open():
+        if reader.open():  # false for an empty layer
             extractor = Extractor(reader, root=root, last_ids=last_ids, bytes_max=bytes_max)
             implied_directories = extractor.extract(records_owners=records_owners)
-        reader.read_to_end()
+        reader.read_to_end()  # so that the digests cover all of the input
     return UnpackReport(
         digest=reader.blob.digest(),
         diff_id=reader.uncompressed.digest(),
@@ -90,7 +93,8 @@ def _unpack(directory: str, bytes_max: int, *, records_owners: bool) -> UnpackRe
 def _confine(directory: str) -> _Confinement:
     """Give up the files, memory, imports and capabilities that unpacking does not need."""
     is_sandboxed = is_gvisor()  # gVisor's CAP_SYS_ADMIN is of no use
-    # A fork tries first, because a user namespace cannot be left if the chroot then fails.
+    # `succeeds` tries the chroot in a forked child. This process could not leave the new user
+    # namespace again if the chroot failed.
     if namespaces.succeeds(lambda: _chroot(directory)):
         confinement = _chroot(directory)
     else:
@@ -111,7 +115,7 @@ def _confine(directory: str) -> _Confinement:
 def _chroot(directory: str) -> _Confinement:
     """Make a directory the root, in a user namespace if that is needed. Raises OSError."""
     if os.geteuid() != 0:
-        users.enter(0, 0)
+        users.enter(0, 0)  # become root of a new user namespace
     last_ids = users.last_ids()  # while /proc is there
     os.chroot(directory)
     return _Confinement(root="", last_ids=last_ids)

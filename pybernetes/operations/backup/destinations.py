@@ -62,6 +62,7 @@ class Directory:
         descriptor, partial = tempfile.mkstemp(prefix=f"{name}.", suffix=PARTIAL, dir=self._path)
         try:
             with errors_at(path), open(descriptor, "w+b") as file:
+                # The lock tells `_remove_abandoned` in other processes that this file is in use.
                 with suppress(OSError):  # some network file systems have no locks
                     fcntl.flock(file, fcntl.LOCK_EX)
                 yield file
@@ -74,7 +75,10 @@ class Directory:
             sync_directory(self._path)
 
     def _remove_abandoned(self, name: str) -> None:
-        """Remove what killed writers of this name have left."""
+        """Remove the temporary files that killed writers of this archive have left.
+
+        A living writer holds a lock on its file. The eight `?` match the random part from mkstemp.
+        """
         for path in self._path.glob(f"{glob.escape(name)}.????????{PARTIAL}"):
             with suppress(OSError), path.open("rb") as file:  # in use, or another user's
                 fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)

@@ -19,7 +19,10 @@ ID_BYTES = 6
 
 
 def back_up_on_schedule(spec: ClusterSpec) -> bool:
-    """Write an archive to --backup-to, then delete old ones; record and return the result."""
+    """Write an archive to --backup-to, then delete old ones. Return whether both succeeded.
+
+    The outcome is also recorded in the cluster's backup history.
+    """
     try:
         settings.use_saved_credentials(spec)
         prefix = f"{saving.name_prefix(spec)}{_read_or_create_id(spec)}-"
@@ -50,11 +53,15 @@ def expired(names: Iterable[str], prefix: str, newest: str, keep: int) -> list[s
 
     `newest` was just written, and stays even if the clock was set back.
     """
+    # An archive is named like PREFIX20260131T120000Z.tar.gz. While it is being written, the name
+    # continues with `.RANDOM.partial`.
     archive = rf"{re.escape(prefix)}\d{{8}}T\d{{6}}Z{re.escape(SUFFIX)}"
     partial = rf"{archive}\.\w+{re.escape(PARTIAL)}"
     others = sorted((name for name in names if name != newest), reverse=True)
     complete = [name for name in others if re.fullmatch(archive, name)]
-    return complete[keep - 1 :] + [name for name in others if re.fullmatch(partial, name)]
+    surplus = complete[keep - 1 :]  # `newest` is one of the `keep` archives
+    interrupted = [name for name in others if re.fullmatch(partial, name)]
+    return surplus + interrupted
 
 
 def _read_or_create_id(spec: ClusterSpec) -> str:

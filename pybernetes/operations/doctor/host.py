@@ -3,6 +3,10 @@
 They need no cluster, and change nothing. A `Restriction` is something that the host forbids, with
 its fix. Where namespaces are forbidden, pods may be "traced": they run under ptrace, without
 isolation.
+
+A `Check` is one result: a name, a status, a text and perhaps a fix. The helper
+`check(name, restriction, ok_text, status)` builds one. It reports the restriction with `status`, or
+is OK with `ok_text` if the restriction is None.
 """
 
 import os
@@ -44,19 +48,20 @@ ONLY_LIMITS: Final = "this affects only resource limits, and pods run without th
 
 
 def checks(spec: ClusterSpec | None, *, is_up: bool) -> Iterator[Check]:
-    """Yield the checks for a cluster of this user, or for a new one."""
+    """Yield the checks for the cluster `spec`, or for a cluster yet to be created if that is
+    None.
+    """
     namespace_problem = host_isolation.namespace_restriction()
     is_traced = bool(namespace_problem) and host_isolation.is_traced()
     yield _check_namespaces(namespace_problem, spec if is_up else None, is_traced=is_traced)
-    is_confined = namespace_problem in (
-        UNPRIVILEGED_CONTAINER,
-        SANDBOX,
-    )  # where sudo changes nothing
+    # In an unprivileged container or a sandbox, not even sudo can lift a restriction.
+    is_confined = namespace_problem in (UNPRIVILEGED_CONTAINER, SANDBOX)
     is_privileged = preflight.is_privileged()
     if not is_privileged and not is_confined:
         yield _check_user_ids(spec, is_traced=is_traced)
     yield _check_cgroups(confinement=namespace_problem if is_confined else None)
     yield check("logout", host_isolation.linger_restriction(), "clusters keep running", WARNING)
+    # Only a privileged cluster connects its pods to a bridge in the host's network.
     is_bridged = spec.privileged if spec else is_privileged
     yield from _check_firewall(spec if is_up else None, is_bridged=is_bridged)
     if not is_confined:
@@ -86,10 +91,16 @@ def _check_cgroups(confinement: Restriction | None) -> Check:
 def _check_namespaces(
     restriction: Restriction | None, running: ClusterSpec | None, *, is_traced: bool
 ) -> Check:
-    """Report a restriction. For a running cluster, the check of its pods decides how bad it is."""
+    """Check that namespaces are allowed. `running` is the cluster, if it is up.
+
+    For a running cluster, a restriction is only a warning, because a separate check examines its
+    pods.
+    """
     if restriction is None:
+        # The cluster needs a restart if it started before namespaces were allowed.
         outdated = host_isolation.restart_restriction(running) if running else None
         return check("namespaces", outdated, "available", WARNING)
+    # If a command can lift the restriction, the fix also restarts the running cluster.
     cause, fix = host_isolation.with_restart(restriction, running)
     if cause == APPARMOR.cause:
         profile = apparmor.file_for(own_process.script())

@@ -3,6 +3,10 @@
 As in kuttl, a step deletes objects, runs commands, and applies its files, in that order. `target`
 is the cluster of one run. An injected fault may be keeping the operator down, so before a step
 gives up waiting, it calls `target.settle`, which ends the fault.
+
+A `CaseStep` is a step as read from kuttl's files: its `step` is the TestStep, and its `checks` is
+the TestAssert. A `Step` is what the explorer is told about a performed step. A `source` is the file
+and field that an error message names.
 """
 
 import asyncio
@@ -49,7 +53,8 @@ async def set_up(case: Case, then: Callable[[Target], Awaitable[None]], target: 
 async def steps(case: Case, target: Target) -> AsyncGenerator[Step, None]:
     """Perform the case's steps, and yield each as soon as it is done. Raises ExploreError.
 
-    A yielded step carries equivalent Python code, which is printed to reproduce a finding.
+    A yielded step carries equivalent Python code, which is printed to reproduce a finding. The
+    assertions are not checked here: the caller does that through `AssertedStep.unmet`.
     """
     with temporary_directory(prefix="pybernetes-kuttl-") as directory:
         run = _Run(case, target, directory)
@@ -68,7 +73,9 @@ async def _locate(
 ) -> tuple[Resource, str]:
     """Return the resource and the namespace of a reference."""
     resource = await target.connection.resources.resolve(reference.kind, reference.api_version)
-    return resource, (reference.namespace or default_namespace) if resource.namespaced else ""
+    if not resource.namespaced:
+        return resource, ""
+    return resource, reference.namespace or default_namespace
 
 
 async def _apply(document: Document, target: Target, default_namespace: str) -> None:
@@ -78,6 +85,7 @@ async def _apply(document: Document, target: Target, default_namespace: str) -> 
     reference = document.reference
 
     async def write() -> Json:
+        """Write the object once. `resource` and `namespace` are set below, before the call."""
         if reference.name:
             with suppress(NotFound):
                 return await client.patch_raw(resource, reference.name, tree, namespace)
@@ -166,7 +174,8 @@ class _Run:
     async def _wait_until_gone(self, resource: Resource, namespace: str, metadata: Json) -> None:
         """Wait until the object with this UID no longer exists.
 
-        Differs: kuttl waits for the name to be free, and so races with a controller.
+        kuttl itself waits for the name to be free, and so races with a controller that recreates
+        the object.
         """
         client = self._client
         selector = f"metadata.name={metadata['name']}"
@@ -188,8 +197,8 @@ class _Run:
     async def _run_step_command(self, command: Command, source: str) -> None:
         """Run a command of a step, and once more if the operator's webhook was down."""
         # With ignoreFailure, the timeout is a normal way to end.
-        wait = _wait_with_timeout if command.ignore_failure else self._wait_patiently
-        waiter = partial(wait, command.timeout or self.timeout_s)
+        wait_strategy = _wait_with_timeout if command.ignore_failure else self._wait_patiently
+        waiter = partial(wait_strategy, command.timeout or self.timeout_s)
         failure, output = await self._execute(command, source, waiter)
         if failure and WEBHOOK_IS_DOWN.search(output):
             await self._target.settle()
@@ -197,7 +206,7 @@ class _Run:
         if failure and not command.ignore_failure:
             raise ExploreError(failure)
 
-    async def _execute(self, command: Check, source: str, wait: Waiter) -> tuple[str, str]:
+    async def _execute(self, command: Check, source: str, waiter: Waiter) -> tuple[str, str]:
         """Run a command; return a failure message or "", and its output.
 
         Raises ExploreError if it cannot start.
@@ -212,7 +221,7 @@ class _Run:
         try:
             process = Process(command.arguments(self._env), self._env, self._cwd, keep)
             await process.started()
-            await wait(partial(process.ended, None))
+            await waiter(partial(process.ended, None))
             failure = f"exited with {process.exit_code}" if process.exit_code else ""
         except TimeoutError:
             failure = "timed out"
@@ -234,6 +243,7 @@ class _Run:
         Commands are slow, and come last.
         """
         try:
+            # The objects in an assert file must match, and those in an errors file must not.
             for documents, is_error in ((step.asserts, False), (step.errors, True)):
                 for document in documents:
                     tree = document.tree
@@ -246,6 +256,7 @@ class _Run:
                 if not (actual := await self._read(path, reference)):
                     return f"{path}: resourceRefs: {reference.kind} {reference.name} is missing"
                 objects[reference.ref] = actual[0]
+            # `programs` are the compiled CEL expressions, which refer to `objects` by name.
             if problem := step.checks.describe_failures(step.programs, objects):
                 return f"{path}: {problem}"
             for index, command in enumerate(step.checks.commands):
@@ -265,6 +276,6 @@ class _Run:
 
 
 async def _wait_with_timeout(timeout_s: float, wait: Callable[[], Awaitable[None]]) -> None:
-    """Call `wait` with a timeout that grows with the machine's load; none unless it is positive."""
+    """Call `wait` with a timeout that grows with the machine's load; 0 or less means no timeout."""
     async with asyncio.timeout(timeout_s * slowdown() if timeout_s > 0 else None):
         await wait()

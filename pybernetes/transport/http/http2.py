@@ -46,22 +46,29 @@ class Owner(Protocol):
 class Http2Exchange:
     """Runs the handler of one request.
 
-    It gets the stream's events (`StreamHandler`), controls the flow of the request body (`Flow`),
-    and is the `Reply` that the handler writes to.
+    It has three groups of methods. The stream calls the first to report its events. The request's
+    `Body` calls the second as it is read. The handler calls the third to write the response.
+
+    The *window* is HTTP/2's flow-control window: how many more bytes the client may send.
     """
 
     def __init__(self, owner: Owner, stream: ServerStream) -> None:
         self.is_started = False
+        """Whether the head of the response has been sent."""
         self.is_ended = False
+        """Whether the whole response has been handed to the stream."""
         self._owner = owner
         self._stream = stream
         self._loop = asyncio.get_running_loop()
         self._is_head = stream.method == b"HEAD"
         stream.reset_delay_s = RESET_DELAY_S
         self._stall_s = owner.limits.stall_s
+        """How long a write may wait for the client to read."""
         self._is_lost = False
+        """Whether the stream has closed prematurely or with an error."""
         self._is_reading_body = False
         self._unconsumed = 0
+        """The received bytes for which the window has not been replenished yet."""
         self._timer: asyncio.TimerHandle | None = None
         self._writable: asyncio.Event | None = None
         if stream.is_complete:
@@ -92,6 +99,7 @@ class Http2Exchange:
 
     def _request(self) -> Request:
         stream = self._stream
+        # `pair[0][0]` is the first byte of the header's name.
         pairs = [pair for pair in stream.headers if pair[0][0] != COLON]  # no pseudo-headers
         fields = stream.fields
         if b"host" not in fields:
@@ -115,7 +123,7 @@ class Http2Exchange:
         self._unconsumed += len(data)
         self._body.feed(data)
         if self._is_reading_body:
-            self._consume()
+            self._replenish_window()
 
     def end_received(self) -> None:
         """Complete the request body."""
@@ -143,7 +151,7 @@ class Http2Exchange:
         self._is_reading_body = True
         timeout_error = HttpError(408, "the request took too long")
         self._timer = self._loop.call_later(self._owner.limits.body_s, body.fail, timeout_error)
-        self._consume()
+        self._replenish_window()
 
     def on_read_stopped(self) -> None:
         """Stop replenishing the window, and cancel the body timeout."""
@@ -153,10 +161,10 @@ class Http2Exchange:
             self._timer = None
 
     def on_consumed(self, size: int) -> None:
-        """Replenish the window for the bytes that were read."""
-        self._consume()
+        """Replenish the window for all bytes received so far, regardless of `size`."""
+        self._replenish_window()
 
-    def _consume(self) -> None:
+    def _replenish_window(self) -> None:
         size = self._unconsumed
         self._unconsumed = 0
         self._stream.consumed(size)
@@ -191,6 +199,7 @@ class Http2Exchange:
         self.end()
 
     def start(self, status: int, headers: Fields, size: int | None = None) -> None:
+        """Send the head of a streamed response. `write` and `end` then send its body."""
         head = self._head(status, headers)
         if size is not None and status not in BODILESS:
             head.append((b"content-length", b"%d" % size))
@@ -207,6 +216,7 @@ class Http2Exchange:
         return self._stream.is_writable
 
     def write_now(self, data: bytes) -> None:
+        """Send a chunk without waiting. The caller must check `is_writable` first."""
         if not self._is_head:
             self._stream.send(data, end=False)
 
@@ -225,12 +235,14 @@ class Http2Exchange:
         raise HttpError(400, "HTTP/2 does not support upgrades")
 
     def allow_pauses(self) -> None:
+        """Let the client stop reading for longer than usual, as a pager or a debugger does."""
         self._stall_s = self._owner.limits.pause_s
 
     def keep_handler(self) -> None:
-        """Do nothing: there are no upgrades."""
+        """Do nothing. This matters only after a protocol upgrade, which HTTP/2 does not have."""
 
     def _head(self, status: int, headers: Fields) -> list[tuple[bytes, bytes]]:
+        """Mark the response as started, and return its headers for the caller to send."""
         assert not self.is_started
         self.is_started = True
         head = [(b":status", b"%d" % status), (b"date", self._owner.date_line[_DATE_VALUE])]
@@ -273,6 +285,7 @@ class Http2Exchange:
             raise Disconnected("the client disconnected")
 
     def _refuse(self, error: HttpError) -> None:
+        """Respond with an error, or reset the stream if a response has already started."""
         if self.is_ended or self._is_lost:
             return
         if self.is_started:
@@ -282,4 +295,4 @@ class Http2Exchange:
         head = self._head(error.status, (("content-type", "text/plain; charset=utf-8"),))
         self.is_ended = True
         self._stream.respond(head, end=self._is_head)
-        self._stream.send(body, end=True)
+        self._stream.send(body, end=True)  # does nothing for HEAD, whose stream has just ended

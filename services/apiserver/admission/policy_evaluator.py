@@ -28,7 +28,11 @@ AUDITED_FAILURES_MAX: Final = 50
 
 
 class PolicyEvaluator(Cases[ValidatingPolicy]):
-    """Validates requests against policies."""
+    """Validates requests against policies.
+
+    The base class finds the cases that match a request (`matching_cases`), and provides the
+    variables of their CEL expressions (`shared_variables` and `variables`).
+    """
 
     _compile_policy = ValidatingPolicy
 
@@ -43,12 +47,13 @@ class PolicyEvaluator(Cases[ValidatingPolicy]):
         async for case in self.matching_cases(attributes):
             if case.fault:
                 if not case.hook.ignores_faults:
-                    denied.append((case, Denial(misconfiguration_message(case), "")))
+                    denied.append((case, Denial(misconfiguration_message(case), reason="")))
                 continue
             if shared_variables is None:
                 shared_variables = await self.shared_variables(attributes, checks)
             values = await self.variables(case, attributes, shared_variables)
             policy = case.hook.policy
+            # `run_decision` fetches any input that the evaluation lacks, and then repeats it.
             result = await run_decision(partial(policy.evaluate, values))
             for denial in result.denials:
                 denied += self._apply_actions(case, denial, audited)
@@ -67,7 +72,10 @@ class PolicyEvaluator(Cases[ValidatingPolicy]):
     def _apply_actions(
         self, case: Case[ValidatingPolicy], denial: Denial, audited: list[Json]
     ) -> Iterator[tuple[Case[ValidatingPolicy], Denial]]:
-        """Apply the binding's validationActions to a failed validation; yield the denials."""
+        """Apply the binding's validationActions to a failed validation.
+
+        Deny yields the denial, Warn adds a warning to the response, and Audit appends to `audited`.
+        """
         binding = case.binding
         name = case.hook.name
         assert binding is not None
@@ -91,9 +99,10 @@ class PolicyEvaluator(Cases[ValidatingPolicy]):
 
 
 def _denial_error(attributes: Attributes, case: Case[Any], denial: Denial) -> Quoted:
-    """Return the error for a request that a policy denies."""
+    """Return the ApiError for a denied request. A `Quoted` error carries a ready-made Status."""
     binding_text = "" if case.binding is None else f" with binding '{case.binding.name}'"
     name = case.hook.name
     message = f"ValidatingAdmissionPolicy '{name}'{binding_text} denied request: {denial.message}"
     reason = denial.reason or "Invalid"
-    return refusal(attributes, message, [message], reason, _CODES.get(reason, 422))
+    code = _CODES.get(reason, 422)
+    return refusal(attributes, message, causes=[message], reason=reason, code=code)

@@ -1,7 +1,11 @@
 """Finds the policies, bindings and params that match a request, and their CEL variables.
 
 A policy is evaluated once for each *case*: one of its bindings, with one of that binding's param
-objects. A `Hook` is a compiled policy together with its bindings.
+objects. A `Hook` is a compiled policy together with its bindings. An `Invocation` is a hook whose
+rules match a request, together with the API version of the resource that they match.
+
+`run_decision` calls a synchronous function. If that lacks an input, such as a converted custom
+resource, `run_decision` fetches the input and calls the function again.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/generic.
 """
@@ -65,6 +69,7 @@ class Cases(Generic[P]):
         self._policies = policies
         self._bindings = bindings
         self.views = Views(settings.resources)
+        """Finds the equivalent API versions of a resource, and converts objects between them."""
         self._generation = (-1, -1)
         """The change counters of the policies and bindings from which `_hooks` was built."""
         self._hooks: Hooks[P] | None = None
@@ -92,7 +97,7 @@ class Cases(Generic[P]):
         target = RequestTarget(attributes.verb, attributes.resource, attributes.subresource)
         for invocation in self._invocations(target):
             hook = invocation.hook
-            if not await self._matches(hook.matcher, target, attributes):
+            if not await self._matches_names_and_selectors(hook.matcher, target, attributes):
                 continue
             kind = self._param_kind(hook.param_kind)
             if kind is None and hook.param_kind is not None:
@@ -104,9 +109,13 @@ class Cases(Generic[P]):
             for binding in hook.bindings:
                 if binding.matcher is not None:  # its matchResources narrow the policy's
                     equivalents = self.views.equivalents(target)  # the other API versions
+                    # `_invocations` has checked only the policy's rules, so check the binding's
+                    # here.
                     if not binding.matcher.matched(target, equivalents, _name(attributes)):
                         continue
-                    if not await self._matches(binding.matcher, target, attributes):
+                    if not await self._matches_names_and_selectors(
+                        binding.matcher, target, attributes
+                    ):
                         continue
                 namespace = _namespace(attributes)
                 find = partial(params_of, kind, binding.param_ref, namespace, self._param_objects)
@@ -118,7 +127,7 @@ class Cases(Generic[P]):
                 for param in params:
                     yield Case(hook, binding, invocation.resource, param)
 
-    async def _matches(
+    async def _matches_names_and_selectors(
         self, matcher: Matcher, target: RequestTarget, attributes: Attributes
     ) -> bool:
         """Return whether the request also matches the resource names and selectors."""
@@ -127,16 +136,14 @@ class Cases(Generic[P]):
             if not matcher.matched(target, equivalents, _name(attributes)):
                 return False
         if not matcher.namespaces.is_everything and in_namespace(target):
-            name = attributes.namespace or attributes.name
+            name = attributes.namespace or attributes.name  # the object may be a Namespace
             namespace = await namespace_of(self.settings.objects, name)
             if not matcher.namespaces.matches(namespace_labels(target, attributes.new, namespace)):
                 return False
         return matcher.selects(attributes.new, attributes.old)
 
     def _param_kind(self, kind: Json | None) -> Resource | None:
-        """Return the resource of a policy's paramKind; None if it has none, or that is not
-        served.
-        """
+        """Return the resource of a policy's paramKind; None if it is unset or not served."""
         if kind is None:
             return None
         group, _, version = (kind.get("apiVersion") or "").rpartition("/")
@@ -172,16 +179,19 @@ class Cases(Generic[P]):
         old = self.views.convert(attributes.old, subresource, attributes.resource, resource)
         return {
             **common,
+            # Kubernetes shows some unset fields as null, which `with_nulls` imitates.
             "object": self.views.with_nulls(new, subresource, resource),
             "oldObject": self.views.with_nulls(old, subresource, resource, is_old=True),
             "params": case.param,
             "request": {
+                # `kind` and `resource` describe the version that the policy matches. `requestKind`
+                # and `requestResource` describe the version that the client sent.
                 **resource_fields(resource, self.views.kind_of(resource, subresource), subresource),
                 **resource_fields(
                     attributes.resource,
                     self.views.kind_of(attributes.resource, subresource),
                     subresource,
-                    "request",
+                    prefix="request",
                 ),
                 "name": _name(attributes),
                 **({"namespace": namespace} if namespace else {}),
@@ -207,7 +217,10 @@ def refusal(
     code: int,
     full_message: str = "",
 ) -> Quoted:
-    """Return a rejection with a custom reason and status code."""
+    """Return an ApiError that rejects a request with a custom reason and status code.
+
+    The message is that of a Forbidden error with `detail`, unless `full_message` replaces it.
+    """
     status = attributes.forbidden(detail).to_status()
     details = {**status.get("details", {}), "causes": [{"message": text} for text in causes]}
     message = full_message or status["message"]

@@ -1,5 +1,8 @@
 """PVC admission: DefaultStorageClass, StorageObjectInUseProtection, PersistentVolumeClaimResize.
 
+A plugin's `cache_key` returns what its result depends on besides the object itself, so that the
+result can be reused. None means that it cannot be reused.
+
 Source: Kubernetes plugin/pkg/admission/storage.
 """
 
@@ -51,12 +54,13 @@ class DefaultStorageClass:
             spec["storageClassName"] = default_class
 
     def cache_key(self, attributes: Attributes) -> str:
-        """Return the default class."""
+        """Return the name of the default class, which is the only input besides the PVC."""
         return volumes.default_class(self._classes())
 
     def _classes(self) -> Iterator[tuple[str, float, Mapping[str, str]]]:
         """Yield the name, creation time and annotations of each StorageClass."""
-        entries = self._caches.of(CLASSES).select(paths.prefix(CLASSES), Selection())
+        everything = Selection()
+        entries = self._caches.of(CLASSES).select(paths.prefix(CLASSES), everything)
         for tree in (entry.tree() for entry in entries):
             created = timestamps.parse(trees.text(tree, "metadata.creationTimestamp"))
             yield trees.name_of(tree), created.timestamp(), trees.annotations_of(tree)
@@ -104,10 +108,12 @@ class PersistentVolumeClaimResize:
             return
         if trees.text(old, "status.phase") != "Bound":
             raise self._forbidden(attributes, "Only bound persistent volume claims can be expanded")
-        name = _class_of(new)
-        class_entry = self._caches.of(CLASSES).get(paths.key(CLASSES, "", name)) if name else None
+        class_name = _class_of(new)
+        class_entry = (
+            self._caches.of(CLASSES).get(paths.key(CLASSES, "", class_name)) if class_name else None
+        )
         may_grow = class_entry is not None and class_entry.tree().get("allowVolumeExpansion")
-        if name != _class_of(old) or not may_grow:
+        if class_name != _class_of(old) or not may_grow:
             reason = (
                 "only dynamically provisioned pvc can be resized and the storageclass that "
                 "provisions the pvc must support resize"
@@ -128,5 +134,6 @@ def _grows(new: Json, old: Json) -> bool:
 
 
 def _class_of(pvc: Json) -> str:
+    """Return the name of a PVC's StorageClass. The beta annotation overrides the field."""
     annotated = trees.annotations_of(pvc).get(well_known.BETA_STORAGE_CLASS)
     return trees.text(pvc, "spec.storageClassName") if annotated is None else annotated

@@ -10,11 +10,12 @@ from pybernetes.component.metrics import Histogram, labelled, labelled_histogram
 if TYPE_CHECKING:
     from prometheus_client.core import Metric
 
-SECONDS: Final = (0.005, 0.025, 0.1, 0.5, 1.0, 2.5, 10.0, 25.0)
+LATENCY_BUCKETS_S: Final = (0.005, 0.025, 0.1, 0.5, 1.0, 2.5, 10.0, 25.0)
 CODE_MAX: Final = 600
 """Webhooks may return any status code; larger codes are recorded as this."""
 
 _LABELS: Final = ("name", "type", "operation")
+"""The first labels of most series. `type` is the admission stage: `admit` or `validating`."""
 
 
 class WebhookMetrics:
@@ -22,7 +23,7 @@ class WebhookMetrics:
 
     def __init__(self) -> None:
         self._seconds: defaultdict[tuple[str, ...], Histogram] = defaultdict(
-            partial(Histogram, SECONDS)
+            partial(Histogram, LATENCY_BUCKETS_S)
         )
         self._requests: Counter[tuple[str, ...]] = Counter()
         self._rejections: Counter[tuple[str, ...]] = Counter()

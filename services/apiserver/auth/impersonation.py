@@ -2,6 +2,7 @@
 
 A user may be allowed to impersonate in several *modes*: the constrained ones, which limit whom it
 may impersonate for which requests, and the legacy mode with the verb `impersonate`. One suffices.
+A mode is identified by its `constraint`, a name that is empty for the legacy mode.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/filters/impersonation.
 """
@@ -43,13 +44,15 @@ async def authorize_impersonation(
 ) -> tuple[User, str]:
     """Authorize the impersonation headers and return the impersonated user.
 
-    Also returns the impersonation constraint, for the audit log. Raises Forbidden if no mode is
-    authorized, BadRequest without a user name.
+    `user` has sent the request, `access` is what the request wants to do, and `pairs` are its
+    impersonation headers. Also returns the mode's constraint, for the audit log. Raises Forbidden
+    if no mode is authorized, and BadRequest if the headers lack a user name.
     """
     requested = _parse_headers(pairs)
     first_error: Forbidden | None = None
     last_constraint = _last_mode.get(user.name)
     candidates = list(modes(user.name, user.extra, requested, access))
+    # False sorts first, so the mode that succeeded last time is tried first.
     for mode in sorted(candidates, key=lambda mode: mode.constraint != last_constraint):
         error = await _check_mode(user, mode, authorizers)
         if error is None:
@@ -71,7 +74,7 @@ async def as_service_account(
     header, name = pairs[0]
     if len(pairs) > 1 or header != "impersonate-user":
         return None
-    account = account_of(name)
+    account = account_of(name)  # the namespace and name in system:serviceaccount:NAMESPACE:NAME
     if account is None:
         return None
     access, account_user = _service_account_access(name, *account)

@@ -1,7 +1,8 @@
 """Renders objects, lists and watch events in the format that the client negotiated.
 
-That `Form` has a media type (JSON, YAML or protobuf), and may convert objects to a Table or to
-PartialObjectMetadata. Objects arrive as JSON bytes, and are parsed only if the form requires it.
+A `Form` describes that format. It has a media type (JSON, YAML or protobuf), and its `convert` is
+TABLE, PARTIAL (for PartialObjectMetadata) or empty. Objects arrive as JSON bytes, and are parsed
+only if the form requires it. `served` is the resource in the API version that the client asked for.
 
 Objects come from the watch cache. An `Entry` is one cached object, a *segment* is a run of a list's
 entries, and a `Delivery` is a watch event whose encodings all watchers share.
@@ -63,6 +64,7 @@ class Renderer:
         """`include` is the `includeObject` parameter, which tells what a Table's rows carry."""
         self._served = served
         self._strategy = _SCALES if subresource == "scale" else strategies.of(served)
+        """The kind's own rules, which give a Table its columns and the order of its rows."""
         self._subresource = subresource
         self._form = form
         self._include = include or "Metadata"
@@ -96,6 +98,7 @@ class Renderer:
         if self._form.media_type == PROTOBUF_TYPE:
             return raw
         type_ = scheme.load().type_of(self._served, self._subresource)
+        # A subresource may have a type of its own, such as Scale. Both branches add the nulls.
         has_resource_type = type_ is self._served.type
         return rest_json(raw, self._served) if has_resource_type else nulls.in_json(type_, raw)
 
@@ -119,6 +122,7 @@ class Renderer:
         # a CRD's printer columns may show any field
         is_custom = isinstance(self._served, CustomResource)
         read = orjson.loads if is_custom else _parse_except_managed_fields
+        # Start with a Table that has only the column definitions, and add each segment's rows.
         result = self._table([], list_result.metadata)
         async for chunk in self._json_by_segment(list_result):
             result["rows"] += self._table(map(read, chunk), list_result.metadata)["rows"]
@@ -157,8 +161,9 @@ class Renderer:
     def event(self, item: WatchItem) -> bytes:
         """Return one event of a watch: a line, or a frame of protobuf."""
         if self._streams_stored_json and isinstance(item, Delivery):
-            return item.frame
+            return item.frame  # the event as a ready-made line of JSON
         if self._form.convert != TABLE and isinstance(item, Delivery):
+            # The first watcher with this form encodes the event, and the others reuse the result.
             return item.form(self._form_name, self._encode_delivery)
         obj = self._event_object(item)
         if self._form.convert == TABLE:
@@ -270,7 +275,7 @@ async def json_list(list_result: Listed, served: ResourceType) -> ListBody:
         served.resource.api_version.encode(),
         orjson.dumps(metadata),
     )
-    await _encode_items(list_result, encoding)
+    await _encode_items(list_result, encoding)  # in advance; JSON does not need the size
     return ListBody(head, list_result.segments, encoding, b"]}")
 
 
@@ -281,7 +286,7 @@ async def _encode_items(list_result: Listed, encoding: Encoding) -> int:
         needs_encoding = not segment.is_measured(encoding)
         if size and needs_encoding:
             await asyncio.sleep(0)
-        size += segment.size(encoding)
+        size += segment.size(encoding)  # encodes the segment's objects unless it is measured
     return size
 
 

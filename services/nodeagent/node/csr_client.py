@@ -1,4 +1,7 @@
-"""Submits CSRs: over gRPC, or over REST for a node that has only a bootstrap token."""
+"""The interface for submitting a node's CertificateSigningRequests (CSRs), and a REST client.
+
+That client is for a node that has only a bootstrap token. Other nodes submit theirs over gRPC.
+"""
 
 import asyncio
 from typing import Final, Protocol
@@ -54,6 +57,7 @@ class BootstrapTokenClient:
                 ) as session,
             ):
                 async with session.post(CSR_PATH, json=tree) as created:
+                    # A conflict means that the CSR exists already, so it only needs to be watched.
                     if not created.ok and created.status != CONFLICT:
                         raise from_status(orjson.loads(await created.read()))
                 while True:
@@ -61,6 +65,8 @@ class BootstrapTokenClient:
                         if not changes.ok:
                             raise from_status(orjson.loads(await changes.read()))
                         async for line in changes.content:
+                            # `answer` is empty while the CSR is pending, and raises if it is
+                            # denied.
                             if certificate := answer(_parse_watch_event(line)):
                                 return certificate
         except aiohttp.ClientError as error:

@@ -6,8 +6,11 @@ and each resize, and wakes a pod's worker when something changes.
 When the agent starts, it *adopts* the pods that its runtime already has. An *orphan* has resources
 on the node, but neither an API object nor a manifest; a periodic *sweep* removes it.
 
-No error in one pod may end the manager, so its retries let none pass (`passing=()`). An `Extension`
-adds mirror pods for processes that the agent does not run, as `pybernetes kind` needs.
+No error in one pod may end the manager. `contain_errors` logs an error and carries on.
+`run_with_retries` also tries again. With `passing=()` it does so even after a programming error.
+
+An `Extension` adds mirror pods for processes that the agent does not run, as `pybernetes kind`
+needs.
 """
 
 import asyncio
@@ -60,7 +63,7 @@ class PodManager:
         self._tasks = tasks
         self._workers: dict[str, PodWorker] = {}
         self.host: Callable[[], admission.Host] = admission.Host
-        """Returns the node state for pod admission."""
+        """Returns the node's state for pod admission; a default `Host` until it is replaced."""
         self.refusal: admission.Rejection | None = None
         """If set, all new pods are rejected with this reason."""
         self.extension = extension
@@ -78,6 +81,7 @@ class PodManager:
         """Set once the pod informer has synced."""
         self._progress = client.progress
         self._progress.add(self)
+        # Device allocation asks this to learn whether a pod will free its devices.
         actions.devices.plugins.is_leaving = self._is_leaving
 
     name = "pods"
@@ -98,6 +102,7 @@ class PodManager:
 
         Kubernetes: `syncLoop`.
         """
+        # `actions.pods` returns the UIDs of the pods that have resources on the node.
         unadopted = set(await run_with_retries("listing pods", self._actions.pods, passing=()))
         existing = frozenset(unadopted)
         for uid in sorted(existing):
@@ -107,15 +112,16 @@ class PodManager:
         self._adopted = existing
         self._sync_static()
         await self._pods.synced.wait()
-        # Where adoption failed, the status tells the address. The pod's worker will try again.
+        # If adopting a pod failed, reserve the IP address in its status. Its worker will try again.
         for pod in self._pods.list():
             if pod.metadata.uid in unadopted and pod.status.pod_ip and not pod.spec.host_network:
                 self._actions.addresses.restore(pod.metadata.uid, pod.status.pod_ip)
+        # EndpointSlices may still list the pods' old addresses, so new pods get those last.
         self._actions.addresses.avoid(pod.status.pod_ip for pod in self._pods.list())
         self._pods.add_handler(self._on_pod_event)
         self.synced.set()
         self._actions.addresses.finish_restore()
-        self._progress.moved()
+        self._progress.moved()  # wakes those who wait for `left` to become empty
         self._swept_at_s = self._clock.monotonic_s()  # the health check also covers this wait
         await self._static_pods_loaded.wait()  # until then, a static pod looks like an orphan
         while True:
@@ -127,9 +133,10 @@ class PodManager:
     async def _adopt(self, uid: str) -> None:
         """Reserve the address of a pod that predates this process, or remove a half-created one."""
         observed = await self._actions.runtime.inspect(uid)
+        # A sandbox with the node's IP uses the host's network, and has no address to reserve.
         if observed.sandbox is not None and observed.sandbox.ip != self._actions.config.node_ip:
             self._actions.addresses.restore(uid, observed.sandbox.ip)
-        elif observed == Observed():  # partially created: no IP address was recorded
+        elif observed == Observed():  # nothing was recorded, so the pod is only partially created
             await self._actions.runtime.remove_sandbox(uid)
 
     def resync_static(self) -> None:
@@ -281,11 +288,11 @@ class PodManager:
         if uid in self._workers:
             return
         rejection = None
-        if not admission.is_admitted(pod):
+        if not admission.is_admitted(pod):  # its status shows no earlier admission
             rejection = self.refusal or admission.refusal(pod, self._admitted_pods(), self.host())
         worker = PodWorker(pod, self._actions, self._client, self._clock, rejection)
         self._workers[uid] = worker
-        worker.shortage = self._admit_resize
+        worker.shortage = self._admit_resize  # the worker calls this to ask whether a resize fits
         work = self._run_worker(uid, worker)
         try:
             self._tasks.create_task(work, name=f"pod-{pod.metadata.name}")
@@ -316,7 +323,7 @@ class PodManager:
             if not message:
                 self._granted[uid] = pod.spec
         if message:
-            self._deferred.setdefault(uid)
+            self._deferred.setdefault(uid)  # the dict is an ordered set; a pod keeps its place
         else:
             self._deferred.pop(uid, None)
         return message
@@ -348,7 +355,9 @@ class PodManager:
         """Run a worker until its pod is gone. While it is in `_workers`, the pod is no orphan."""
         try:
             name = worker.pod.metadata.name
-            await run_with_retries("pod worker", worker.run, worker.warn, passing=(), pod=name)
+            await run_with_retries(
+                "pod worker", worker.run, on_error=worker.warn, passing=(), pod=name
+            )
         finally:
             self._workers.pop(uid, None)
             self._granted.pop(uid, None)

@@ -1,8 +1,8 @@
 """Lets cluster DNS resolve the `.localhost` hosts of Ingresses and Gateways for pods.
 
 Such a host resolves to the ClusterIP of the Ingress controller's or the Gateway's Service. The
-hosts are read from an annotation of that Service, because the proxies of workers watch Services
-too.
+hosts are read from an annotation of that Service, because every proxy watches Services, even one
+on a worker machine, which serves no Ingresses.
 """
 
 import msgspec
@@ -16,7 +16,10 @@ from .records import packed
 
 
 class _Claim(msgspec.Struct, frozen=True, order=True):
-    """A Service's claim on a host. The lowest wins: the Ingress controller's, then the oldest."""
+    """A Service's claim on a host. Claims are compared field by field, and the lowest wins.
+
+    So the Ingress controller's Service, which is in kube-system, comes first, and then the oldest.
+    """
 
     is_outside_kube_system: bool
     created: str
@@ -52,6 +55,7 @@ class LocalhostNames:
         `labels` are the dot-separated parts of the host's name.
         """
         if labels[-1:] == ["localhost"]:
+            # For a.b.localhost, the wildcards are *.b.localhost and then *.localhost.
             wildcards = (["*", *labels[start:]] for start in range(1, len(labels)))
             for pattern in (labels, *wildcards):
                 if claims := self._claims.get(".".join(pattern)):

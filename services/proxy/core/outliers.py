@@ -14,7 +14,7 @@ _DOUBLINGS_MAX = 16
 
 
 class Outliers:
-    """The ejected backends and their deadlines. `retain` keeps this bounded by the table."""
+    """Tracks which backends are ejected (skipped), and until when."""
 
     def __init__(self) -> None:
         # By backend: its consecutive failures, and the time until which it is ejected.
@@ -49,7 +49,7 @@ class Outliers:
         return now_s < ejected_until_s
 
     def retain(self, backends: Collection[Backend]) -> None:
-        """Drop the state of backends that are no longer in the table."""
+        """Forget all backends except these, so that the state of removed ones does not pile up."""
         for backend in list(self._failures):
             if backend not in backends:
                 del self._failures[backend]

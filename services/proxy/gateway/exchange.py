@@ -1,6 +1,7 @@
 """An exchange: one request that the gateway forwards to a backend, and its response.
 
-`dispatch` starts it, and the two connections then drive it through callbacks (see `peers`):
+`dispatch.py` starts an exchange. The client's and the backend's connections then drive it by
+calling its public methods. The exchange goes through these steps:
 
 1. It picks an endpoint, and takes a pooled connection to it, the *upstream*, or opens one.
 2. It sends the request, and keeps a copy of a small body. If the connection fails before the
@@ -34,6 +35,7 @@ CLIENT_CLOSED: Final = 499
 
 _IDEMPOTENT: Final = frozenset((b"GET", b"HEAD", b"OPTIONS", b"PUT", b"DELETE", b"TRACE"))
 _HTTP1_FOR: Final = {"h2c": "http", "h2": "https"}
+"""The HTTP/1 protocol that replaces each HTTP/2 one for an upgrade, which HTTP/2 lacks."""
 
 
 def respond_directly(client: Client, response: Response, body: bytes = b"") -> None:
@@ -81,9 +83,13 @@ class Exchange:
         target: Target,
     ) -> None:
         """`request` is the rewritten request for the backend."""
+        # The creator of the exchange may set these three attributes before it calls `start`.
         self.mirrors: tuple[Mirror, ...] = ()
-        self.is_counted = True  # in the metrics; a request to a mirror or auth server is not
-        self.owes_continue = False  # the client waits for "100 Continue"
+        """Copies of the request that go to other backends, whose responses are discarded."""
+        self.is_counted = True
+        """False for a subrequest (to a mirror or an auth server), which the metrics leave out."""
+        self.owes_continue = False
+        """Whether the client waits for "100 Continue" before it sends the body."""
         self._gateway = gateway
         self._client = client
         self._client_ip = client_ip
@@ -91,6 +97,7 @@ class Exchange:
         self._rule = rule
         self._target = target
         self._backend: Backend | None = None
+        """The endpoint of the current attempt; None once the exchange has ended."""
         self._upstream: Upstream | None = None
         self._tried: tuple[Backend, ...] = ()
         """The endpoints that have failed, which a retry avoids."""
@@ -136,25 +143,27 @@ class Exchange:
                 target.service,
                 protocol,
                 self._client_ip,
-                self._active_s,
-                self._tried,
-                target.preferred,
+                now_s=self._active_s,
+                tried=self._tried,
+                preferred=target.preferred,
             )
         except HttpError as error:
             self.fail(error)
             return
         self._backend = backend
         self._tries += 1
-        endpoints.load.opened(backend)
+        endpoints.load.opened(backend)  # the request counts as its load until `load.closed`
         upstream = pool.take() if may_reuse else None
         if upstream is not None:
             self._send(upstream)
             return
         if self._body_bytes > REPLAY_BYTES_MAX:
-            self.pause_request()
+            self.pause_request()  # so that the buffer stops growing until there is a connection
+        # The pool calls back `connected` or `not_connected`.
         pool.connect(self, self._rule.connect_timeout_s)
 
     def connected(self, upstream: Upstream) -> None:
+        """Send the request on the connection that the pool has just opened."""
         if self._backend is None:  # the exchange has ended meanwhile
             upstream.cancel()
             return
@@ -171,7 +180,7 @@ class Exchange:
         is_end = trailers == []  # complete, and no trailers follow
         upstream.start(self, self._request, bytes(body), is_end)
         if self._upstream is not upstream:
-            return  # `start` has failed, and has already called `disconnected`
+            return  # `upstream.start` has failed, and has already called `disconnected`
         if trailers:
             upstream.finish(trailers)
         if self._body_bytes > REPLAY_BYTES_MAX:
@@ -183,6 +192,7 @@ class Exchange:
             self._client.inform(Response(CONTINUE, []))
 
     def not_connected(self, error: OSError) -> None:
+        """Try another endpoint, unless the cause of the failure is on the gateway's own host."""
         if self._backend is None:  # the exchange has ended meanwhile
             return
         try:
@@ -193,7 +203,11 @@ class Exchange:
             self._retry(is_reused=False)
 
     def disconnected(self, *, is_reused: bool, is_unprocessed: bool) -> None:
-        """Retry, unless the backend may have acted on a request that is not idempotent."""
+        """Retry, unless the backend may have acted on a request that is not idempotent.
+
+        `is_reused` says that the lost connection was an existing one from the pool.
+        `is_unprocessed` says that the backend has certainly not acted on the request.
+        """
         self._upstream = None
         if self._body is not None and (is_unprocessed or self._request.method in _IDEMPOTENT):
             self._retry(is_reused=is_reused)
@@ -219,13 +233,14 @@ class Exchange:
         """Forward a chunk of the body."""
         self._active_s = monotonic()
         self._body_bytes += len(data)
-        if 0 < self._rule.body_bytes_max < self._body_bytes:
+        if 0 < self._rule.body_bytes_max < self._body_bytes:  # a maximum of 0 means no limit
             self.fail(HttpError(413, "the request body is too large"))
             return
         for mirror in self.mirrors:
             mirror.copy(data)
         upstream = self._upstream
         is_large = self._body_bytes > REPLAY_BYTES_MAX
+        # Without a connection, even a large body must be buffered, because none of it is sent yet.
         if upstream is not None and is_large:
             self._body = None
         elif self._body is not None:
@@ -263,6 +278,8 @@ class Exchange:
         """Forward the head of a response."""
         self._body = None
         if response.status < 200:
+            # An interim response is optional, so a slow client does not get it. "100 Continue" is
+            # not relayed, because `_send` produces it.
             if response.status != CONTINUE and not self._is_response_paused:
                 self._client.inform(response)
             return
@@ -297,7 +314,10 @@ class Exchange:
         self._client.finish(trailers)
 
     def switched(self, response: Response, transport: asyncio.Transport, rest: bytes) -> None:
-        """Tunnel the client and backend connections after a protocol upgrade."""
+        """Join the client's and the backend's connections in a tunnel after a protocol upgrade.
+
+        `transport` is the backend's connection, and `rest` is what it has sent after `response`.
+        """
         try:
             if not self._request.upgrade or not response.upgrade:
                 raise HttpError(502, "the backend switched protocols unexpectedly")
@@ -317,7 +337,8 @@ class Exchange:
             idle_s=self._rule.read_timeout_s,
             stall_s=gateway.limits.stall_s,
         )
-        tunnel.client.adopt(*self._client.switch(response))
+        client_transport, client_rest = self._client.switch(response)  # sends the 101 response
+        tunnel.client.adopt(client_transport, client_rest)
         tunnel.backend.adopt(transport, rest)
 
     def pause_response(self) -> None:
@@ -334,7 +355,7 @@ class Exchange:
     # --- timeouts and completion ---
 
     def check(self, now_s: float) -> None:
-        """Fail if the client or the backend has exceeded its idle timeout."""
+        """Fail if either side has been idle for too long. The server calls this periodically."""
         if self._is_response_paused:
             limit_s = self._gateway.limits.stall_s
             status = 408
@@ -346,6 +367,7 @@ class Exchange:
             status = 504
             reason = "the backend is not reading"
         elif self._trailers is None and not self._status and not self._request.is_grpc:
+            # The client still owes a part of the body. Only a gRPC stream may pause like that.
             limit_s = self._gateway.limits.stall_s
             status = 408
             reason = "the body is incomplete"
@@ -394,4 +416,4 @@ class Exchange:
             status = self._status or CLIENT_CLOSED
             gateway.metrics.observe(self._rule.owner, status, monotonic() - self._started_s)
         else:
-            gateway.subrequests -= 1
+            gateway.subrequests -= 1  # `Subrequest` added it to this count of those in flight

@@ -35,7 +35,7 @@ DRAIN_SCAN_S: Final = 0.5
 RETRY_S: Final = 2.0
 PAUSE_MIN_S: Final = 0.05
 PAUSE_FACTOR: Final = 4
-"""After a simulation the loop rests this many times as long, which batches the changes."""
+"""The loop rests this many times as long as its simulation took, so that changes are batched."""
 START_MAX: Final = timedelta(minutes=2)
 """Pending pods stop counting on a node that is not Ready after this time."""
 
@@ -87,7 +87,7 @@ class Autoscaler:
         """By node: since when it has been expected to become Ready."""
         self._scan_due_s = 0.0
         self._is_busy = True
-        progress.add(self)
+        progress.add(self)  # progress reports then use `name` and `left`
 
     def left(self) -> Iterator[str]:
         """Yield the pending work, for progress reports. Waiting for a scale-down is not work."""
@@ -104,11 +104,13 @@ class Autoscaler:
             self._is_busy = True
             pause_s = await self._step()
             self._is_busy = False
-            self._progress.moved()
+            self._progress.moved()  # wakes those who wait for the pending work to finish
             await timers.sleep(min(SCAN_S, pause_s))
-            wait_s = self._scan_due_s - timers.source().time()
+            # Wait for a change or the next scan. While nodes are starting, look again sooner.
+            until_scan_s = self._scan_due_s - timers.source().time()
+            wait_s = DRAIN_SCAN_S if self._starting_since else until_scan_s
             with suppress(TimeoutError):
-                async with timers.timeout(DRAIN_SCAN_S if self._starting_since else wait_s):
+                async with timers.timeout(wait_s):
                     await changed.wait()
 
     async def _step(self) -> float:
@@ -127,7 +129,7 @@ class Autoscaler:
         spent_s = self._clock.monotonic_s() - started_s
         if up.added:
             self._observed.changed.set()  # to follow the new nodes, or to retry
-        has_added = await write_all(
+        all_adds_succeeded = await write_all(
             partial(providers[group].add, group, number)
             for group, numbers in up.added.items()
             for number in sorted(numbers)
@@ -137,7 +139,7 @@ class Autoscaler:
             evicted = await self._writer.drain(down, self._observed.nodes, now)
             self._unneeded_since |= {pod.spec.node_name: now for pod in evicted}
             await write_all(partial(self._remove, providers, node) for node in down.remove)
-        retry_s = 0 if has_added else RETRY_S
+        retry_s = 0 if all_adds_succeeded else RETRY_S
         return max(PAUSE_MIN_S, spent_s * PAUSE_FACTOR, retry_s)
 
     def _decide(
@@ -159,7 +161,7 @@ class Autoscaler:
             )
             if now_s < self._scan_due_s:
                 return up, None
-            up.awaited |= starting
+            up.awaited |= starting  # starting nodes count as needed, so they are not removed
             down = scale_down.plan(
                 simulation,
                 up,
@@ -171,9 +173,10 @@ class Autoscaler:
                 now=now,
             )
         finally:
-            simulation.undo()
+            simulation.undo()  # the simulation has changed `observed.cluster` in place
         self._unneeded_since = down.since
         is_draining = scale_down.DRAINING in down.statuses.values()
+        # Scan at least four times within `delay_s`, the time for which a node must be unneeded.
         interval_s = 0 if is_draining else min(SCAN_S, self._policy.delay_s / 4)
         self._scan_due_s = now_s + max(DRAIN_SCAN_S, interval_s)
         return up, down

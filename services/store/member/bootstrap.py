@@ -40,7 +40,7 @@ class Origin:
     """The local member's identity, as determined at startup."""
 
     owner: Owner
-    """The cluster and member that the data directory belongs to."""
+    """The cluster and member that the data directory belongs to, as stored in member.json."""
 
     known_members: tuple[Member, ...] = ()
     """For a joining member: the member list that it received from the cluster."""
@@ -71,7 +71,7 @@ def initial_members(
 def _hash_id(*parts: str) -> int:
     """Derive a non-zero 63-bit ID from strings."""
     digest = sha256("\n".join(parts).encode()).digest()
-    return int.from_bytes(digest[:8], "big") >> 1 or 1
+    return (int.from_bytes(digest[:8], "big") >> 1) or 1
 
 
 async def identify(
@@ -86,6 +86,7 @@ async def identify(
         # The member has joined, but stopped before it received its first snapshot.
         response = await _fetch_members(config, tls)
         return Origin(owner, response.members)
+    # A snapshot at FIRST_INDEX is no data: `_bootstrap` writes it before member.json exists.
     is_used = files.newest is not None and files.newest.index > FIRST_INDEX
     if is_used or disk.files(directory / "wal", ""):
         raise WrongDirectory(f"{directory}: it has data, but member.json is missing")
@@ -104,7 +105,7 @@ async def _bootstrap(config: Config, files: SnapshotFiles, tls: TlsFiles | None)
     members = initial_members(cluster, addresses, is_tls=tls is not None)
     local_member = next(member for member in members if member.name == config.name)
     is_new = await _is_confirmed_new(config, cluster, local_member, tls)
-    await files.write(State(members=Members(members)), FIRST_INDEX, 0)
+    await files.write(State(members=Members(members)), index=FIRST_INDEX, term=0)
     return Origin(_owner(cluster, local_member, config), may_have_lost_data=not is_new)
 
 

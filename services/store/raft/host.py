@@ -1,6 +1,7 @@
 """The interfaces through which the Raft engine and node call their surroundings.
 
-`Node` is the engine's `Host`. The others are implemented in `peers`, `machine` and `transfer`.
+The *engine* implements the Raft protocol. The *node* runs the engine, and is its `Host`. The other
+interfaces are implemented in `peers.py`, `machine.py` and `transfer.py`.
 """
 
 from typing import Protocol, TypeVar
@@ -22,7 +23,10 @@ class Host(Protocol):
         """Apply the newly committed entries."""
 
     def on_round(self, round: int) -> None:
-        """Handle a quorum's confirmation of a ReadIndex round."""
+        """Handle a quorum's confirmation, in the numbered round, that this member still leads.
+
+        Linearizable reads wait for such a round (Raft's ReadIndex).
+        """
 
     def on_snapshot_needed(self, peer: str) -> None:
         """Handle a peer that needs entries which have been compacted from the log."""

@@ -80,12 +80,13 @@ class Batcher:
         credentials = self._credentials()
         async with TaskGroup() as tasks:
             running = tasks.create_task(stream.run(self._channel))
+            # Check the certificate every CERTIFICATE_CHECK_S.
             while not running.done() and self._credentials() == credentials:
                 await asyncio.wait([running], timeout=until_tick_s(CERTIFICATE_CHECK_S))
             await stream.drain()
             running.cancel()
         if self._credentials() != credentials:
-            renew(self._channel)  # or the next stream could open on the old connection
+            renew(self._channel)  # reconnect, or the next stream could use the old connection
 
     def _credentials(self) -> tuple[bytes, bytes] | None:
         """Return the client's current certificate and key."""
@@ -93,7 +94,7 @@ class Batcher:
 
 
 class _Stream:
-    """One stream, and its calls without a result."""
+    """One gRPC stream of batches, and the calls on it that still wait for their results."""
 
     def __init__(self) -> None:
         self.is_open = False
@@ -101,6 +102,7 @@ class _Stream:
         self._loop = asyncio.get_running_loop()
         self._ids = itertools.count(1)
         self._outbox = Outbox[pb.Call]()
+        """The calls not yet sent. `take` waits for some, and returns them as one batch."""
         self._waiting: dict[int, asyncio.Future[pb.Result]] = {}
         self._server_time_s = 0.0
         """The server's clock when it sent its last message."""
@@ -123,8 +125,9 @@ class _Stream:
             raise _rpc_error(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded") from None
         finally:
             del self._waiting[call_id]
-            if future.cancelled():
+            if future.cancelled():  # by the timeout or the caller; tell the server to stop
                 self._outbox.put(pb.Call(id=call_id, is_cancellation=True), size_bytes=0)
+        # The result's batch has just set `_server_time_s`, which gives a fresh estimate.
         self._clock_offset_s = self._server_time_s - started_s
         if result.code:
             raise _rpc_error(CODES[result.code], result.details)
@@ -161,7 +164,7 @@ class _Stream:
 
     async def _receive_results(self, exchange: Any) -> None:
         opened_s = self._loop.time()
-        greeting = await exchange.read()
+        greeting = await exchange.read()  # the server's first message tells its time
         if greeting is grpc.aio.EOF:
             return
         self._clock_offset_s = greeting.now_s - opened_s
@@ -178,7 +181,8 @@ class _Stream:
 
     def _fail_calls(self, details: str) -> None:
         self.is_open = False
-        # Never the stream's own status: a caller could take it for the refusal of its request.
+        # The calls fail with UNAVAILABLE, whatever status ended the stream. A caller could mistake
+        # another status for the server's answer to its own request.
         unavailable, _ = grpc.StatusCode.UNAVAILABLE.value
         for call_id in self._waiting:
             self._deliver(pb.Result(id=call_id, code=unavailable, details=details))

@@ -2,15 +2,16 @@
 
 The tracer emulates a container with ptrace where the host forbids namespaces.
 
-A thread is RUNNING until the seccomp filter stops it at a call. If the handler answers the call or
-leaves it alone, the thread stays so. If it changes the call, the tracer must also see the call
-return, to restore the registers: the thread is CALLING until then.
+A thread is RUNNING until the seccomp filter stops it at a system call. If the tracer answers the
+call itself or leaves it alone, the thread stays RUNNING. If the tracer changes the call, it must
+also see the call return, to restore the registers. The thread is CALLING until then.
 
 Linux next stops such a thread at the call's return. gVisor first stops it at the call's entry, and
-both stops look the same. So a tracer's first changed call is an mmap, whose result tells them apart
-(PROBING). In gVisor, later calls then pass through ENTERING.
+both stops look the same. To learn which kernel it runs on, the tracer makes its first changed call
+an mmap, whose result shows whether the call has run yet (PROBING). In gVisor, later changed calls
+pass through ENTERING.
 
-Everything that affects transitions is in this table. A missing entry is a bug of the tracer.
+`TRANSITIONS` lists every valid transition. Any other event in a state is a bug of the tracer.
 """
 
 from enum import IntEnum, auto

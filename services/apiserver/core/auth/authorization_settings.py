@@ -1,6 +1,8 @@
 """Parses an AuthorizationConfiguration: the authorizers, in order.
 
 The parsers below append their errors to `causes` and carry on, so that all are reported at once.
+A `path` is a field's place in the file, such as `authorizers[0].name`. `trees` reads fields from
+parsed JSON, and `trees.indexed` yields each item of a list with its path.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/apis/apiserver/validation.
 """
@@ -40,10 +42,11 @@ FIELDS: Final[Mapping[str, Any]] = {
 WEBHOOK: Final = "Webhook"
 MODES: Final = ("AlwaysAllow", "AlwaysDeny", "Node", "RBAC", WEBHOOK)
 REVIEWS: Final = ("v1", "v1beta1")
+"""The supported versions of SubjectAccessReview."""
 CONDITIONS_MAX: Final = 64
 _TIMEOUT_MAX_S: Final = 30.0
-_POLICIES: Final = ("NoOpinion", "Deny")
-_FILE: Final = "KubeConfigFile"
+_FAILURE_POLICIES: Final = ("NoOpinion", "Deny")
+_KUBECONFIG_CONNECTION: Final = "KubeConfigFile"
 _NS_PER_S: Final = 1e9
 
 
@@ -138,7 +141,8 @@ def _parse_webhook(
         return None
     earlier_errors = len(causes)
     timeout_s = _parse_duration_s(f"{path}.timeout", trees.text(config, "timeout"), causes)
-    if len(causes) == earlier_errors and not 0 < timeout_s <= _TIMEOUT_MAX_S:
+    is_timeout_parsed = len(causes) == earlier_errors
+    if is_timeout_parsed and not 0 < timeout_s <= _TIMEOUT_MAX_S:
         detail = "must be > 0s and <= 30s"
         causes.append(checks.invalid(f"{path}.timeout", config["timeout"], detail))
     allowed_s = _parse_cache_ttl_s(
@@ -153,7 +157,7 @@ def _parse_webhook(
         switch="cacheUnauthorizedRequests",
     )
     version = _parse_choice(path, config, "subjectAccessReviewVersion", REVIEWS, causes)
-    policy = _parse_choice(path, config, "failurePolicy", _POLICIES, causes)
+    policy = _parse_choice(path, config, "failurePolicy", _FAILURE_POLICIES, causes)
     conditions = _compile_conditions(path, config, compile_, causes)
     file = _parse_kubeconfig_path(
         f"{path}.connectionInfo", trees.members(config, "connectionInfo"), causes
@@ -205,8 +209,10 @@ def _parse_kubeconfig_path(path: str, connection: Json, causes: list[Cause]) -> 
     file = trees.text(connection, "kubeConfigFile")
     if not kind:
         causes.append(checks.required(f"{path}.type"))
-    elif kind != _FILE:  # InClusterConfig is unsupported: this server never runs as a pod
-        causes.append(checks.not_supported(f"{path}.type", kind, (_FILE,)))
+    elif (
+        kind != _KUBECONFIG_CONNECTION
+    ):  # InClusterConfig is unsupported: this server never runs as a pod
+        causes.append(checks.not_supported(f"{path}.type", kind, (_KUBECONFIG_CONNECTION,)))
     elif not file:
         causes.append(checks.required(f"{path}.kubeConfigFile"))
     elif not file.startswith("/"):

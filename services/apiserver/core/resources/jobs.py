@@ -1,4 +1,10 @@
-"""batch/v1 Job and CronJob. Source: Kubernetes pkg/registry/batch, pkg/apis/batch."""
+"""Defaulting, validation and `kubectl get` columns of batch/v1 Job and CronJob.
+
+A `Strategy` holds the API server's rules for one kind. Each validator yields its field errors
+(`Causes`). `trees` reads JSON by dotted path: `items` a list, and `members` a map.
+
+Source: Kubernetes pkg/registry/batch, pkg/apis/batch.
+"""
 
 import re
 from collections.abc import Iterator
@@ -25,6 +31,7 @@ _OLD_UID_LABEL = "controller-uid"
 _OLD_NAME_LABEL = "job-name"
 _CONCURRENCY = ("Allow", "Forbid", "Replace")
 _ZONE_PART = re.compile(r"(?!-)[A-Za-z._0-9+-]{1,14}")
+"""One part of a time zone's name, such as `Europe` or `Berlin`. It cannot start with "-"."""
 _IMMUTABLE_FIELDS = (
     "completionMode",
     "podFailurePolicy",
@@ -103,7 +110,7 @@ class Jobs(Strategy):
         spec.setdefault("manualSelector", False)
         replacement = "Failed" if "podFailurePolicy" in spec else "TerminatingOrFailed"
         spec.setdefault("podReplacementPolicy", replacement)
-        workloads.default_labels(obj)
+        workloads.default_labels(obj)  # a Job without labels gets those of its pod template
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Generate a unique selector and pod labels, unless manualSelector is set."""
@@ -115,13 +122,13 @@ class Jobs(Strategy):
         label_map = trees.ensure(metadata, "labels")
         for key, value in _generated_labels(obj).items():
             label_map.setdefault(key, value)
-        workloads.default_labels(obj)
+        workloads.default_labels(obj)  # a Job without labels gets those of its pod template
         selector = trees.ensure(trees.ensure(spec, "selector"), "matchLabels")
         selector.setdefault(UID_LABEL, trees.text(obj, "metadata.uid"))
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         super().prepare_for_update(new, old, ctx)
-        workloads.restore_labels(new)
+        workloads.restore_labels(new)  # defaults the labels again, from the pod template
 
     def validate(self, obj: Json) -> Causes:
         """Validate the spec, the selector and the generated labels."""
@@ -134,18 +141,19 @@ class Jobs(Strategy):
         if selector is None:
             yield checks.required("spec.selector")
         yield from checks.label_selector("spec.selector", selector)
-        if workloads.matches(selector, pod_labels) is False:
+        if workloads.matches(selector, pod_labels) is False:  # None is for an invalid selector
             yield workloads.selector_mismatch(obj)
         completions = spec.get("completions") or 0
         if spec.get("completionMode") == INDEXED and completions > 0:
             last_hostname = f"{trees.name_of(obj)}-{completions - 1}"
-            if names.dns1123_label(last_hostname):
+            hostname_problems = names.dns1123_label(last_hostname)
+            if hostname_problems:
                 text = f"will not able to create pod with invalid DNS label: {last_hostname}"
                 yield checks.invalid("metadata.name", trees.name_of(obj), text)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Forbid changing the selector, template and policies; parallelism may change."""
-        if subresource:
+        if subresource:  # a Job's only subresource is its status
             yield from validate_job_status(new, old)
             return
         after = trees.members(new, "spec")
@@ -154,6 +162,7 @@ class Jobs(Strategy):
         if after.get("completionMode") != INDEXED:
             yield from checks.immutable("spec.completions", completions, before.get("completions"))
         elif completions not in (None, before.get("completions"), after.get("parallelism")):
+            # An Indexed Job's completions have changed, to a value other than its parallelism.
             text = "can only be modified in tandem with spec.parallelism"
             yield checks.invalid("spec.completions", completions, text)
         yield from checks.immutable("spec.selector", after.get("selector"), before.get("selector"))
@@ -190,10 +199,12 @@ def _validate_template_update(new_spec: Json, old_job: Json) -> Causes:
     """Allow changes to scheduling directives and resources only while the Job is suspended."""
     template = trees.members(new_spec, "template")
     old_template = trees.members(old_job, "spec.template")
-    is_suspended = conditions.is_true(trees.items(old_job, "status.conditions"), "Suspended")
+    has_suspended_condition = conditions.is_true(
+        trees.items(old_job, "status.conditions"), "Suspended"
+    )
     is_mutable = (
         bool(trees.at(old_job, "spec.suspend"))
-        and (is_suspended or not trees.text(old_job, "status.startTime"))
+        and (has_suspended_condition or not trees.text(old_job, "status.startTime"))
         and not trees.count(old_job, "status.active")
     )
     if not is_mutable:
@@ -314,5 +325,5 @@ def _validate_time_zone(zone: str | None, field: str) -> Causes:
     try:
         zoneinfo.ZoneInfo(zone)
     except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
-        if zone.lower() != "local":
+        if zone.lower() != "local":  # "local" was reported above
             yield checks.invalid(field, zone, f"unknown time zone {zone}")

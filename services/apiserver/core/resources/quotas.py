@@ -1,4 +1,10 @@
-"""v1 ResourceQuota and LimitRange. Source: Kubernetes pkg/apis/core/validation."""
+"""Defaulting and validation of v1 ResourceQuota and LimitRange.
+
+A `Strategy` holds the API server's rules for one kind. Each validator yields its field errors
+(`Causes`). `trees` reads JSON by dotted path: `items` a list, and `members` a map.
+
+Source: Kubernetes pkg/apis/core/validation.
+"""
 
 from collections.abc import Iterable
 from typing import Any
@@ -24,7 +30,7 @@ _COMPUTE_RESOURCES = frozenset(
 )
 _STANDARD_RESOURCES = (
     _COMPUTE_RESOURCES
-    | COUNTED
+    | COUNTED  # the numbers of objects, such as "pods" and "services"
     | {
         "ephemeral-storage",
         "requests.ephemeral-storage",
@@ -52,7 +58,7 @@ _EXISTS_ONLY_SCOPES = (
     "NotTerminating",
     "CrossNamespacePodAffinity",
 )
-_EXISTS_ONLY = (
+_EXISTS_ONLY_MESSAGE = (
     "must be 'Exists' when scope is any of ResourceQuotaScopeTerminating, "
     "ResourceQuotaScopeNotTerminating, ResourceQuotaScopeBestEffort, "
     "ResourceQuotaScopeNotBestEffort or ResourceQuotaScopeCrossNamespacePodAffinity"
@@ -72,7 +78,11 @@ class LimitRanges(Strategy):
     creates_on_update = True
 
     def default(self, obj: Json) -> None:
-        """Default `default` from `max`, and `defaultRequest` from `default` or `min`."""
+        """Fill in a container's missing default limits and requests.
+
+        The field `default` falls back to `max`. `defaultRequest` falls back to `default`, then
+        `min`.
+        """
         for limit in trees.items(obj, "spec.limits"):
             if limit.get("type") != "Container":
                 continue
@@ -131,6 +141,7 @@ def _validate_quantities(field: str, limit: Json) -> Causes:
     """Require the quantities of each resource in an item of a LimitRange to be consistent."""
     amounts = {part: trees.members(limit, part) for part in (*_BOUNDS, *_DEFAULTS, _RATIO)}
     if limit.get("type") == "Pod":
+        # A Pod item may have no defaults, which `_validate_resource_names` has reported.
         amounts |= {part: {} for part in _DEFAULTS}
     for name in sorted({name for quantities in amounts.values() for name in quantities}):
         values = {part: quantities.get(name) for part, quantities in amounts.items()}
@@ -143,6 +154,7 @@ def _validate_quantities(field: str, limit: Json) -> Causes:
         request = amounts["defaultRequest"].get(name)
         if None in (default, request) or may_overcommit(name):
             continue
+        # A resource that cannot be overcommitted, such as a GPU, needs request == limit.
         if quantity.parse(str(default)) != quantity.parse(str(request)):
             text = f"default value {default} must equal to defaultRequest value {request} in {name}"
             yield checks.invalid(f"{field}.defaultRequest[{name}]", request, text)
@@ -195,6 +207,7 @@ def _validate_ratio(field: str, ratio: str, minimum: str | None, maximum: str | 
 
 
 def _usage_cell(obj: Json, *, is_limits: bool) -> str:
+    """Format the `limits.*` quotas, or all others, for `kubectl get`: "cpu: 1/4, pods: 2/10"."""
     hard = trees.members(obj, "status.hard")
     used = trees.members(obj, "status.used")
     return ", ".join(
@@ -260,6 +273,7 @@ def _is_standard(name: str) -> bool:
 
 
 def _can_track(scope: Any, resources: Iterable[str]) -> bool:
+    """Return whether a scope applies to all standard `resources`. An unknown scope passes."""
     tracked = _SCOPES.get(scope)
     return tracked is None or all(name in tracked for name in resources if _is_standard(name))
 
@@ -286,7 +300,7 @@ def _validate_scope_selector(selector: Json, scopes: list[Any], resources: Itera
         if not _can_track(scope, resources):
             yield checks.invalid(field, selector, "unsupported scope applied to resource")
         if scope in _EXISTS_ONLY_SCOPES and operator != "Exists":
-            yield checks.invalid(f"{field}.operator", operator, _EXISTS_ONLY)
+            yield checks.invalid(f"{field}.operator", operator, _EXISTS_ONLY_MESSAGE)
         if operator in ("In", "NotIn"):
             if not values:
                 text = "must be at least one value when `operator` is 'In' or 'NotIn' for scope "

@@ -1,6 +1,10 @@
 """Encrypts values written to the store, and decrypts values read from it.
 
 The encrypted resources and their providers may change while the server runs.
+
+A `path` is an object's key in the store. An encrypted value starts with a prefix that names its
+provider, such as `k8s:enc:aescbc:v1:key1:`. The `identity` provider stores plaintext, and its
+prefix is empty. To *seal* is to encrypt, and to *open* is to decrypt.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -46,16 +50,17 @@ class Transformer:
         self._ids = ids
         self._plugins: dict[Provider, Kms] = {}
         self._stored_with: dict[str, bytes] = {}
-        """The provider prefix and KMS key ID of each encrypted object, to detect stale ones."""
+        """By path, the prefix and KMS key ID that `open` last found on an encrypted object."""
         self.use(settings)
 
     def use(self, settings: Sequence[Encrypted]) -> None:
-        """Apply a new configuration."""
+        """Apply a new configuration: a list of rules, each with resources and their providers."""
         self._settings = [
             (rule, tuple(self._prefixed_cipher(provider) for provider in rule.providers))
             for rule in settings
         ]
         self._ciphers: dict[Owner, Sequence[_PrefixedCipher]] = {}
+        """The results of `_ciphers_of`, cached by resource."""
 
     async def close(self) -> None:
         """Close the connections to KMS plugins."""
@@ -80,12 +85,12 @@ class Transformer:
         provider = self._ciphers_of(path)[0]
         expected = provider.prefix
         if isinstance(provider.cipher, Kms):
-            await provider.cipher.prepare_writing()
+            await provider.cipher.prepare_writing()  # refreshes `key_id` from the KMS plugin
             expected += provider.cipher.key_id.encode()
         return self._stored_with.get(path, b"") != expected
 
     def forget(self, path: str) -> None:
-        """Drop the record of a deleted key."""
+        """Forget how an object was encrypted, because it is deleted or stored as plaintext."""
         self._stored_with.pop(path, None)
 
     async def open(self, path: str, data: bytes) -> tuple[bytes, str]:

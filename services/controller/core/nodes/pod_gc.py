@@ -72,7 +72,7 @@ def _delete_if_stuck(observed: Observed) -> Iterator[Action]:
     """
     is_unscheduled = not observed.pod.spec.node_name
     if is_unscheduled or (observed.node is not None and is_out_of_service(observed.node)):
-        yield from _force_delete(observed.pod, {})
+        yield from _force_delete(observed.pod, extra_status={})
 
 
 def is_out_of_service(node: Node) -> bool:
@@ -89,18 +89,21 @@ def _delete_orphan(observed: Observed, since: datetime) -> Iterator[Action]:
         yield RecheckAt(since + QUARANTINE)
         return
     message = "PodGC: node no longer exists"
+    # These are the pod's conditions, with DisruptionTarget set.
     updated = conditions(observed.pod, "DeletionByPodGC", message, observed.now)
     yield from _force_delete(observed.pod, {"conditions": updated})
 
 
-def _force_delete(pod: Pod, status: Json) -> Iterator[Action]:
-    """Set the pod's phase to Failed, for controllers with finalizers on it, and force-delete it.
+def _force_delete(pod: Pod, extra_status: Json) -> Iterator[Action]:
+    """Set the pod's phase to Failed, and force-delete it.
+
+    A controller that has a finalizer on the pod learns from the phase that the pod has ended.
 
     Kubernetes: `markFailedAndDeletePodWithCondition`.
     """
     if not pods.is_terminal(pod):
         failed = PodStatus(phase="Failed", observed_generation=pod.metadata.generation)
-        yield Patch(pod, {"status": {**tree_of(failed), **status}}, subresource="status")
+        yield Patch(pod, {"status": {**tree_of(failed), **extra_status}}, subresource="status")
     yield Delete(pod, grace_period_s=0)
 
 

@@ -18,7 +18,10 @@ CHUNK_STEPS: Final = 1_000
 T = TypeVar("T", bound=Object)
 
 Samples = Mapping[tuple[str, ...], float]
-"""One object's series of a family, by label values. As a mapping, it cannot hold duplicates."""
+"""The samples of one object in one family. Maps the values of `Family.labels` to a number.
+
+For example, with the label `phase`: `{("Running",): 1, ("Failed",): 0}`.
+"""
 
 
 @dataclass(frozen=True)
@@ -51,6 +54,7 @@ def render(table: Table[T], objects: Sequence[T]) -> Iterator[bytes]:
         steps = 0
         for obj in objects:
             if samples := family.samples(obj):
+                # A line looks like: kube_pod_status_phase{namespace="a",pod="b",phase="Running"} 1
                 start = f"{family.name}{{{_identity(table, obj)}"
                 for values, number in samples.items():
                     lines.append(f"{start}{_labels(family.labels, values)}}} {number}\n")
@@ -73,5 +77,6 @@ def _identity(table: Table[Any], obj: Object) -> str:
 
 @memoized
 def _labels(names: Iterable[str], values: Iterable[str]) -> str:
+    """Format labels to follow the object's own, each with a leading comma: `,phase="Running"`."""
     pairs = zip(names, values, strict=True)
     return "".join([f',{name}="{escape_label(value)}"' for name, value in pairs])

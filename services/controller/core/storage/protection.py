@@ -40,8 +40,8 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 def uses(pod: Pod, claim: PersistentVolumeClaim) -> bool:
     """Whether a scheduled pod that still exists uses the PVC.
 
-    An ephemeral volume's PVC counts as unused once only finalizers hold the pod, since those may be
-    waiting for the PVC.
+    An ephemeral volume's PVC counts as unused once the pod is deleted with a grace period of 0.
+    Only finalizers keep such a pod, and they may be waiting for the PVC to go away.
 
     Kubernetes: `podIsShutDown`, `podUsesPVCForDeletion`.
     """

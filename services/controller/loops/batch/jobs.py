@@ -1,4 +1,8 @@
-"""Wires up the Job controller, whose decisions are in `core/batch/job.py`."""
+"""Wires up the Job controller, whose decisions are in `core/batch/job.py`.
+
+A pod is *tracked* while it has the Job tracking finalizer. A Job's *final condition* is Complete or
+Failed; it is None while the Job has not finished.
+"""
 
 from collections.abc import Iterable
 
@@ -23,8 +27,8 @@ BATCH_PERIOD_S = 0.05
 class JobController:
     """The Job controller, and the controller for the orphaned pods of Jobs.
 
-    Pods are counted from two caches, so both must include all writes of the previous leader.
-    Otherwise a pod whose finalizer is already removed would be counted again.
+    A Job's pods are counted from both the Job cache and the pod cache, so both must include all
+    writes of the previous leader. Otherwise a pod whose finalizer is removed could count twice.
     """
 
     def __init__(self, context: ControllerContext) -> None:
@@ -65,20 +69,23 @@ class JobController:
         if self._start_revision is None:
             self._start_revision = int(await self._context.client.request_progress())
         if min(self._jobs.revision, self._caches.pods.revision) < self._start_revision:
+            # After several retries, ask for a watch bookmark, which advances the caches' revisions.
             await self._controller.request_bookmark_if_overdue(key)
             raise errors.Conflict("the caches have not caught up since the leader election")
         owner = self._jobs.get(*key)
         if owner is None:
             return None
-        owned = controlled(self._caches.pods, owner, "job")
-        orphans = self._caches.pods.by_index("orphan", selector_key(owner, owner.spec.selector))
+        owned = controlled(self._caches.pods, owner, index="job")
+        # The Job may adopt pods that have no controller, if their labels match its selector.
+        adoptable = self._caches.pods.by_index("orphan", selector_key(owner, owner.spec.selector))
         failures = self._failures.get(owner.metadata.uid, Failures())
-        return job.Observed(owner, (*owned, *orphans), failures, self._context.clock.now())
+        return job.Observed(owner, (*owned, *adoptable), failures, self._context.clock.now())
 
     def _job_changed(self, old: Job | None, new: Job | None) -> None:
         """Enqueue a Job.
 
-        Rebuild the failures of a newly seen one, and drop those of an ended one.
+        For a newly seen Job, the record of failures is rebuilt from its pods. For a deleted or
+        finished Job, the record is dropped.
         """
         if new is None or job_conditions.final_condition(new) is not None:
             for version in (old, new):
@@ -99,6 +106,7 @@ class JobController:
         for pod in (old, new):
             if pod is None:
                 continue
+            # For a pod without a controller, `owners_of` yields the Jobs that might adopt it.
             for owner in owners_of(self._jobs, pod):
                 if job_conditions.final_condition(owner) is None:
                     is_serial = owner.spec.parallelism == 1
@@ -118,7 +126,10 @@ def jobs(context: ControllerContext, _: Config) -> Loop:
 
 
 def _job_keys(pod: Pod) -> Iterable[str]:
-    """Index function: unfinished or uncounted pods by Job, which skips most of a large Job."""
+    """Index a pod by its Job, but only while the pod is unfinished or not yet counted.
+
+    A reconcile thus skips most pods of a large Job.
+    """
     is_wanted = is_job_reference(controller_of(pod.metadata)) and is_relevant(pod)
     return controller_keys(pod) if is_wanted else ()
 
@@ -165,7 +176,7 @@ def orphan_pods(context: ControllerContext) -> Loop:
     def job_changed(old: Job | None, new: Job | None) -> None:
         """Enqueue the pods of a deleted or finished Job."""
         if old is not None and (new is None or job_conditions.final_condition(new) is not None):
-            for pod in controlled(pods, old, "job"):
+            for pod in controlled(pods, old, index="job"):
                 controller.queue.add(key_of(pod))
 
     jobs.add_handler(job_changed)

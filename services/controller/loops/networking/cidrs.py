@@ -28,6 +28,7 @@ def service_cidrs(context: ControllerContext, _: Config) -> Loop:
     )
 
     def enqueue_terminating() -> None:
+        """Recheck the ServiceCIDRs that are being deleted, since they may no longer be needed."""
         for cidr in caches.cidrs.list():
             if cidr.metadata.deletion_timestamp is not None:
                 controller.queue.add(cidr.metadata.name)

@@ -18,6 +18,7 @@ from ...core.storage import claims, provisioning, reclaiming, sources
 from ..parts import ControllerContext
 
 Observation = claims.Observed | reclaiming.Observed
+"""The inputs for reconciling a PVC, or a PV."""
 
 NO_CLASS = "/"
 """The index key of pending PVCs without a storageClassName; not a valid StorageClass name."""
@@ -33,9 +34,13 @@ class Observer:
         self.claims = context.caches.of(PersistentVolumeClaim)
         self.volumes = context.caches.of(PersistentVolume)
         self.classes = context.caches.of(StorageClass)
+        # The cache `self.claims` is indexed by: the class of an unbound PVC, the name of a PVC's
+        # PV, and the data source of an unbound PVC.
         self.claims.add_index("pending", _pending_keys)
         self.claims.add_index("volume", lambda pvc: (pvc.spec.volume_name,))
         self.claims.add_index("source", sources.pending_source)
+        # The cache `self.volumes` is indexed by: the snapshots stored with a PV, the class of an
+        # unclaimed PV, the "namespace/name" of a PV's PVC, and the node of a local PV.
         self.volumes.add_index("snapshot", sources.snapshots_in)
         self.volumes.add_index("free", _free_keys)
         self.volumes.add_index("claim", _claim_keys)
@@ -64,7 +69,7 @@ class Observer:
         class_name = volumes.class_of(pvc)
         key = "/".join(key_of(pvc))
         storage_class = self.classes.get("", class_name)
-        reserved = self.volumes.by_index("claim", key)
+        reserved = self.volumes.by_index("claim", key)  # PVs whose claimRef names this PVC
         source = self._source(pvc) if volumes.is_local_copy(pvc, storage_class) else None
         unscheduled_pods = (
             pod.metadata.name
@@ -85,7 +90,7 @@ class Observer:
         ref = volume.spec.claim_ref
         node = volume.metadata.labels.get(local_volumes.NODE)
         has_node = node is None or self._caches.nodes.get("", node) is not None
-        if ref is None or not ref.uid:
+        if ref is None or not ref.uid:  # without a UID, the PV is only reserved, not bound
             return reclaiming.Observed(volume, has_node=has_node)
         pvc = self.claims.get(ref.namespace, ref.name)
         if pvc is None or pvc.metadata.uid != ref.uid:
@@ -106,7 +111,10 @@ class Observer:
     def _source(
         self, pvc: PersistentVolumeClaim
     ) -> PersistentVolumeClaim | PersistentVolume | None:
-        """Return the PV with the PVC's data source, else a source PVC without one, else None."""
+        """Return the PV that holds the data to copy, or None if the source does not exist.
+
+        If the source is a PVC that is unbound or being deleted, that PVC is returned instead.
+        """
         ref = pvc.spec.data_source_ref
         namespace = pvc.metadata.namespace
         assert ref is not None
@@ -140,7 +148,7 @@ class Observer:
         if storage_class is None or storage_class.provisioner != local_volumes.PROVISIONER:
             return
         selected = pvc.metadata.annotations.get(volumes.SELECTED_NODE)
-        if source is not None:
+        if source is not None:  # a copy must be made on the node of its source
             selected = source.metadata.labels.get(local_volumes.NODE, "")
         if selected is None and not volumes.waits_for_consumer(pvc, storage_class):
             yield from filter(provisioning.is_usable, self._caches.nodes.list())

@@ -107,10 +107,11 @@ class Plan:
     """Why the node is terminating the pod, if it is."""
 
     def during(self, running: "Plan") -> "Plan":
-        """Return this plan, adjusted for a status that is reported while `running` is performed.
+        """Return this plan, adjusted for reporting a status while an earlier plan is in progress.
 
-        Such a status never shows the pod as ended. A container that is being replaced is shown as
-        waiting, because the API server would not let it leave the state `terminated`.
+        `running` is that earlier plan. Until it is complete, the status never shows the pod as
+        ended. A container that it stops and starts again is shown as waiting, because the API
+        server would not let the container leave the state `terminated`.
         """
         stopped = {step.name for step in running.steps if isinstance(step, StopContainer)}
         started = {step.name for step in running.steps if isinstance(step, StartContainer)}
@@ -126,7 +127,9 @@ class Inputs:
 
     pod: Pod
     observed: Observed
+    """The pod's sandbox and runs, as the container runtime reports them."""
     health: Mapping[str, Health]
+    """The results of the probes, by container name."""
     backoffs: Mapping[str, Backoff]
     now: datetime
     failures: Mapping[str, Failure] = field(default_factory=dict)
@@ -138,6 +141,7 @@ class Inputs:
     started_with: Mapping[str, ResourceRequirements] = field(default_factory=dict)
     """By container name, the resources of a run that the pod's status may not show yet."""
     release: Release = DEFAULT
+    """The Kubernetes release whose behaviour applies."""
     awaits_volumes: bool = False
     """Whether the pod has volumes that the node agent has not mounted since its own start."""
 

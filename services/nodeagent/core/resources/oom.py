@@ -13,6 +13,7 @@ from ..pods.qos import qos_class
 KILLED_LAST = -997
 KILLED_FIRST = 1000
 SCALE: Final = 1000
+"""The kernel scores a process by its thousandths of the host's memory, plus oom_score_adj."""
 NODE_CRITICAL: Final = 2_000_001_000
 """Priority of system-node-critical."""
 

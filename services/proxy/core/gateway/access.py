@@ -19,7 +19,8 @@ from .variables import Routed
 _NOT_FOR_AUTH: Final = (b"content-type", b"x-forwarded-method", b"x-forwarded-uri")
 """The client's headers that the auth server does not get.
 
-With a gRPC content type, its errors would have status 200. It may trust the other two.
+With a gRPC content type, an error would come back with status 200, which means "allowed". The other
+two headers are dropped because the auth server may trust them, and a client could forge them.
 """
 
 
@@ -34,7 +35,10 @@ class Denied(HttpError):
 
 
 def is_listed(access: Access, client_ip: str) -> bool:
-    """Return whether a client is on the allow list. Raises Denied if a list excludes it."""
+    """Return whether a client is on the allow list; False means that there is no such list.
+
+    Raises Denied if the client is on the deny list, or is missing from an existing allow list.
+    """
     address = ip_address(client_ip)
     is_allowed = any(address in network for network in access.allowed)
     if (access.allowed and not is_allowed) or any(address in network for network in access.denied):
@@ -71,7 +75,11 @@ def _canonical(name: bytes) -> bytes:
 
 
 def auth_request(auth: ExternalAuth, routed: Routed) -> Request:
-    """Return the request that asks the auth server about a client's request. Raises HttpError."""
+    """Return the request that asks the auth server about a client's request. Raises HttpError.
+
+    `routed` is the client's request after routing. It supplies the values of nginx variables, such
+    as `$host`, in the configured URL and headers.
+    """
     added = {
         name.encode(): variables.expand(template, routed).encode("latin-1")
         for name, template in auth.request_headers
@@ -87,9 +95,9 @@ def auth_request(auth: ExternalAuth, routed: Routed) -> Request:
 
 
 def identity(auth: ExternalAuth, response: Response, routed: Routed) -> Fields:
-    """Return the auth server's headers for the backend.
+    """Return the headers of the auth server's response that identify the user to the backend.
 
-    Raises HttpError unless it allows access.
+    Raises HttpError unless the response allows access.
     """
     if 200 <= response.status < 300:
         names = _identity_header_names(auth)

@@ -28,9 +28,10 @@ def require_grant(cluster: Cluster, source: Object, kind: str, namespace: str, n
     for grant in cluster.grants(namespace):
         with suppress(Invalid):  # an invalid ReferenceGrant grants nothing
             spec = parse(grant.spec, GrantSpec)
-            allows_source = any(
+            allows_source = any(  # `sources` is the grant's field `from`
                 (entry.group, entry.kind, entry.namespace) == referrer for entry in spec.sources
             )
+            # The group "" is the core group. An entry without a name allows every name.
             allows_target = any(
                 (entry.group, entry.kind) == ("", kind) and entry.name in ("", name)
                 for entry in spec.to

@@ -3,6 +3,9 @@
 `table.domains(key)` gives each node's topology domain as an integer code, which is 0 if the node
 lacks the label. Pod counts are indexed by that code, so `pods[domains]` has a count for each node.
 The formulas are those of `plugins/pod_topology_spread.py`.
+
+`table` has one row per node. `Ints` and `Flags` are arrays of integers and of booleans. `NODE` is a
+special topology key under which each node is a domain of its own.
 """
 
 import math
@@ -45,6 +48,8 @@ class PodTopologySpreadForm:
             counts = pods[is_eligible]
             has_min_domains = len(counts) >= (constraint.spec.min_domains or 1)
             minimum = int(counts.min()) if has_min_domains else 0
+            # The skew is `pods + self_match - minimum`, where the new pod itself counts as 1 if
+            # it matches the selector.
             self_match = constraint.selector.matches(pod.pod.metadata.labels)
             filtered.reject(domains == 0, MISSING_LABEL)
             pods_max = constraint.spec.max_skew + minimum - self_match
@@ -58,9 +63,9 @@ class PodTopologySpreadForm:
         """
         constraints = self._plugin.constraints(pod, "ScheduleAnyway")
         if not constraints:
-            return 0
+            return 0  # a single number is the score of every node
         required_keys = set[str]()
-        if self._plugin.needs_labels(pod):
+        if self._plugin.needs_labels(pod):  # false for the system's default constraints
             required_keys = {constraint.key for constraint in constraints}
         domains = {}
         for constraint in constraints:
@@ -82,9 +87,11 @@ class PodTopologySpreadForm:
                 tally = self._plugin.count(pod, constraint.selector, NODE)
                 pods = counts_by_node(tally, NODE, table)[rows]
             else:
+                # Count the distinct domains among the scored nodes.
                 domain_count = int(np.count_nonzero(np.bincount(node_domains[is_scored])))
                 pods_by_domain, _ = self._count_pods(pod, constraint, required_keys, table)
                 pods = pods_by_domain[node_domains]
+            # Kubernetes: `scoreForCount`, with `topologyNormalizingWeight` as the logarithm.
             penalty = pods * math.log(domain_count + 2) + constraint.spec.max_skew - 1
             penalties += np.where(node_domains > 0, penalty, 0.0)
 
@@ -101,7 +108,10 @@ class PodTopologySpreadForm:
     def _count_pods(
         self, pod: PodInfo, constraint: Constraint, keys: set[str], table: Table
     ) -> tuple[Ints, Flags]:
-        """Return the matching pods per domain, and which domains are eligible for the pod."""
+        """Return the matching pods per domain, and which domains are eligible for the pod.
+
+        `keys` are the topology labels that a node must have to be eligible.
+        """
         # If only some nodes of a domain may be eligible, the pods must be counted by node.
         is_limited = self._plugin.is_limited(pod, constraint, keys)
         tally = self._plugin.count(pod, constraint.selector, NODE if is_limited else constraint.key)

@@ -1,11 +1,14 @@
 """Handles the calls that add, remove and rename the entries of a directory.
 
-The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
-call's result, a `Rewrite` of the call, or None to let it run.
+The tracer emulates a container with ptrace where the host forbids namespaces. Each handler here
+either fails a system call, by raising OSError or returning a negative errno, or returns a
+`Rewrite`, which lets the kernel make the call with some arguments replaced. The kernel does not
+know the container's users and mounts, so their rules are checked here.
 
-A `FileArgument` says which arguments of a call name a file. `find_file` resolves them in the
-container's root, and returns the file with the arguments that lead to it on the host. The kernel
-does not know the container's users and mounts, so their rules are checked here.
+A `FileArgument` says which arguments of a call name a file: `PATH` is a path in the first argument,
+and `PATH_AT` is a directory descriptor followed by a path. `find_file` resolves these in the
+container's root. It returns the file, and the replacement arguments (by index) that lead to it on
+the host. With `is_entry=True`, it does not follow a symlink at the end of the path.
 
 Source: mkdir(2), link(2), unlink(2), rename(2).
 """
@@ -43,6 +46,7 @@ LINKAT_SOURCE = FileArgument(
     follows_symlink=False,
     inverting_flag=AT_SYMLINK_FOLLOW,
 )
+"""The existing file of linkat. A symlink is followed only with the flag AT_SYMLINK_FOLLOW."""
 
 
 def require_creatable(root: Root, thread: Thread, file: ResolvedFile) -> ResolvedFile:
@@ -82,7 +86,7 @@ def _create(where: FileArgument, root: Root, thread: Thread) -> Action:
             record_creator(file.host_path, thread.credentials, directory)
         return result
 
-    return Rewrite(arguments, record_owner)
+    return Rewrite(arguments, on_return=record_owner)
 
 
 def _symlink(where: FileArgument, root: Root, thread: Thread) -> Action:
@@ -102,7 +106,8 @@ def _link(old: FileArgument, new: FileArgument, root: Root, thread: Thread) -> A
     if crosses_mounts and not source.is_descriptor:
         return -errno.EXDEV
     root.require_writable_mount(source, thread)
-    source_arguments |= copy_up_and_redirect(root, source, old)  # both names must see later writes
+    # A file that is shared with the image is copied first, so that both names see later writes.
+    source_arguments |= copy_up_and_redirect(root, source, old)
     return Rewrite(source_arguments | target_arguments)
 
 
