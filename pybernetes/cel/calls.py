@@ -3,6 +3,9 @@
 `runs` are the closures of a call's arguments. Each closure takes a frame, whose first item,
 `frame[0]`, is the remaining cost budget. A constant cost is returned to the compiler, which adds it
 up; a cost that depends on the values is charged to the frame at run time.
+
+Operators are functions with names such as `_+_`. The `schematic` module compares and joins values
+according to their OpenAPI schema, in which a list may be a set or a map (`x-kubernetes-list-type`).
 """
 
 from collections.abc import Callable
@@ -22,9 +25,11 @@ from .values import Optional, is_of, type_of
 _NUMBERS: Final = frozenset(("int", "uint", "double"))
 _SCALARS: Final = _NUMBERS | {"bool", "timestamp", "duration"}
 _HASHED: Final = frozenset(("int", "string"))
+"""The item kinds for which `in` turns a constant list into a Python set."""
 _SHORT_STRING_MAX: Final = 10
 """Strings up to this length cost 1 to compare."""
 _ANY_KINDS: Final = ("dyn", "parameter")
+"""The kinds of parameter type that accept any value: `dyn`, and a type variable."""
 _CONTAINERS: Final = frozenset((list, dict))
 
 
@@ -54,7 +59,9 @@ def call(node: Call, runs: list[Run]) -> tuple[Run, int]:
     argument_types = [argument.type for argument in node.arguments]
     if node.function == "_+_" and argument_types[0].keys is not None:  # a list of type set or map
         merge = partial(schematic.merged, argument_types[0].keys)
+        # Merging costs 1, plus 1 for every 16 items of the result.
         return _call_and_charge(merge, lambda result, left, right: 1 + len(result) // 16, runs), 0
+    # `node.overloads` are the signatures that the type checker could not rule out.
     overload = node.overloads[0] if len(node.overloads) == 1 else None
     if overload and all(map(_matches_statically, argument_types, overload.parameters)):
         if isinstance(overload.cost, int):
@@ -102,11 +109,13 @@ def _dynamic_dispatch(overloads: tuple[Overload, ...], runs: list[Run]) -> Run:
 
     def run(frame: Frame) -> Any:
         values = [run_argument(frame) for run_argument in runs]
-        kinds = (*map(type, values),)
-        if (implementation := cache.get(kinds)) is None:
+        python_types = (*map(type, values),)
+        if (implementation := cache.get(python_types)) is None:
             implementation = _matching_overload(overloads, values)
-            if _CONTAINERS.isdisjoint(kinds):  # otherwise the choice depends on the elements too
-                cache[kinds] = implementation
+            if _CONTAINERS.isdisjoint(
+                python_types
+            ):  # otherwise the choice depends on the elements too
+                cache[python_types] = implementation
         result = implementation.function(*values)
         cost = implementation.cost
         if not isinstance(cost, int):
@@ -141,7 +150,7 @@ def equality(node: Call, runs: list[Run]) -> tuple[Run, int]:
     run_left, run_right = runs
     left_type = node.arguments[0].type
     left_kind, right_kind = (argument.type.kind for argument in node.arguments)
-    result_if_same = node.function == "_==_"
+    result_if_same = node.function == "_==_"  # False for `!=`
     are_scalars = left_kind == right_kind and left_kind in _SCALARS
     are_numbers = {left_kind, right_kind} <= _NUMBERS
     has_short_string = left_kind == right_kind == "string" and any(map(_is_short, node.arguments))
@@ -154,6 +163,7 @@ def equality(node: Call, runs: list[Run]) -> tuple[Run, int]:
         left = run_left(frame)
         right = run_right(frame)
         spend = spender(frame)
+        # TRAVERSAL is the cost per character or item; a comparison ends with the shorter value.
         spend(ceil(min(_size(left), _size(right)) * TRAVERSAL))
         return schematic.same(left_type, left, right, spend) is result_if_same
 
@@ -167,7 +177,8 @@ def _is_short(node: object) -> bool:
 def membership(node: Call, runs: list[Run], *, constant: bool) -> tuple[Run, int]:
     """Compile `a in b`; return its closure and its constant cost, or 0.
 
-    `constant` says that `b` is a constant, which can be evaluated now, with an empty frame.
+    `constant` says that `b` is a constant, which can be evaluated now. That costs nothing, so the
+    frame `[0]`, which has no budget, is enough.
     """
     run_needle, run_container = runs
     needle_type, container_type = (argument.type for argument in node.arguments)
@@ -183,7 +194,8 @@ def membership(node: Call, runs: list[Run], *, constant: bool) -> tuple[Run, int
         def in_strings(frame: Frame) -> bool:
             needle = run_needle(frame)
             container = run_container(frame)
-            spender(frame)(len(container))
+            spend = spender(frame)
+            spend(len(container))
             return needle in container
 
         return in_strings, 0

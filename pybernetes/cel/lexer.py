@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 _ESCAPE: Final = (
     r"\\(?:[abfnrtv\"'\\?`]|[0-3][0-7]{2}|[xX][0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8})"
 )
+"""One valid backslash escape: a single character, or an octal, hex or Unicode number."""
 _STRING: Final = rf'''
     [rR](?:"""(?s:.*?)"""|\'\'\'(?s:.*?)\'\'\'|"[^"\n\r]*"|'[^'\n\r]*')
     |"""(?:{_ESCAPE}|[^\\])*?"""|\'\'\'(?:{_ESCAPE}|[^\\])*?\'\'\'
@@ -14,6 +15,7 @@ _STRING: Final = rf'''
 '''
 """A string literal. The three lines match raw, triple-quoted and plainly quoted strings."""
 _SPACE_AND_COMMENTS: Final = r"(?>[\t \r\n\f]+|//[^\n]*)*+"
+"""Any run of whitespace and `//` comments, matched without backtracking."""
 _TOKEN: Final = re.compile(
     rf"""{_SPACE_AND_COMMENTS}(?:
     (?P<BYTES>[bB](?:{_STRING}))
@@ -29,9 +31,11 @@ _TOKEN: Final = re.compile(
 )
 """Whitespace and comments, then one token. The upper-case groups have the grammar's names."""
 _UNCLOSED_STRING: Final = rf"""(?:"(?:{_ESCAPE}|[^\\"\n\r])*|'(?:{_ESCAPE}|[^\\'\n\r])*)"""
+"""An opening quote and the valid string content after it, such as `"abc`."""
 _INCOMPLETE_ESCAPE: Final = (
     r"(?:\\(?:[xX][0-9a-fA-F]?|u[0-9a-fA-F]{0,3}|U[0-9a-fA-F]{0,7}|[0-3][0-7]?)?)"
 )
+"""The start of an escape that lacks its last characters, such as one of two hex digits."""
 _ANY_CHARACTER: Final = r"(?s:.)"
 _INVALID_TOKEN: Final = re.compile(
     rf"""{_SPACE_AND_COMMENTS}(
@@ -62,7 +66,10 @@ class Token(NamedTuple):
 
 
 def tokens(text: str, report: Callable[[int, str], None]) -> list[Token]:
-    """Return the tokens, ending with `<EOF>`. Unrecognized text is reported and skipped."""
+    """Return the tokens, ending with `<EOF>`.
+
+    Unrecognized text is skipped, after a call of `report(offset, message)`.
+    """
     scanned_tokens: list[Token] = []
     offset = 0
     while True:
@@ -110,11 +117,12 @@ def _unescape_character(escape: re.Match[str]) -> str:
 
 def bytes_of(literal: str) -> bytes:
     """Decode a bytes literal. Raises ValueError with cel-go's wording."""
-    body, raw = _body(literal[1:])
+    body, raw = _body(literal[1:])  # without the `b` prefix
     encoded = body.encode()
     if raw or b"\\" not in encoded:
         return encoded
-    # A Unicode escape is not allowed in bytes, unless its backslash is itself escaped.
+    # Unicode escapes are not allowed in bytes. Look for `u` or `U` after an odd number of
+    # backslashes; an even number only escape each other.
     if re.search(rb"(?<!\\)(?:\\\\)*\\[uU]", encoded):
         raise ValueError("unable to unescape string")
     return _BYTE_ESCAPED.sub(_unescape_byte, encoded)
@@ -123,7 +131,6 @@ def bytes_of(literal: str) -> bytes:
 def _unescape_byte(escape: re.Match[bytes]) -> bytes:
     octal, hex_digits, simple = escape.groups()
     if simple:
-        return _CONTROL_CHARACTERS.get(simple.decode("latin1"), simple.decode("latin1")).encode(
-            "latin1"
-        )
+        character = simple.decode("latin1")
+        return _CONTROL_CHARACTERS.get(character, character).encode("latin1")
     return bytes((int(octal, 8) if octal else int(hex_digits, 16),))

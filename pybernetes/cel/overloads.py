@@ -9,8 +9,12 @@ One overload, and a library of it:
     )
     STRINGS = Library((TRIM,))
 
-`function` gets plain values of the declared types (`values.py` has those that Python lacks), the
-receiver first, and raises `EvaluationError`.
+The implementation, here `str.strip`, gets plain Python values, starting with the receiver. It
+reports a failure by raising `EvaluationError`.
+
+Kubernetes limits the work of an expression in abstract cost units. `cost` is charged when the call
+runs. `estimate` predicts the worst case from the arguments' possible sizes, without running it:
+above, 0.1 units per character, and a result of the same size range as the input.
 """
 
 from collections.abc import Callable, Mapping
@@ -23,6 +27,7 @@ from pybernetes.primitives.dataclass import dataclass
 from .types import CelType
 
 UNBOUNDED: Final = (1 << 64) - 1
+"""The largest uint64. As a cost or a size, it means that no limit is known."""
 TRAVERSAL: Final = 0.1
 """The cost of reading one character of a string."""
 PATTERN: Final = 0.25
@@ -64,7 +69,7 @@ def bounded(cost: int) -> int:
 
 
 def scaled(number: int, factor: float) -> int:
-    """Return a multiple, rounded up."""
+    """Return `number * factor`, rounded up and capped at UNBOUNDED."""
     return bounded(ceil(number * factor))
 
 
@@ -86,7 +91,7 @@ class Argument(Protocol):
 
     @property
     def item(self) -> "Argument | None":
-        """The estimate for each item, if the argument is a list."""
+        """The same information about the items of a list; None for other arguments."""
 
     @property
     def literal(self) -> Any:
@@ -110,12 +115,13 @@ class Overload:
     result: CelType
     function: Callable[..., Any]
     member: bool = False
+    """Whether the function is called as a method of its first argument."""
     cost: int | Callable[..., int] = 1
     """The actual cost: a number, or a function of the result and the arguments."""
     estimate: Callable[..., Estimate] | None = None
     """The worst-case cost estimator, called with one `Argument` per parameter.
 
-    Defaults to `cost`, or 1.
+    If it is None, the estimate is `cost` where that is a number, and 1 otherwise.
     """
 
 

@@ -6,6 +6,9 @@ type when the two are first compared, and may later be widened, for example to `
 For example, `[1] + [dyn(2)]` is checked against the signature `(list(A), list(A))`. The first
 argument binds `A` to `int`, and the second widens it to `dyn`.
 
+The word "parameter" has two uses. A `CelType` whose `kind` is "parameter" is such an unknown, also
+called a type variable. A type's `parameters` are the types inside it, such as `int` in `list(int)`.
+
 Source: cel-go checker/types.go.
 """
 
@@ -87,15 +90,18 @@ class Bindings:
             fits, was_bound = self._try_bind(left, right)
             if fits or was_bound:
                 return fits
+            # `right` is unbound, but occurs within `left`. Binding `left` may still work.
         if left.kind == "parameter":
             fits, _ = self._try_bind(right, left)
             return fits
+        # `dyn` is checked at run time, and "error" is the type of an already reported mistake.
         if left.kind in ("dyn", "error") or right.kind in ("dyn", "error"):
             return True
         if left.kind == "null":
             return right.kind in _NULLABLE
         if right.kind == "null":
             return left.kind in _NULLABLE
+        # Different kinds never fit. Types used as values always do: `type(1) == type("a")`.
         if left.kind != right.kind or left.kind == "type":
             return left.kind == right.kind
         if len(left.parameters) != len(right.parameters) or left.name != right.name:
@@ -135,6 +141,7 @@ class Bindings:
 
 
 def _with_parameters(type_: CelType, parameters: tuple[CelType, ...]) -> CelType:
+    """Return `type_` with other inner types; the same object if they are the same objects."""
     if parameters == type_.parameters and all(map(is_, parameters, type_.parameters)):
         return type_
     return CelType(type_.kind, type_.name, parameters, type_.size_max, type_.fields, type_.keys)
@@ -146,6 +153,7 @@ def more_general(left: CelType, right: CelType) -> CelType:
 
 
 def _at_most_as_specific(left: CelType, right: CelType) -> bool:
+    """Return whether `left` is as general as `right` or more, like `list(dyn)` and `list(int)`."""
     if left.kind in ("dyn", "parameter"):
         return True
     if right.kind in ("dyn", "parameter") or left.kind != right.kind:

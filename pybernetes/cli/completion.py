@@ -38,23 +38,24 @@ def complete(parser: argparse.ArgumentParser) -> None:
     """Send the completions of the shell's command line to the script, and exit."""
     from argcomplete import autocomplete
 
-    completer: Any = _complete_value  # a function is accepted, but not by the annotation
+    completer: Any = _complete_value  # argcomplete accepts a function, though its types say not
     autocomplete(parser, always_complete_options=False, default_completer=completer)
 
 
 def _complete_value(
     prefix: str, action: argparse.Action, parsed_args: argparse.Namespace, **context: Any
 ) -> Iterable[str]:
+    """Return the candidates for an argument: paths, clusters, services or a setting's choices."""
     from argcomplete.completers import FilesCompleter
 
     if str(action.metavar).endswith(PATHS):
         return list(
             FilesCompleter()(prefix=prefix, action=action, parsed_args=parsed_args, **context)
         )
-    with suppress(ClusterError, OSError):  # the command itself reports it
+    with suppress(ClusterError, OSError):  # stay silent; running the command shows the error
         if action.option_strings == ["--name"]:
             return [cluster.name for cluster in data_dirs.find() if cluster.name]
         if action.dest == "service":
-            follow_kubeconfig(parsed_args)
+            follow_kubeconfig(parsed_args)  # selects the same cluster as the command would
             return logs.services(data_dir(parsed_args) / "logs")
     return SETTINGS[action.dest].choices if action.dest in SETTINGS else ()

@@ -35,7 +35,7 @@ NODE_CPU = "256"
 NODE_MEMORY = "1Ti"
 BAR_CELLS = 20
 PLAIN_LINES = 10
-"""The number of progress lines that a log gets for all plans, besides one for each finding."""
+"""Without a terminal, progress is printed this many times, and once more for each finding."""
 _ERASE_LINE = "\r\x1b[K"
 
 
@@ -86,7 +86,10 @@ def _add_options(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
 
     def option(flag: str, metavar: str, help: str, dest: str = "", **settings: Any) -> None:
-        """Add a flag for a field of `Options`, which has the default."""
+        """Add a flag for a field of the engine's `Options`.
+
+        If omitted, the field's default applies.
+        """
         dest = dest or flag.removeprefix("--").replace("-", "_")
         add(flag, metavar=metavar, help=help, dest=dest, default=argparse.SUPPRESS, **settings)
 
@@ -131,7 +134,8 @@ def _explore(arguments: argparse.Namespace) -> int:
     name = arguments.scenario
     file = arguments.junit
     try:
-        if file:  # fails before the work is done, and replaces an older report
+        # Write a placeholder first: a bad path then fails early, and no older report survives.
+        if file:
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_bytes(junit.of_error(name, "the exploration was interrupted"))
         report = _run_exploration(arguments)
@@ -154,7 +158,10 @@ def _explore(arguments: argparse.Namespace) -> int:
 
 
 def exit_code(report: "Report", *, must_complete: bool) -> int:
-    """Return 1 for findings, else 3 if plans lack a result that they must have, else 0."""
+    """Return 1 for findings; 3 if a plan failed to run, or is untried despite `must_complete`.
+
+    Otherwise return 0.
+    """
     if report.findings:
         return 1
     has_errors = any(result.outcome is Outcome.ERROR for result in report.results)
@@ -174,8 +181,10 @@ def _run_exploration(arguments: argparse.Namespace) -> "Report":
     from pybernetes.testbed.explore.engine import explore
     from pybernetes.testbed.explore.scenario import Options
 
+    # `arguments.words` is the unparsed command line.
     command = _operator_command(arguments.words, arguments.operator)
     scenario = directory.scenario_of(Path(arguments.scenario), is_deployed="deploy" in arguments)
+    # RELEASE names the settings `kubernetes_version` and `feature_gates`.
     settings = {name: value for name in RELEASE if (value := getattr(arguments, name))}
     if arguments.nodes != 1:
         settings["nodes"] = arguments.nodes
@@ -211,6 +220,7 @@ def _run_exploration(arguments: argparse.Namespace) -> "Report":
 def _operator_command(words: Sequence[str], parsed: Sequence[str]) -> Sequence[str]:
     """Return the words after `--`; argparse would drop a second one, as in `cargo run -- -v`."""
     command = words[words.index("--") + 1 :] if "--" in words else []
+    # argparse's result, `parsed`, differs if a stray word came before the `--`.
     if not command or len(command) < len(parsed) or command[0] != parsed[0]:
         raise ValueError("usage: pybernetes explore [OPTIONS] SCENARIO_DIR -- COMMAND...")
     return command
@@ -252,8 +262,10 @@ class Display:
         if self._is_terminal:
             bar = "#" * (BAR_CELLS * done // total if total else 0)
             columns = os.get_terminal_size(self._stream.fileno()).columns or 80
-            self._write(_ERASE_LINE + f"[{bar:.<{BAR_CELLS}}] {text}"[: columns - 1])
+            line = f"[{bar.ljust(BAR_CELLS, '.')}] {text}"
+            self._write(_ERASE_LINE + line[: columns - 1])
             return
+        # Print a line only when another tenth of the plans is done, or the findings have changed.
         stage = (PLAIN_LINES * done // total, progress.findings) if total else ()
         if stage != self._logged_stage:
             self._logged_stage = stage

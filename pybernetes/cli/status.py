@@ -38,18 +38,19 @@ def _status(arguments: argparse.Namespace) -> int:
             print(others.lstrip(), file=sys.stderr)
         local.require_member(spec)  # raises the reason, if this machine may not start
         return 1
-    rotation = rotation_state.load(spec)
+    rotation = rotation_state.load(spec)  # how far a rotation of the cluster's keys has come
     backups = history.read(spec)
-    expiry = renewal.expiry(spec)
+    expiry = renewal.expiry(spec)  # when the certificates expire
     urls = status.urls(spec)
-    reports = {}
+    verbose_reports = {}
     machines = {}
+    # How clients reach the gRPC API. A worker machine runs no control plane, and so has none.
     grpc = {} if spec.worker else plan.grpc_access(spec)
     if arguments.verbose:
         from pybernetes.operations import details
 
-        reports = details.observe(require_control_plane(spec))
-    if spec.machine:
+        verbose_reports = details.observe(require_control_plane(spec))
+    if spec.machine:  # this is one machine of a cluster that can have several
         from pybernetes.operations.machines import listing
 
         machines = run_async(listing.observe(spec))
@@ -65,7 +66,7 @@ def _status(arguments: argparse.Namespace) -> int:
             "kubernetes_version": spec.kubernetes_version,
             "feature_gates": spec.feature_gates,
             **machines,
-            **reports,
+            **verbose_reports,
         }
         print(orjson.dumps(document).decode())
         return 0
@@ -80,10 +81,11 @@ def _status(arguments: argparse.Namespace) -> int:
     lines += status.format_urls(urls)
     if machines:
         lines += ["", *listing.lines(machines)]
+    # `for_cluster` makes the commands that the text suggests select this cluster.
     print(hints.for_cluster("\n".join(lines), spec.data_dir))
     if arguments.verbose:
-        print(details.format_details(reports))
-    has_errors = any("error" in report for report in reports.values())
+        print(details.format_details(verbose_reports))
+    has_errors = any("error" in report for report in verbose_reports.values())
     is_degraded = has_errors or (machines and not listing.is_healthy(machines))
     if control.unready(spec, cluster_status) or renewal.has_expired(expiry) or is_degraded:
         return 1

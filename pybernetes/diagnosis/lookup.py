@@ -1,8 +1,10 @@
 """Reads objects of any kind for `pybernetes why`: by name, or as its rules request them.
 
-The rules, which find a cluster's problems in a snapshot of its objects, do no I/O. One that needs
-more than the snapshot has records a `Lookup` there; `Lookups` reads the objects and runs the rules
-again. Whatever cannot be read becomes a `Gap`, which the report lists as not checked.
+The rules find a cluster's problems in a snapshot of its objects, and do no I/O. When a rule needs
+an object that the snapshot lacks, it adds a request (a `Lookup`) to `snapshot.lookups`, with None
+as the result. The class `Lookups` fills in those results, and runs the rules again. Whatever cannot
+be read becomes a `Gap`, which the report lists as not checked. A `Ref` identifies an object by its
+resource, namespace and name.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -41,6 +43,7 @@ class _Metadata(msgspec.Struct, frozen=True):
 
 
 def _metadata_only_kind(resource: Resource) -> type[Any]:
+    """Create a class with which `client.list` fetches only the metadata of a resource's objects."""
     return msgspec.defstruct("Named", [], bases=(_Metadata,), namespace={"resource": resource})
 
 
@@ -66,7 +69,7 @@ class Lookups:
             await run_concurrently(map(self._answer, pending))
             if any(lookups[lookup] for lookup in pending):
                 findings = run()
-        if len(lookups) == LOOKUPS_MAX:
+        if len(lookups) == LOOKUPS_MAX:  # the snapshot has ignored any further requests
             self.gaps.add(Gap("managers", f"only {LOOKUPS_MAX} related objects are read"))
         return findings
 
@@ -82,6 +85,8 @@ class Lookups:
             except errors.NotFound:
                 return
             except errors.ApiError as error:
+                # A search for dependents tries every custom resource; one gap covers all that are
+                # forbidden.
                 is_search = lookup.dependents_of and isinstance(error, errors.Forbidden)
                 what = "custom resources" if is_search else resource_name(resource)
                 self.gaps.add(Gap.of(what, error))
@@ -95,7 +100,7 @@ class Lookups:
         """Read an owner's dependents, one named object, or else all objects of a resource."""
         client = self._client
         ref = Ref.to(resource, lookup.ref.namespace, lookup.ref.name)
-        if lookup.dependents_of:
+        if lookup.dependents_of:  # the owner's UID
             candidates = await client.list(_metadata_only_kind(resource), ref.namespace)
             dependents = []
             for candidate in candidates.items:
@@ -126,7 +131,7 @@ def _is_searched(lookup: Lookup, resource: Resource) -> bool:
 
 async def get(client: ObjectsClient, resource: Resource, name: str, namespace: str) -> Json:
     """Return an object, in the version that the rules read. Raises ApiError."""
-    kind = BY_RESOURCE.get(resource_name(resource))
+    kind = BY_RESOURCE.get(resource_name(resource))  # None unless the rules have a class for it
     return await client.get_raw(kind.resource if kind else resource, name, namespace)
 
 
@@ -154,7 +159,7 @@ async def find(
         except errors.Forbidden:
             forbidden.append(ref)
         except errors.ApiError as error:
-            if ref.resource == "pods":  # no webhook or aggregated API is to blame
+            if ref.resource == "pods":  # pods are built in, so the API server itself is failing
                 raise
             gaps.append(Gap.of(ref.resource, error))
 
@@ -198,7 +203,7 @@ async def with_namesakes(client: ObjectsClient, findings: Sequence[Finding]) -> 
         if finding.reason in _MISSING_RESOURCES
     ]
     for index, finding in missing[:NAMESAKES_MAX]:
-        root = finding.chain[-1]
+        root = finding.chain[-1]  # the root cause, which should be the missing object
         resource = _MISSING_RESOURCES[finding.reason]
         if root.kind != resource.kind:
             continue

@@ -1,7 +1,8 @@
 """Reads what a diagnosis needs to know about failing webhooks.
 
 Our API server keeps an event for each webhook whose last call failed. The webhook may have been
-repaired since, so its configuration and its pods are read too. `core/webhooks.py` then decides.
+repaired since, so its configuration and its pods are read too. From these, `core/webhooks.py`
+decides whether to report the failure.
 """
 
 from contextlib import suppress
@@ -31,8 +32,8 @@ async def read_failures(client: ObjectsClient) -> list[WebhookFailure]:
 
 
 async def _read_failure(client: ObjectsClient, event: Event) -> WebhookFailure | None:
-    """Add the webhook's configuration and pods to an event; None if the configuration is gone."""
-    owner = webhooks.owner_of(event)
+    """Return the event with its webhook's configuration and pods; None if the former is gone."""
+    owner = webhooks.owner_of(event)  # a reference to the object that configures the webhook
     plural, _, group = owner.resource.partition(".")
     resource = Resource(group, "v1", owner.kind, plural, namespaced=False)
     try:
@@ -44,7 +45,7 @@ async def _read_failure(client: ObjectsClient, event: Event) -> WebhookFailure |
     if ref := webhooks.service_of(event, configuration):
         with suppress(errors.NotFound, errors.Forbidden, errors.BadRequest):
             labels = (await client.get(Service, ref.name, ref.namespace)).spec.selector
-            if selector := ",".join(map("=".join, labels.items())):
+            if selector := ",".join(f"{key}={value}" for key, value in labels.items()):
                 pods = await client.list(Pod, ref.namespace, label_selector=selector)
                 return WebhookFailure(event, configuration, pods.items)
     return WebhookFailure(event, configuration)

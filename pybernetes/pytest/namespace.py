@@ -1,6 +1,8 @@
 """The operations of a test in its namespace, such as `apply` and `wait`.
 
-They are coroutines for the background thread. `Pyb` and `AsyncPyb` expose them to tests.
+They are coroutines that run on the pytest plugin's background thread. The fixture classes `Pyb` and
+`AsyncPyb` expose them to tests. The functions of the `forms` module check a test's arguments, which
+may come in several forms, and normalize them.
 """
 
 import asyncio
@@ -51,7 +53,12 @@ class CommandError(AssertionError):
 
 
 class _Cluster(teardown.Cluster, Protocol):
-    """The part of `Cluster` that a namespace uses."""
+    """The part of the test cluster that a namespace uses.
+
+    It inherits `access()`, which returns the administrator's connection, and `all_settled()`, which
+    unlike `settled()` also waits for the test's operators. `authority` is the directory of the CA,
+    and `container` names the Docker container that the cluster runs in, if any.
+    """
 
     kubeconfig: Path
     directory: Path
@@ -75,6 +82,7 @@ class Namespace(Generic[C]):
         self.created: list[teardown.ObjectRef] = []
         """The objects that the test created outside the namespace, which are deleted with it."""
         self._listeners = ExitStack()
+        """The local ports that `address` has forwarded into a cluster in Docker."""
 
     async def apply(
         self, *manifests: Manifest, force: bool = False, subresource: str = ""
@@ -118,7 +126,7 @@ class Namespace(Generic[C]):
         if (resource.group, resource.plural) == CRDS:
             is_established = waiting.predicate_for("Established")
             await waiting.wait(client, resource, name, "", is_established, "Established", WAIT_S)
-            access.forget_resources()
+            access.forget_resources()  # the cached discovery data lacks the new kind
         return stored
 
     async def _exists(self, resource: Resource, name: str, namespace: str) -> bool:
@@ -230,7 +238,7 @@ class Namespace(Generic[C]):
             description=goal.description,
             timeout_s=forms.seconds(timeout_s),
             diagnose=partial(self._diagnose, resource, name),
-            instead=goal.instead,
+            instead=goal.instead,  # describes the actual state after a timeout
         )
         return _as_kind(kind, obj)
 
@@ -310,12 +318,14 @@ class Namespace(Generic[C]):
         test if helm is not installed. Raises CommandError on a non-zero exit code.
         """
         words = forms.words("helm", arguments, stdin)
-        if helm.CREATING.isdisjoint(words):
+        if helm.CREATING.isdisjoint(words):  # not a command that creates objects, like `install`
             return await self._run("helm", words, stdin, HELM_S)
         client = (await self.cluster.access()).client
         namespace = helm.namespace_in(words) or self.name
         # This waits for the release's namespace if an earlier test has left it terminating.
         await self._exists(teardown.NAMESPACES, namespace, "")
+        # Compare all objects before and after, to find what the release adds outside this
+        # namespace.
         before = await helm.inventory(client)
         try:
             return await self._run("helm", words, stdin, HELM_S)
@@ -403,7 +413,7 @@ class Namespace(Generic[C]):
         return accounts.in_namespace(self.cluster.kubeconfig, self.cluster.directory, self.name)
 
     async def close(self, *, keep_objects: bool = False) -> None:
-        """Stop its operators; delete the namespace and what `apply` and `helm` created outside it.
+        """Stop the test's operators; delete the namespace and the objects in `created`.
 
         The operators first get to finalize their objects; remaining finalizers are removed.
         """
@@ -433,6 +443,7 @@ class Namespace(Generic[C]):
         self, default_kind: str, reference: object
     ) -> tuple[Resource, str, ObjectsClient]:
         """Like `_resolve_object`, for one argument that is a name or `KIND/NAME`."""
+        # With "=", it is a label selector such as `example.com/app=web`, and not KIND/NAME.
         has_kind = isinstance(reference, str) and "/" in reference and "=" not in reference
         if has_kind:
             return await self._resolve_object(reference, "")

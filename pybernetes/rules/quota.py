@@ -35,13 +35,16 @@ _POD_KEYS = frozenset({"pods", *_COMPUTE}) | {
 _SERVICE_KEYS = frozenset({"services", "services.nodeports", "services.loadbalancers"})
 _PVC_KEYS = frozenset({"persistentvolumeclaims", "requests.storage"})
 _BY_STORAGE_CLASS = ".storageclass.storage.k8s.io/"
+"""The middle of a key such as `gold.storageclass.storage.k8s.io/requests.storage`."""
 BY_DEVICE_CLASS = ".deviceclass.resource.k8s.io/devices"
+"""The end of a key such as `gpu.deviceclass.resource.k8s.io/devices`."""
 IMPLICIT = "deviceclass.resource.kubernetes.io/"
-"""Prefix of the implicit extended resource that every DeviceClass has."""
+"""A pod can request devices of any DeviceClass as the resource with this prefix and its name."""
 _DEVICES_MAX = 32
 """The most devices that one ResourceClaim can get; charged for `allocationMode: All`."""
 _HUGE_PAGES = "hugepages-"
 _POD_LEVEL = ("cpu", "memory")
+"""The resources for which a pod's own `spec.resources` overrides its containers' sum."""
 _SCOPED_SPEC = (
     "activeDeadlineSeconds",
     "affinity",
@@ -77,7 +80,11 @@ def tracked_by(name: str) -> GroupResource | None:
 
 
 def consumers(name: str) -> tuple[GroupResource, ...]:
-    """Return all resources that consume `name`: ResourceClaims take extended resources, too."""
+    """Return all resources whose objects consume the quota key `name`.
+
+    This is the result of `tracked_by`, except that ResourceClaims also count against the key of an
+    extended resource, such as `requests.example.com/gpu`.
+    """
     group_resource = tracked_by(name)
     if group_resource == PODS and name.startswith("requests.") and _is_extended(name):
         return (PODS, DEVICE_CLAIMS)
@@ -149,7 +156,10 @@ def is_terminating(pod: Json) -> bool:
 
 
 def _is_extended(name: str) -> bool:
-    """Return whether NAME or `requests.NAME` is an extended resource, or a DeviceClass as one."""
+    """Return whether a resource name or quota key is extended, like `example.com/gpu`.
+
+    Names under kubernetes.io are not, except for those that stand for a DeviceClass.
+    """
     if name.removeprefix("requests.").startswith(IMPLICIT):
         return True
     return "/" in name and "kubernetes.io/" not in name
@@ -239,6 +249,7 @@ def _pvc_usage(claim: Json) -> Amounts:
     if requested := requests.get("storage"):
         allocated = (claim.get("status") or {}).get("allocatedResources") or {}
         larger = max(requested, allocated.get("storage", "0"), key=quantity.parse)
+        # Round a fractional size up to whole bytes, but keep its notation.
         whole_bytes = quantity.parse(str(quantity.value(larger)))
         used["requests.storage"] = quantity.format_like(whole_bytes, larger)
     if class_name:
@@ -311,6 +322,7 @@ def pod_total(pod: Json, kind: str) -> Amounts:
         return dict((container.get("resources") or {}).get(kind) or {})
 
     def effective(container: Json) -> Amounts:
+        """Return a container's amounts, taking a resize in progress into account."""
         container_status = container_statuses.get(container["name"])
         if container_status is None or container_status.get("resources") is None:
             return declared(container)

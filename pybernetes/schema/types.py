@@ -1,7 +1,9 @@
 """The API's protobuf descriptors as tables: one `Type` per message, one `Field` per field.
 
-The descriptor set is package data, generated from protos/kube. It is parsed once; a type's fields
-are read on first use, because a process needs few of the 500 messages.
+The descriptor set is package data, generated from protos/kube. `Types`, at the end of this file,
+parses it and holds every `Type`. A type's fields are read on first use, because a process needs few
+of the 500 messages. "Rules" are our custom protobuf options, which state what Kubernetes states in
+Go tags and markers, such as defaults and merge keys.
 """
 
 import enum
@@ -16,7 +18,9 @@ from pybernetes.primitives.cached import cached_property
 from pybernetes.primitives.dataclass import dataclass
 
 PACKAGE: Final = "kube."
-_MESSAGES_OF_FILE: Final = 4  # field numbers in descriptor.proto, as source locations use them
+# Protobuf locates a comment by a path of descriptor.proto's field numbers and list indexes:
+# (4, 0, 2, 1) is the second field of a file's first message.
+_MESSAGES_OF_FILE: Final = 4
 _FIELDS_OF_MESSAGE: Final = 2
 
 
@@ -50,6 +54,7 @@ ZERO: Final[Mapping[Scalar, Any]] = {
     Scalar.DOUBLE: 0.0,
     Scalar.BYTES: "",
 }
+"""The JSON form of each type's zero value. Bytes are a base64 string."""
 
 
 class _Absent(enum.Enum):
@@ -57,7 +62,7 @@ class _Absent(enum.Enum):
 
 
 ABSENT: Final = _Absent.ABSENT
-"""The default of a field that has none; `None` would be JSON's null."""
+"""The value of `Field.default` if there is no default; `None` would mean JSON's null."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -96,6 +101,7 @@ class Field:
     unique: bool
     """Whether items with duplicate keys are rejected."""
     may_be_empty: bool
+    """Whether the field accepts an empty value although it is required."""
 
     @property
     def single(self) -> bool:
@@ -157,9 +163,10 @@ class Type:
     """One message: its group and version, and its fields by JSON name."""
 
     handling: Checker | None = None
-    """For custom resources: the schema operations, used instead of `fields`."""
+    """Checks a custom resource by its OpenAPI schema, in place of `fields`; None if built in."""
 
     def __init__(self, types: "Types", file: Any, index: int) -> None:
+        """Describe the message at `index` in `file`, which is a FileDescriptorProto."""
         proto = file.message_type[index]
         self._types = types
         self._file = file
@@ -259,6 +266,7 @@ class Types:
         set_class: Any = message_factory.GetMessageClass(
             pool.FindMessageTypeByName("google.protobuf.FileDescriptorSet")
         )
+        # These four are the keys with which our options are read from `options.Extensions`.
         self.group: Any = pool.FindExtensionByName("kube.group")
         self.version: Any = pool.FindExtensionByName("kube.version")
         self.message_rules: Any = pool.FindExtensionByName("kube.m")
@@ -300,16 +308,18 @@ class Types:
             value = source if entry is None else entry.field[1]
             scalar = _SCALARS[value.type]
             rules = source.options.Extensions[self.field_rules]
-            message = scalar is Scalar.MESSAGE
+            is_message = scalar is Scalar.MESSAGE
             yield Field(
                 json=source.json_name,
                 name=source.name,
                 number=source.number,
                 scalar=scalar,
-                type=self._types[value.type_name.removeprefix("." + PACKAGE)] if message else None,
+                type=self._types[value.type_name.removeprefix("." + PACKAGE)]
+                if is_message
+                else None,
                 repeated=source.label == source.LABEL_REPEATED and entry is None,
                 map=entry is not None,
-                presence=source.proto3_optional or message,
+                presence=source.proto3_optional or is_message,
                 required=rules.required,
                 keep=(rules.keep or rules.required) and not rules.omit,
                 value=rules.value,

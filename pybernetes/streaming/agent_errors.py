@@ -20,6 +20,7 @@ _BY_CODE: dict[grpc.StatusCode, type[ApiError]] = {
 
 def to_api_error(error: grpc.aio.AioRpcError, node_name: str = "", address: str = "") -> ApiError:
     """Convert a node agent's gRPC error into an ApiError."""
+    # Prefer the full Kubernetes Status, if the agent has attached one as JSON.
     for key, value in error.trailing_metadata() or ():
         if key == STATUS_METADATA_KEY:
             return errors.from_status(orjson.loads(value))

@@ -2,7 +2,8 @@
 
 The program is not our direct child. In between is the script `reaper.py`, which kills all the
 program's descendants when it exits or when we die. The reaper reports the program's pid and its
-exit code as lines on a pipe.
+exit code as lines on its stdout. Its stderr carries the program's output, and closing its stdin
+tells it to kill everything. This module also imports the script, for its signal and /proc helpers.
 """
 
 import asyncio
@@ -26,6 +27,7 @@ START_S = 60.0
 RESTING = (b"S", b"I", b"Z", b"X")
 """The thread states of proc(5) in which a thread neither runs nor waits for a CPU or a disk."""
 PYTHON = (sys.executable, "-I", "-S")
+"""The interpreter for the reaper, which ignores PYTHON* variables and site-packages."""
 # The positions of fields in /proc/PID/stat, counted after the command's name.
 _STAT_STATE = 0
 _STAT_USER_TICKS = 11
@@ -33,7 +35,7 @@ _STAT_SYSTEM_TICKS = 12
 
 
 class Reaper(NamedTuple):
-    """A reaper's script with its own arguments, and the descriptors that it inherits."""
+    """How to start a reaper: its script and arguments, and the descriptors that it inherits."""
 
     arguments: tuple[str, ...] = (reaper.__file__,)
     descriptors: tuple[int, ...] = ()
@@ -56,6 +58,7 @@ class Process:
     ) -> None:
         """Start the command. Raises OSError if `cwd` does not exist."""
         self.pid = 0
+        """The program's PID; 0 until the reaper has reported it."""
         self.exit_code: int | None = None
         """The program's exit code, negative for a signal; None while it runs."""
         self._on_output = on_output
@@ -120,7 +123,7 @@ class Process:
         has_work = False
         ticks = 0
         pids = [self._reaper.pid, self.pid]
-        for pid in pids:  # grows by the children of each
+        for pid in pids:  # the loop appends children, and so walks the whole process tree
             for thread in reaper.threads(pid):
                 _, _, after_name = reaper.read(f"{thread}/stat").rpartition(b")")
                 if fields := after_name.split():
@@ -146,7 +149,7 @@ class Process:
                 self.pid = int(line)
             else:
                 self._failure = line
-        if not lines:
+        if not lines:  # end of file
             self._on_reaper_exit()
         self._started.set()
 

@@ -1,6 +1,8 @@
 """Calls scheduler extenders, the user's own HTTP services.
 
 Filters run in sequence, each on the nodes that the previous one passed; scoring is concurrent.
+A "verb", such as `filter_verb`, is the last segment of an operation's URL. It is empty if the
+extender does not offer that operation.
 
 Source: Kubernetes pkg/scheduler/extender.go, schedule_one.go.
 """
@@ -55,7 +57,9 @@ class _ExtenderClient:
 
 
 class Extenders:
-    """All extenders of a scheduler. Those that are `ignorable` may fail.
+    """All extenders of a scheduler.
+
+    One that is configured as `ignorable` is skipped if it fails.
 
     Kubernetes: `buildExtenders`.
     """
@@ -69,7 +73,10 @@ class Extenders:
 
     @property
     def hints(self) -> dict[str, frozenset[Change]]:
-        """The queueing hints: any event may change an extender's result."""
+        """For each extender, the cluster changes after which a pod that it rejected is retried.
+
+        These are all kinds of change, because the scheduler cannot know what an extender looks at.
+        """
         return {client.settings.url_prefix: frozenset(Change) for client in self._clients}
 
     async def close(self) -> None:
@@ -91,7 +98,7 @@ class Extenders:
     async def evaluate(
         self, pod: Pod, nodes: Sequence[NodeInfo], totals: Mapping[str, int]
     ) -> ExtenderResult:
-        """Filter the feasible nodes through the extenders, and add their scores to `totals`.
+        """Filter and score the feasible nodes; return the combined scores and the rejections.
 
         `totals` has the plugins' score of each node, and is not modified. Raises ExtenderError.
         Kubernetes: `findNodesThatPassExtenders`.
@@ -101,7 +108,7 @@ class Extenders:
             if client.settings.filter_verb and nodes:
                 rejected |= await self._filter(client, pod, nodes)
                 nodes = [node for node in nodes if node.name not in rejected]
-        remaining = {node.name: totals[node.name] for node in nodes}
+        scores = {node.name: totals[node.name] for node in nodes}
         async with TaskGroup() as tasks:
             scoring = [
                 tasks.create_task(self._prioritize(client, pod, nodes))
@@ -110,14 +117,16 @@ class Extenders:
             ]
         for task in scoring:
             for name, score in task.result().items():
-                if name in remaining:
-                    remaining[name] += score
-        return ExtenderResult(remaining, rejected)
+                if name in scores:
+                    scores[name] += score
+        return ExtenderResult(scores, rejected)
 
     async def preempt(
         self, pod: Pod, candidates: Sequence[Preemption], pods: Mapping[str, Mapping[str, PodInfo]]
     ) -> Sequence[Preemption]:
         """Return the preemption candidates that the extenders accept. Raises ExtenderError.
+
+        `pods` holds the current pods of the candidates' nodes, by node name and then by UID.
 
         Kubernetes: `callExtenders`, `ProcessPreemption`.
         """
@@ -130,7 +139,9 @@ class Extenders:
             def parse(response: Any, extender: Extender = client.settings) -> Sequence[Preemption]:
                 return core.parse_preemptions(extender, response, pods)
 
-            candidates = await self._call_or_default(client, verb, request, parse, candidates)
+            candidates = await self._call_or_default(
+                client, verb, request, parse, default=candidates
+            )
         return candidates
 
     async def bind(self, pod: Pod, node: str) -> bool:
@@ -155,33 +166,34 @@ class Extenders:
         return False
 
     def _clients_for(self, pod: Pod) -> list[_ExtenderClient]:
+        """Return the extenders that manage one of the pod's resources, or apply to all pods."""
         return [client for client in self._clients if core.concerns(client.settings, pod)]
 
     async def _filter(
-        self, extender: _ExtenderClient, pod: Pod, nodes: Sequence[NodeInfo]
+        self, client: _ExtenderClient, pod: Pod, nodes: Sequence[NodeInfo]
     ) -> dict[str, Rejection]:
         """Return the nodes that one extender rejects. Kubernetes: `HTTPExtender.Filter`."""
-        settings = extender.settings
+        settings = client.settings
 
         def parse(response: Any) -> dict[str, Rejection]:
             return core.parse_rejections(settings, response, nodes)
 
         request = core.extender_args(settings, pod, nodes)
         rejections: dict[str, Rejection] = await self._call_or_default(
-            extender, settings.filter_verb, request, parse, {}
+            client, settings.filter_verb, request, parse, default={}
         )
         return rejections
 
     async def _prioritize(
-        self, extender: _ExtenderClient, pod: Pod, nodes: Sequence[NodeInfo]
+        self, client: _ExtenderClient, pod: Pod, nodes: Sequence[NodeInfo]
     ) -> dict[str, int]:
         """Return an extender's scores; none if the call fails.
 
         Kubernetes: `HTTPExtender.Prioritize`.
         """
-        settings = extender.settings
+        settings = client.settings
         try:
-            scores: dict[str, int] = await extender.call(
+            scores: dict[str, int] = await client.call(
                 settings.prioritize_verb,
                 core.extender_args(settings, pod, nodes),
                 lambda response: core.parse_scores(settings, response),
@@ -193,7 +205,7 @@ class Extenders:
 
     async def _call_or_default(
         self,
-        extender: _ExtenderClient,
+        client: _ExtenderClient,
         verb: str,
         request: Any,
         parse: Callable[[Any], Any],
@@ -201,15 +213,16 @@ class Extenders:
     ) -> Any:
         """Call an extender; if it fails and is ignorable, return `default`."""
         try:
-            return await extender.call(verb, request, parse)
+            return await client.call(verb, request, parse)
         except ExtenderError as error:
-            if not extender.settings.ignorable:
+            if not client.settings.ignorable:
                 raise
             log.warning("extender ignored", message=error.message)
             return default
 
 
 def _remote(index: int, extender: Extender) -> Remote:
+    """Create the HTTP client for an extender. `index` is only for the error message."""
     tls = extender.tls_config
     try:
         peer = _peer_tls(tls, enable_https=extender.enable_https)
@@ -226,6 +239,7 @@ def _peer_tls(tls: TlsConfig | None, *, enable_https: bool) -> PeerTls | None:
     ca = _content(tls.ca_data, tls.ca_file)
     cert = _content(tls.cert_data, tls.cert_file)
     pair = (cert, _content(tls.key_data, tls.key_file)) if cert else None
+    # With enableHTTPS but no CA, the server's certificate is not verified.
     is_insecure = tls.insecure or (enable_https and not (tls.ca_data or tls.ca_file))
     return PeerTls(ca, pair, is_insecure=is_insecure)
 

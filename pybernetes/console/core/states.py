@@ -22,9 +22,11 @@ _PHASES: Final[Mapping[str, State]] = {
     "Lost": "error",
     "Failed": "error",
 }
+"""The state for each phase of a PV or PVC. All other phases are ok."""
 _NODE_PROBLEMS: Final = ("MemoryPressure", "DiskPressure", "PIDPressure", "NetworkUnavailable")
 
 PodCounts = Mapping[State, int]
+"""How many of a workload's pods are in each state, such as `{"ok": 2, "busy": 1}`."""
 
 
 class Summary(NamedTuple):
@@ -97,6 +99,7 @@ def _is_rolling_out(obj: Any, desired: int) -> bool:
     if status.observed_generation < obj.metadata.generation:
         return True
     if isinstance(obj, Deployment):
+        # `status.replicas` includes old pods, so the rollout lasts until they are gone.
         return not obj.spec.paused and status.updated_replicas < max(desired, status.replicas)
     if not isinstance(obj, StatefulSet | DaemonSet) or obj.spec.update_strategy.type == "OnDelete":
         return False
@@ -104,6 +107,7 @@ def _is_rolling_out(obj: Any, desired: int) -> bool:
         return obj.status.updated_number_scheduled < desired
     rolling = obj.spec.update_strategy.rolling_update
     partition = (rolling.partition or 0) if rolling else 0
+    # A StatefulSet does not update the pods whose ordinal is below the partition.
     return obj.status.updated_replicas < desired - partition
 
 
@@ -144,6 +148,6 @@ def _format_ports(service: Service) -> str:
 
 
 def abbreviate(words: list[str], limit: int) -> str:
-    """Return the first few items and the number of remaining ones."""
+    """Join the first `limit` words, and count the rest: "a, b, c +2"."""
     more = f" +{len(words) - limit}" if len(words) > limit else ""
     return ", ".join(words[:limit]) + more

@@ -3,7 +3,11 @@
 They recognize the message in its status: a failed image pull, a missing ConfigMap or Secret, a
 volume that cannot be mounted, a field that needs root, or a wrong command.
 
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault.
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. Its
+`report_after` allows a new pod a few seconds (APPLY_GRACE), because a missing object may come later
+in the same `kubectl apply`. The functions of `steps` and `changes` only build advice for the user;
+they run nothing. `Inquiry` holds the cluster's objects, and a `ContainerRun` is one container of a
+pod, with its status.
 """
 
 import re
@@ -28,9 +32,11 @@ _MISSING_OBJECT: Final = re.compile(r'\b(?P<kind>configmap|secret)s? "(?P<name>[
 _MISSING_KEY: Final = re.compile(
     r"couldn't find key (?P<key>\S+) in (?P<kind>ConfigMap|Secret) [^/]+/(?P<name>\S+)"
 )
+"""The message for a missing key that an environment variable refers to."""
 _MISSING_ITEM: Final = re.compile(
     r'volume "(?P<volume>[^"]+)" : .*non-existent (?P<kind>config|secret) key: (?P<key>\S+)'
 )
+"""The message for a missing key that a volume's `items` list."""
 _BACK_OFF: Final = re.compile(r'^Back-off pulling image "[^"]*": ErrImagePull: ')
 _RATE_LIMIT: Final = re.compile(r"toomanyrequests|too many requests", re.IGNORECASE)
 _RUNS_AS_ROOT: Final = re.compile(r"has runAsNonRoot and image|runAsUser breaks non-root policy")
@@ -39,6 +45,7 @@ _NO_PROGRAM: Final = re.compile(r"no such file|executable file not found", re.IG
 _PULL_REASONS: Final = ("ErrImagePull", "ImagePullBackOff", "InvalidImageName")
 _LOGIN_EVENTS: Final = ("FailedToRetrieveImagePullSecret", "FailedToRetrieveDockerLogin")
 _NO_IMAGES: Final = (diagnosed_messages.NO_IMAGE_COMMAND, diagnosed_messages.NO_IMAGE_VOLUMES)
+"""Phrases from a node that runs pods without their images."""
 
 
 def explain(inquiry: Inquiry, run: ContainerRun, reason: str, message: str) -> Cause:
@@ -111,25 +118,25 @@ def missing_configuration(pod: Pod, message: str) -> Cause | None:
     else:
         return None
     is_secret = kind.lower() == "secret"
-    root = Ref.to((Secret if is_secret else ConfigMap).resource, pod.metadata.namespace, name)
+    source = Ref.to((Secret if is_secret else ConfigMap).resource, pod.metadata.namespace, name)
     if key:
-        reason = f"{root.kind}KeyNotFound"
-        summary = f'{root.title} has no key "{key}".'
-        advice = f"Correct the reference or, unless the {root.kind} is immutable, add the key"
-        next_steps = steps.kubectl(advice, "edit", root, field=("data",))
+        reason = f"{source.kind}KeyNotFound"
+        summary = f'{source.title} has no key "{key}".'
+        advice = f"Correct the reference or, unless the {source.kind} is immutable, add the key"
+        next_steps = steps.kubectl(advice, "edit", source, field=("data",))
     else:
-        reason = f"{root.kind}NotFound"
-        summary = f"{root.title} does not exist."
+        reason = f"{source.kind}NotFound"
+        summary = f"{source.title} does not exist."
         create_args = ["secret", "generic"] if is_secret else ["configmap"]
         values = (
-            f"--from-literal={needed}=VALUE" for needed in _required_keys(pod, root) or ["KEY"]
+            f"--from-literal={needed}=VALUE" for needed in _required_keys(pod, source) or ["KEY"]
         )
-        advice = f"Correct the reference, or create the {root.kind} with your values"
-        next_steps = steps.kubectl_create(advice, root.namespace, *create_args, name, *values)
+        advice = f"Correct the reference, or create the {source.kind} with your values"
+        next_steps = steps.kubectl_create(advice, source.namespace, *create_args, name, *values)
         name_errors = names.dns1123_subdomain(name)
         if name_errors:  # kubectl could parse the name as an option
             next_steps = steps.advise("Correct the reference, which is not a valid name")
-    chain = (Ref.of(pod), root)
+    chain = (Ref.of(pod), source)
     return Cause(
         reason=reason,
         summary=summary,
@@ -250,6 +257,7 @@ def _start_advice(run: ContainerRun, reason: str, message: str) -> str:
         return "Set securityContext.runAsUser to a numeric user ID other than 0"
     if reason != "RunContainerError":
         return "Correct the container's settings"
+    # The program is the first item of `command`, or else of `args`.
     program = next(iter(run.container.command or run.container.args), "")
     if len(program.split()) > 1 and _NO_PROGRAM.search(message):
         return (

@@ -17,7 +17,9 @@ DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
 
 _LABEL = "(?:[a-zA-Z0-9]|[a-zA-Z0-9][a-zA-Z0-9-]*[a-zA-Z0-9])"
 _HOST = re.compile(rf"(?:{_LABEL}(?:\.{_LABEL})*|\[[a-fA-F0-9:]+\])(?::[0-9]+)?")
+"""A DNS name or a bracketed IPv6 address, with an optional port."""
 _COMPONENT = "[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*"
+"""One path segment: lower-case letters and digits, separated by `.`, `_`, `__` or dashes."""
 _PATH = re.compile(f"{_COMPONENT}(?:/{_COMPONENT})*")
 _TAG = re.compile(r"\w[\w.-]{0,127}", re.ASCII)
 _IMAGE_ID = re.compile("[a-f0-9]{64}")
@@ -58,11 +60,10 @@ def parse(text: str) -> Reference:
     path, colon, tag = rest.partition(":")
     if path != path.lower():
         raise ValueError(f"invalid reference format: repository name ({path}) must be lowercase")
-    if (
-        not (_HOST.fullmatch(registry) and _PATH.fullmatch(path))
-        or (colon and not _TAG.fullmatch(tag))
-        or (at_sign and not DIGEST.fullmatch(digest))
-    ):
+    is_name_valid = _HOST.fullmatch(registry) and _PATH.fullmatch(path)
+    is_tag_valid = not colon or _TAG.fullmatch(tag)
+    is_digest_valid = not at_sign or DIGEST.fullmatch(digest)
+    if not (is_name_valid and is_tag_valid and is_digest_valid):
         raise ValueError("invalid reference format")
     if len(path) > PATH_CHARACTERS_MAX:
         raise ValueError(f"repository name must not be more than {PATH_CHARACTERS_MAX} characters")
@@ -72,20 +73,23 @@ def parse(text: str) -> Reference:
 
 
 def is_loaded(reference: Reference, names: Iterable[str]) -> bool:
-    """Return whether a runtime's image with these names was built or loaded, not pulled.
+    """Return whether a local image was built or loaded, not pulled from `reference`'s repository.
 
-    Only a pull or a push gives an image the name `REPOSITORY@DIGEST`. Differs: unlike in
-    Kubernetes, an image without that name is never pulled, even with `imagePullPolicy: Always`.
+    `names` are all names that the container runtime has for the image. Only a pull or a push gives
+    it the name `REPOSITORY@DIGEST`. Differs: unlike in Kubernetes, an image without that name is
+    never pulled, even with `imagePullPolicy: Always`.
     """
     pulled_from = (_split_registry(name.partition("@")[0]) for name in names if "@" in name)
     return (reference.registry, reference.path) not in pulled_from
 
 
 def alias_for(*, typed: str, actual: str) -> str | None:
-    """Return what a short name means to a pod, if an engine has resolved it to another name.
+    """Return the extra name that an image needs, so that pods find it by the name the user typed.
 
-    For Podman `shop:dev` is `localhost/shop:dev`, and for a pod `docker.io/library/shop:dev`.
-    None if both mean the same, or if `typed` is no short form of `actual`, such as an ID.
+    For example, the user has `typed` `shop:dev`, whose `actual` name in Podman is
+    `localhost/shop:dev`. A pod would look for `docker.io/library/shop:dev`, so that is returned.
+    The result is None if both mean the same, or if `typed` is not a short form of `actual`, such as
+    an image ID.
     """
     try:
         for_pods = parse(typed)

@@ -10,7 +10,10 @@ from pybernetes.primitives.dataclass import dataclass
 BLOCK_BYTES = 512
 """The unit of st_blocks."""
 UNREADABLE = (errno.ENOENT, errno.ENOTDIR, errno.EACCES, errno.ENAMETOOLONG, errno.ELOOP)
-"""The errors that a container can cause in its directory; the rest is still measured."""
+"""Errors that a container can provoke, for example by deleting files during the walk.
+
+They end the listing of one directory; the other directories are still measured.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,9 +26,10 @@ class Usage:
 
 def of_directory(directory: Path) -> Usage:
     """Return a directory's usage; hard links count once, and submounts not at all."""
+    # For a mount point, the file system's own totals spare us the walk.
     if os.path.ismount(directory):
         file_system = os.statvfs(directory)
-        if file_system.f_blocks:  # a file system without a size counts nothing
+        if file_system.f_blocks:  # 0 if it has no size limit, and so keeps no totals
             return Usage(
                 bytes=(file_system.f_blocks - file_system.f_bfree) * file_system.f_frsize,
                 inodes=file_system.f_files - file_system.f_ffree,

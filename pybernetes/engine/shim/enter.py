@@ -1,7 +1,7 @@
-"""The shim of a command in a running container, such as that of `kubectl exec` or a probe.
+"""Runs an extra command in a running container, for `kubectl exec` or a probe.
 
-This process forks the command, which joins the container. It stays as the command's parent, to
-report its exit code and to clean up after it.
+This code runs in a shim, a small supervising process. It forks the command, which joins the
+container, and stays as the command's parent, to report its exit code and to clean up after it.
 """
 
 import os
@@ -27,20 +27,22 @@ def enter(
 ) -> None:
     """Run a command, and send its exit code to the client.
 
-    The command is killed when the client disconnects or the container exits.
+    `directory` holds the container's settings (`Spec`) and its PID (`Started`). The command is
+    killed when the client disconnects or the container exits.
     """
     spec = Spec.read(directory)._replace(argv=argv, tty=tty)
     if tty:
         spec = spec._replace(env={"TERM": "xterm", **spec.env})
     container_pid = Started.read(directory).pid
     try:
-        container_exit = exit_descriptor(container_pid)
+        container_exit = exit_descriptor(container_pid)  # becomes readable when it exits
         isolation.prepare_to_join(spec, container_pid)
     except OSError as error:  # the container has just exited
         _write_error(streams, f"cannot enter the container: {error}")
         _send_exit_code(client, exit_codes.NOT_ALLOWED)
         return
-    # Otherwise a PID namespace or a tracer ends the command's background processes.
+    # The command may leave background processes behind. A PID namespace or a tracer ends them with
+    # the container; without either, this process has to.
     watches_background = not (spec.mode.has_namespaces or spec.mode.is_traced)
     if watches_background:
         prctl.adopt_orphans()
@@ -56,6 +58,7 @@ def enter(
 
 
 def _be_command(spec: Spec, streams: Streams, container_pid: int) -> NoReturn:
+    """In the forked child: join the container and exec the command, or exit with an error code."""
     code = exit_codes.NOT_FOUND
     try:
         prctl.die_with_parent()
@@ -69,7 +72,7 @@ def _be_command(spec: Spec, streams: Streams, container_pid: int) -> NoReturn:
 
 
 def _wait_or_kill(pid: int, *, interruptions: Sequence[int]) -> int:
-    """Return a child's exit code. It is killed if one of those descriptors becomes readable."""
+    """Return a child's exit code; kill the child if one of `interruptions` becomes readable."""
     child_exit = exit_descriptor(pid)
     readable, _, _ = select.select([child_exit, *interruptions], [], [])
     if readable != [child_exit]:
@@ -84,7 +87,8 @@ def _watch_background(container_exit: int) -> None:
     """Stay while the command's background processes run, and end them with the container."""
 
     def exit_if_childless(*_: object) -> None:
-        if not leftovers.reap():
+        has_children_left = leftovers.reap()
+        if not has_children_left:
             os._exit(0)
 
     signal.signal(signal.SIGCHLD, exit_if_childless)

@@ -5,9 +5,9 @@ keys in key order, as etcd's RangeResponse), leases.json, and SHA256SUMS. The re
 that, and never uses a name from the archive as a path.
 
 A backup has format 1, and is gzipped. A saved cluster has format 2. It adds its volumes and images
-as "parts": streams that are cut into compressed frames (see `parts`). The frames come before
-SHA256SUMS, as parts/NAME/000001.zst and so on. Format 2 is not gzipped, so that a reader can skip
-the layers that it has.
+as "parts". A part is a named byte stream, cut into separately compressed pieces called "frames".
+The frames come before SHA256SUMS, as parts/NAME/000001.zst and so on. Format 2 is not gzipped as a
+whole, so that a reader can skip the image layers that its machine already has.
 """
 
 import gzip
@@ -48,11 +48,12 @@ GZIP_LEVEL = 3
 """Higher levels take twice as long and save a tenth."""
 SNAPSHOT_MAGIC = b"pybernetes-store snapshot"
 HEAD_BYTES = 64 << 10
-"""The start of an archive that is sure to contain its manifest."""
+"""The manifest is sure to lie within this many bytes from the start of an archive."""
 NUMBER_MAX = 2**62
+"""The largest store revision that a manifest may state."""
 TTL_MAX_S = 9_000_000_000
 FRAMES_MAX = 500_000
-"""As many as SHA256SUMS can list: 2 TB of uncompressed data."""
+"""The number of frames that SHA256SUMS has room to list: 2 TB of uncompressed data."""
 _FRAME = re.compile(r"parts/(?P<part>[a-z0-9-]{1,20})/\d{6}\.zst")
 
 T = TypeVar("T")
@@ -91,6 +92,8 @@ class _Version(msgspec.Struct, frozen=True):
 
 
 class _Time(_Version, frozen=True):
+    """The manifest fields that `time_of` reads."""
+
     time: str
 
 
@@ -132,7 +135,7 @@ class Writer:
     def finish(self) -> None:
         """Complete the archive. The file stays open."""
         self._add(SUMS, b"".join(self._sums))
-        self._file.write(bytes(2 * BLOCK_BYTES))
+        self._file.write(bytes(2 * BLOCK_BYTES))  # two zero blocks end a tar file
         self.close()
 
     def close(self) -> None:
@@ -191,7 +194,7 @@ def _read(file: IO[bytes], name: str, *, keeps_keys: bool) -> Backup:
         if not start.startswith(GZIP_MAGIC):  # some browsers decompress what they download
             return _parse(_read_files(file), file, keeps_keys=keeps_keys)
         with gzip.GzipFile("", "rb", fileobj=file) as decompressed:
-            return _parse(_read_files(decompressed), None, keeps_keys=keeps_keys)
+            return _parse(_read_files(decompressed), plain_file=None, keeps_keys=keeps_keys)
     except _Invalid as error:
         raise ClusterError(f"{name}: {error}") from None
     except EOFError:
@@ -252,12 +255,16 @@ def _parse_header(block: bytes, *, is_first: bool) -> tarfile.TarInfo:
 
 
 def _parse(
-    files: Iterator[tuple[str, bytes]], plain: IO[bytes] | None, *, keeps_keys: bool
+    files: Iterator[tuple[str, bytes]], plain_file: IO[bytes] | None, *, keeps_keys: bool
 ) -> Backup:
-    """Parse `files`; `plain` is the file that they are read from, unless it is gzipped."""
+    """Check the order and the content of an archive's `files`, and return the backup.
+
+    `plain_file` is the file that they are being read from, whose position gives the frames'
+    offsets. It is None for a gzipped archive. Without `keeps_keys`, the result has no keys.
+    """
     _, manifest_json = next(files)
     manifest = _parse_manifest(manifest_json)
-    if manifest.format == FORMAT_WITH_PARTS and plain is None:
+    if manifest.format == FORMAT_WITH_PARTS and plain_file is None:
         raise _Invalid("the archive was compressed again; decompress it with gunzip")
     # `files` ends at SHA256SUMS, so that is the name to report in place of a missing file.
     name, control_plane = next(files, (SUMS, b""))
@@ -275,7 +282,7 @@ def _parse(
         if keeps_keys:
             keys += page
         name, content = next(files, (SUMS, b""))
-    _expect(name, LEASES if pages else _page_name(1))
+    _expect(name, LEASES if pages else _page_name(1))  # there must be at least one page
     leases = _decode(name, content, dict[int, int])
     are_ttls_valid = all(0 <= ttl_s <= TTL_MAX_S for ttl_s in leases.values())
     if leases.keys() != used_leases or not are_ttls_valid:
@@ -283,9 +290,10 @@ def _parse(
     backup = Backup(manifest, control_plane, keys, leases)
     for name, content in files:
         frame = _FRAME.fullmatch(name)
-        if plain is None or manifest.format == FORMAT or not frame:
+        if plain_file is None or manifest.format == FORMAT or not frame:
             raise _Invalid(f"the archive has {name!r} where {SUMS} should be")
-        offset = plain.tell() - len(content) - _padding_bytes(len(content))
+        # The frame and its padding have just been read, so step back over both.
+        offset = plain_file.tell() - len(content) - _padding_bytes(len(content))
         backup.parts.setdefault(frame["part"], []).append((offset, len(content)))
     return backup
 

@@ -1,4 +1,6 @@
-"""The record of a restore that has not finished, which keeps a half-restored cluster down."""
+"""A marker file that records an unfinished restore, so that a half-restored cluster cannot
+start.
+"""
 
 import json
 import shlex
@@ -12,10 +14,10 @@ from pybernetes.primitives.dataclass import dataclass
 FILE = "restore.partial"
 """The marker's file name.
 
-A directory that contains only files with this suffix still counts as empty.
+A data directory that contains only `*.partial` files still counts as empty.
 """
 RENAMED_FIELDS: dict[str, str] = {"is_copy": "is_drill"}
-"""The current names of the fields that release 0.3.0 wrote."""
+"""Maps the field names that release 0.3.0 wrote to the current ones."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +44,7 @@ def read(data_dir: Path) -> Progress | None:
     except (FileNotFoundError, NotADirectoryError):
         return None
     except (ValueError, TypeError):  # damaged, so assume the worst
+        # "ARCHIVE" is a placeholder in the command that `refuse_half_restored` suggests.
         return Progress(id="", archive="ARCHIVE", is_replacing=True)
 
 

@@ -41,7 +41,7 @@ from .scenario import ExploreError, Options, Scenario
 from .tasks import Slots, task_group
 
 ATTEMPTS = 2
-"""How often a plan is run until its fault fires, and then until it differs a second time."""
+"""The limit on the runs that try to fire a plan's fault, and on a suspect's repetitions."""
 
 
 async def explore(
@@ -55,9 +55,9 @@ async def explore(
 ) -> Report:
     """Explore an operator's behaviour under single faults.
 
-    The clusters are copies of `origin`, or have its settings. `replay` says how to run the plan of
-    a name. Raises ValueError for invalid options, ExploreError and ClusterError. Nothing is left
-    running, also after a cancellation.
+    The clusters are copies of `origin`, or have its settings. `replay` takes a plan's name, and
+    returns the text that tells the user how to run that plan again. Raises ValueError for invalid
+    options, ExploreError and ClusterError. Nothing is left running, also after a cancellation.
     """
     began = time.monotonic()
     stage = Stage()  # tells error messages how far a run has come
@@ -76,6 +76,8 @@ async def explore(
             if exploration is None:
                 message = f"{stage}: the time limit of {options.time_limit_s:g} s has ended"
                 raise ExploreError(message) from None
+    # The report's test code must not contain a generated namespace name; it says `pyb.namespace`
+    # instead.
     random_namespace = options.namespace if isinstance(origin, Snapshot) else ""
     report = exploration.report(time.monotonic() - began, random_namespace)
     replayable = []
@@ -94,10 +96,10 @@ class _Exploration:
         self._shared = shared
         self._baseline = baseline
         self._on_progress = on_progress
-        self._plans, self._untried = baseline.plans()
+        self._plans, self._untried_reasons = baseline.plans()  # why some fault kinds have no plan
         self._ledger = Ledger(self._plans, baseline.judge)
         self._slots = Slots(shared.options.jobs, self._report_progress)
-        self._titles: tuple[str, ...] = ()  # of the findings so far
+        self._finding_titles: tuple[str, ...] = ()
         self._suspect_locks: list[tuple[Attempt, asyncio.Lock]] = []
         """Suspects with the same cause share a lock: one repetition may confirm them all."""
         self._controls: dict[tuple[int, bool], asyncio.Task[Exception | None]] = {}
@@ -109,9 +111,11 @@ class _Exploration:
         async with task_group() as tasks:
             self._tasks = tasks
             for plan in self._plans:
-                # `live` limits the runs that exist, and `hold` those that work at a time.
+                # There are two limits: `live` on the runs that exist, even if they only wait,
+                # and the slots on the runs that are working.
                 await self._slots.live.acquire()  # `_explore_plan` releases it
-                async with self._slots.hold():  # queue behind the repetitions
+                # The task takes its own slot. Waiting for one here lets repetitions go first.
+                async with self._slots.hold():
                     self._tasks.create_task(self._explore_plan(plan))
                 await asyncio.sleep(0)  # lets the new task queue for a slot before the next plan
 
@@ -120,9 +124,9 @@ class _Exploration:
             Progress(
                 done=self._ledger.done,
                 total=len(self._plans),
-                findings=len(self._titles),
+                findings=len(self._finding_titles),
                 waiting=self._slots.waiting,
-                titles=self._titles,
+                titles=self._finding_titles,
             )
         )
 
@@ -136,20 +140,26 @@ class _Exploration:
             await self._confirm(plan)
             suspect = self._ledger.suspect(plan)
             if suspect and self._baseline.excuses(suspect):
-                # The difference does not count after all, but it ended the run early.
+                # The baseline has since learned that the difference is normal, or that the operator
+                # needs more time. The run stopped at that difference, so start over.
                 await self._run_until_fired(plan)
                 await self._confirm(plan)
             self._ledger.finish(plan)
         except FAILURES as error:
             self._ledger.finish(plan, str(error))
         confirmed = (group[0] for group in self._ledger.groups())  # one run for each finding
-        self._titles = tuple(
+        self._finding_titles = tuple(
             findings.title(first.plan, first.differences[0]) for first in confirmed
         )
         self._report_progress()
 
     async def _run_until_fired(self, plan: Plan) -> None:
-        """Run a plan until its fault fires."""
+        """Run a plan until its fault fires, at most ATTEMPTS times.
+
+        It is not retried if the scenario cannot go on while the plan holds the operator back
+        (`needs_operator`). Otherwise a run whose fault did not fire counts as undisturbed, and may
+        explain the differences of other runs.
+        """
         for _ in range(ATTEMPTS):
             tried = await self._run_once(plan)
             self._ledger.record(tried)
@@ -192,9 +202,12 @@ class _Exploration:
         return self._controls[key]
 
     async def _run_control(self, step: int, is_patient: bool) -> Exception | None:
-        """Learn what an undisturbed run does if it waits as long after a step as a repetition."""
+        """Run without a fault, pausing after `step` as a repetition does, and update the
+        baseline.
+        """
         try:
-            control = await self._run_once(Plan("control", step, step), is_patient=is_patient)
+            plan = Plan("control", first=step, last=step)
+            control = await self._run_once(plan, is_patient=is_patient)
         except FAILURES as error:
             return error  # for the suspects; raising it would end all other plans
         self._baseline.learn_from_control(control)
@@ -218,23 +231,27 @@ class _Exploration:
         )
         test_start = Start(shared.scenario.code, operator_call, options.namespace)
         self._ledger.judge_again()
-        groups = sorted(self._ledger.groups(), key=lambda group: [*KINDS].index(group[0].plan.kind))
+        # A group holds the runs that show one finding. The report is sorted by kind of fault.
+        kind_order = list(KINDS)
+        groups = sorted(self._ledger.groups(), key=lambda runs: kind_order.index(runs[0].plan.kind))
         all_findings = (
             *baseline.findings_without_fault(),
             *(findings.of_group(group, test_start) for group in groups),
         )
+        # Notes are about settings without effect and fields that were not compared; remarks need no
+        # action from the user.
         unused = sorted(shared.ignores.unused)
         notes = [f"The ignore pattern {pattern} matched nothing." for pattern in unused]
         notes += baseline.notes
         remarks = [*shared.scenario.notes, *baseline.blocked_pods.values()]
         if shared.launch.deploy:
             remarks += shared.launch.deploy.notes
-        untried = [f"Not tried: {reason}." for reason in self._untried]
+        untried = [f"Not tried: {reason}." for reason in self._untried_reasons]
         if options.faults:  # the user has asked for these kinds of fault
             notes += untried
         else:
             remarks += untried
-        if baseline.late_races:
+        if baseline.late_races:  # undisturbed runs changed something long after a step
             notes.append(findings.late_note([*map(str, baseline.late_races.values())]))
         return Report(
             findings=all_findings,

@@ -24,14 +24,15 @@ class NetworkUnavailable(Exception):
 
 
 class MemberNetwork:
-    """The network; members are numbered from 1, and each has one address."""
+    """The network of the named members. Their addresses end in .1, .2 and so on, in that order."""
 
     def __init__(self, names: Sequence[str], rng: random.Random) -> None:
         if os.geteuid() != 0:
             raise NetworkUnavailable("networks need root")
         self._names = tuple(names)
         remove_leaked_networks()
-        # The pid lets `remove_leaked_networks` tell whether a network's owner is alive.
+        # For example `rb1234x0f`. The pid lets `remove_leaked_networks` tell whether a network's
+        # owner is alive.
         self._prefix = f"rb{os.getpid()}x{rng.randrange(0x100):02x}"
         used = _run("ip", "-4", "route", "show", "table", "all").stdout
         free = [subnet for subnet in SUBNETS if f"{subnet}." not in used]
@@ -43,28 +44,29 @@ class MemberNetwork:
             raise
 
     def _create(self) -> None:
+        """Create the bridge, and connect the host and each member to it with a veth pair."""
         switch = self._namespace("switch")
-        outside = f"{self._prefix}h"
+        host_link = f"{self._prefix}h"
         _run_checked("ip", "netns", "add", switch)
         _run_checked("ip", "-n", switch, "link", "add", "bridge", "type", "bridge")
         _run_checked("ip", "-n", switch, "link", "set", "bridge", "up")
         _run_checked(
-            "ip", "link", "add", outside, "type", "veth", "peer", "outside", "netns", switch
+            "ip", "link", "add", host_link, "type", "veth", "peer", "outside", "netns", switch
         )
         _run_checked("ip", "-n", switch, "link", "set", "outside", "master", "bridge", "up")
-        _run_checked("ip", "addr", "add", f"{self._subnet}.{HOST}/24", "dev", outside)
-        _run_checked("ip", "link", "set", outside, "up")
+        _run_checked("ip", "addr", "add", f"{self._subnet}.{HOST}/24", "dev", host_link)
+        _run_checked("ip", "link", "set", host_link, "up")
         for name in self._names:
-            inside = self._namespace(name)
-            _run_checked("ip", "netns", "add", inside)
-            _run_checked("ip", "-n", inside, "link", "set", "lo", "up")
-            veth = ("type", "veth", "peer", "eth0", "netns", inside)
+            member_netns = self._namespace(name)
+            _run_checked("ip", "netns", "add", member_netns)
+            _run_checked("ip", "-n", member_netns, "link", "set", "lo", "up")
+            veth = ("type", "veth", "peer", "eth0", "netns", member_netns)
             _run_checked("ip", "-n", switch, "link", "add", name, *veth)
             _run_checked("ip", "-n", switch, "link", "set", name, "master", "bridge", "up")
             _run_checked(
-                "ip", "-n", inside, "addr", "add", f"{self.address(name)}/24", "dev", "eth0"
+                "ip", "-n", member_netns, "addr", "add", f"{self.address(name)}/24", "dev", "eth0"
             )
-            _run_checked("ip", "-n", inside, "link", "set", "eth0", "up")
+            _run_checked("ip", "-n", member_netns, "link", "set", "eth0", "up")
 
     def _namespace(self, name: str) -> str:
         return f"{self._prefix}-{name}"

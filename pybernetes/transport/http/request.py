@@ -83,14 +83,17 @@ class Flow(Protocol):
 
 
 class Body:
-    """An incoming request body. If it is not read, only a small part is buffered."""
+    """An incoming request body, which the connection feeds and the handler reads.
+
+    The connection's flow control buffers only a small part until the handler starts to read.
+    """
 
     __slots__ = (
         "_chunks",
         "_error",
         "_flow",
-        "_limit",
         "_waiter",
+        "_wake_above_bytes",
         "declared",
         "expects_continue",
         "is_complete",
@@ -105,15 +108,19 @@ class Body:
         self.expects_continue = False
         """The client is waiting for `100 Continue`."""
         self.size = 0
+        """The number of bytes received so far, including those that were already read."""
         self._chunks: list[bytes] = []
         self._error: HttpError | None = None
-        self._limit = 0
+        self._wake_above_bytes = 0
         """The size beyond which `feed` wakes the reader."""
         self._waiter: asyncio.Future[None] | None = None
 
     async def read(self, limit: int) -> bytes:
-        """Read the whole body, once. Raises HttpError: 413, 408, or 400 if it is truncated."""
-        self._limit = limit
+        """Read the whole body, of at most `limit` bytes. Call this only once.
+
+        Raises HttpError: 413 if the body is too large, 408 on a timeout, 400 if it is truncated.
+        """
+        self._wake_above_bytes = limit
         if self.declared is not None and self.declared > limit:
             raise _too_large(limit)
         while not self.is_complete and self.size <= limit and self._error is None:
@@ -134,7 +141,7 @@ class Body:
         Raises HttpError if the body is truncated or times out. Do not mix with `read`.
         """
         while not self._chunks and not self.is_complete and self._error is None:
-            self._limit = self.size  # wake the reader on the next byte
+            self._wake_above_bytes = self.size  # wake the reader on the next byte
             await self._wait()
         if not self._chunks and not self.is_complete and self._error is not None:
             raise self._error
@@ -158,7 +165,7 @@ class Body:
         """Buffer a received chunk."""
         self.size += len(data)
         self._chunks.append(data)
-        if self.size > self._limit:
+        if self.size > self._wake_above_bytes:
             self._wake()
 
     def end(self) -> None:
@@ -195,7 +202,7 @@ class _NoFlow:
         """Do nothing."""
 
 
-NO_BODY: Final = Body(_NoFlow(), 0)
+NO_BODY: Final = Body(_NoFlow(), declared=0)
 """The shared body of all requests that have none."""
 
 
@@ -242,11 +249,14 @@ class Request:
         self.peer = peer
         self.body = body
         self.upgrade = ""
-        """The requested upgrade protocol in lower case, such as `websocket`."""
+        """The requested upgrade protocol in lower case, such as `websocket`; set by the
+        connection.
+        """
         self.keep_alive = True
         """Whether the client may send further requests on this connection."""
         self._limit = body_bytes_max
         self._parameters: list[tuple[str, str]] | None = None
+        # The usual `/path?query` needs no work; any other form is reduced to it, or rejected.
         if target[:1] != b"/" or b"#" in target:
             target = split_target(target)
         raw_path, _, self._query = target.partition(b"?")
@@ -264,6 +274,7 @@ class Request:
 
     def _parse_query(self) -> list[tuple[str, str]]:
         text = self._query.decode("latin-1")
+        # Fast path: a single parameter with nothing to decode.
         if "%" not in text and "+" not in text and "&" not in text:
             name, _, value = text.partition("=")
             return [(name, value)]
@@ -284,7 +295,10 @@ class Request:
 
 
 def split_target(target: bytes) -> bytes:
-    """Return the path and query of a request target in any form. Raises HttpError."""
+    """Return the path and query of a request target: `http://host/a?b` gives `/a?b`.
+
+    `/a?b` and `*` are returned unchanged. Raises HttpError.
+    """
     if target.startswith(b"/") or target == b"*":
         path_and_query = target
     else:

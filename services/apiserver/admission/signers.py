@@ -1,6 +1,8 @@
 """Admission plugins that check who may act for a certificate signer.
 
-They cover publishing its ClusterTrustBundles, and answering its PodCertificateRequests.
+They cover publishing its ClusterTrustBundles, and answering its PodCertificateRequests. The API
+server calls a plugin's `validate` for each write that it `handles`. `Attributes` describes that
+write, with the `old` and `new` object as JSON.
 
 Source: Kubernetes plugin/pkg/admission/certificates/ctbattest,
 pkg/registry/certificates/podcertificaterequest.
@@ -43,15 +45,15 @@ class ClusterTrustBundleAttest:
         new = attributes.new
         old = attributes.old
         signer = trees.text(new, _SIGNER)
-        if user is None or not signer:
+        if user is None or not signer:  # without a user, the API server itself is writing
             return
         if new and old and only_gc_fields_changed(new, old):
-            return
+            return  # the garbage collector must be able to edit ownerReferences and finalizers
         if not await may_use_signer(self._authorizers, user, "attest", signer):
             raise attributes.forbidden(f'user not permitted to attest for signerName "{signer}"')
 
     def cache_key(self, attributes: Attributes) -> None:
-        """Not cacheable: every write is authorized."""
+        """Return None, so that no verdict is reused: every write must be authorized anew."""
 
 
 class PodCertificateSigning:
@@ -89,4 +91,4 @@ class PodCertificateSigning:
         raise errors.invalid(attributes.resource, attributes.name, [cause])
 
     def cache_key(self, attributes: Attributes) -> None:
-        """Not cacheable: every write is authorized."""
+        """Return None, so that no verdict is reused: every write must be authorized anew."""

@@ -20,7 +20,7 @@ class Views:
         self._resources = resources
 
     def served(self, resource: Resource) -> ResourceType:
-        """Return the served type of a resource. Raises NotFound."""
+        """Return a resource's full definition, with its subresources. Raises NotFound."""
         return self._resources.find(resource.group, resource.version, resource.plural)
 
     def equivalents(self, target: RequestTarget) -> Sequence[Resource]:
@@ -41,22 +41,23 @@ class Views:
 
     def kind_of(self, resource: Resource, subresource: str) -> Kind:
         """Return the kind of a request's objects; a subresource may have its own."""
-        part = self.served(resource).subresources.get(subresource)
-        if part is None or not part.version:
+        definition = self.served(resource).subresources.get(subresource)
+        if definition is None or not definition.version:
             return Kind(resource.group, resource.version, resource.kind)
-        return Kind(part.group, part.version, part.kind)
+        return Kind(definition.group, definition.version, definition.kind)
 
     def type_of(self, resource: Resource, subresource: str) -> Type:
-        """Return the schema of a request's objects.
-
-        Unlike `Scheme.type_of`, it takes a Resource.
-        """
+        """Return the schema of a request's objects."""
         return self._resources.scheme.type_of(self.served(resource), subresource)
 
     def with_nulls(
         self, obj: Json | None, subresource: str, resource: Resource, *, is_old: bool = False
     ) -> Json | None:
-        """Return an object with the nulls that webhooks and policies see in Kubernetes."""
+        """Return an object with the nulls that webhooks and policies see in Kubernetes.
+
+        Go writes some unset fields as null, such as `lastProbeTime`; our objects omit them.
+        `is_old` says that this is the stored object, and not the requested one.
+        """
         if obj is None:
             return None
         shown: Json = with_nulls(self.type_of(resource, subresource), obj, is_stored=is_old)

@@ -1,5 +1,9 @@
 """Resolves the backend of the proxy subresource of a pod, a Service or a node.
 
+The `Target` is the object that the URL names. Its name has the form `[scheme:]name[:port]`, which
+is parsed into a `ProxyName`. The result is an `Upstream`: the address to connect to. Objects are
+handled as parsed JSON ("trees"), from which the `trees` module reads fields by dotted path.
+
 Source: Kubernetes pkg/registry/core/{pod,service,node}: ResourceLocation.
 """
 
@@ -21,6 +25,7 @@ from ..reading.reader import ListOptions
 from ..targets import Selectors, Target
 
 NODE_ADDRESSES = ("InternalIP", "Hostname", "ExternalIP")
+"""The types of node address to connect to, in order of preference."""
 
 
 class Upstreams:
@@ -33,7 +38,7 @@ class Upstreams:
     async def find(self, target: Target) -> Upstream:
         """Return the backend for a proxy target. Raises NotFound, BadRequest, Unavailable."""
         plural = target.served.resource.plural
-        proxy_name = parse_name(target.name, plural[:-1])
+        proxy_name = parse_name(target.name, label=plural[:-1])  # "pod", "service" or "node"
         tree: Json = orjson.loads(
             await self._operations.get(Target(target.served, target.namespace, proxy_name.name))
         )
@@ -54,7 +59,7 @@ class Upstreams:
         list_result = await self._operations.list(
             Target(slice_type, namespace),
             Selectors(labels=f"kubernetes.io/service-name={proxy_name.name}"),
-            ListOptions(resource_version="0"),
+            ListOptions(resource_version="0"),  # a cached list will do
         )
         slices = (entry.tree() for entry in list_result.items)
         endpoints = ready_endpoints(slices, namespace, port_name, proxy_name.scheme or HTTP)
@@ -104,6 +109,7 @@ def of_node(node: Json, proxy_name: ProxyName) -> Upstream:
     """Return a node backend at the requested port."""
     addresses = {item["type"]: item["address"] for item in trees.items(node, "status.addresses")}
     host = next((addresses[kind] for kind in NODE_ADDRESSES if kind in addresses), "")
+    # An address in the node's annotation takes precedence over those in its status.
     host = trees.annotations_of(node).get(node_agents.NODE_IP, host)
     if not host:
         raise Unavailable(f'node "{proxy_name.name}" has no address')

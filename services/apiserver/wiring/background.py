@@ -1,7 +1,8 @@
 """Creates the system objects, and starts the API server's controllers and periodic tasks.
 
 Each function is one step of the server's startup. `base` holds the parts that they share, such as
-the settings, the store's client, the caches and the task group.
+the settings, the store's client, the caches and the task group. `base.served` is the set of served
+resources. A `Registry` writes objects; `base.system_registry` does so without admission.
 """
 
 from collections.abc import Awaitable, Callable
@@ -37,6 +38,8 @@ Withdraw = Callable[[], Awaitable[None]]
 def build_bootstrap(base: Foundation) -> Bootstrap:
     """Build the writer of the system namespaces and Services."""
     config = base.config
+    # With "master-count", `Bootstrap` publishes this server as the only endpoint of the
+    # `kubernetes` Service. For "lease", see `advertise`.
     is_only_endpoint = config.endpoint_reconciler_type == "master-count"
     return Bootstrap(
         base.served,
@@ -52,7 +55,7 @@ def build_bootstrap(base: Foundation) -> Bootstrap:
 
 def start_webhook_events(base: Foundation, bootstrap: Bootstrap) -> Record:
     """Start writing Events about webhooks; return the function that reports a call's outcome."""
-    if not base.config.addons:  # envtest's clients expect only what Kubernetes writes
+    if not base.config.addons:  # a bare server, as for envtest, writes only what Kubernetes does
         return lambda outcome: None
     events = WebhookEvents(bootstrap, base.clock)
     _supervise(base, "webhook-events", events.run)
@@ -87,6 +90,7 @@ async def create_system_objects(base: Foundation, bootstrap: Bootstrap) -> None:
         _supervise(base, "essentials", SystemObjects(served, caches, bootstrap).run)
 
     if config.compacts:
+        # If the store is full, this compacts it and calls `create` again.
         await retry_after_compaction(base.etcd, base.reader.forget, create)
     else:
         await create()
@@ -129,7 +133,7 @@ def start_aggregator(base: Foundation, registry: Registry, servers: Servers) -> 
 def start_expiry(base: Foundation, recorder: Recorder) -> None:
     """Expire the caches' history periodically, and compact the store unless that is disabled."""
     interval_s = base.config.compaction_interval_s
-    forget_lists = base.reader.forget
+    forget_lists = base.reader.forget  # expires the paginated lists older than a revision
     forget_metrics = (base.watches.forget, recorder.forget, base.etcd.timings.forget)
     expiry = expire_regularly(base.caches, interval_s or HISTORY_S, forget_lists, *forget_metrics)
     base.tasks.create_task(expiry, name="retention")
@@ -141,7 +145,7 @@ def start_expiry(base: Foundation, recorder: Recorder) -> None:
 
 
 def advertise(base: Foundation, bootstrap: Bootstrap) -> Withdraw | None:
-    """Publish this machine's endpoints; return None if they need no withdrawal at shutdown.
+    """Publish this machine's endpoints; return the function that withdraws them, if needed.
 
     The lease reconciler is for several API servers that share a store. Such a server also turns
     its clients away while it cannot reach a quorum of the store, so that they fail over.

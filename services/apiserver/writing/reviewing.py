@@ -1,13 +1,17 @@
 """Runs admission for an update or a delete, including an update that creates the object.
 
-The transactor decides on a write in a synchronous function, but admission plugins may await. So
-they run around the decision, and `Review` carries the objects between the steps:
+A write's "decision" is a synchronous function that computes the object to store from the one that
+is stored. Admission plugins may await, so they cannot run inside it. They run before and after it,
+and `Review` carries the objects between the steps:
 
 1. `mutation` runs the mutating plugins on the object that the client requests.
-2. The decision takes their result with `take_desired`, and reports its own with `record`.
+2. The decision gets the mutated object from `take_desired`, and passes the final one to `record`.
 3. `validation` runs the validating plugins on what was recorded.
 
 All three run again whenever the stored object turns out to have changed.
+
+`Attributes` describes the request to the plugins. `Stages` holds the mutating and the validating
+plugins that apply to it, and is false if there are none.
 """
 
 import dataclasses
@@ -60,6 +64,7 @@ class Review:
             self._admitted = None
             old = None
             if stored is not None:
+                # Plugins must see the old object in the request's API version.
                 old = await run_decision(partial(versions.from_storage, stored, self._served))
             stages, attributes = self._stages_for(old)
             if stages.mutating:
@@ -68,7 +73,7 @@ class Review:
                 meta.match_request_namespace(metadata, attributes.resource, attributes.namespace)
                 is_scale = attributes.subresource == "scale"
                 if is_scale and old is not None:
-                    old = scale.view(old, self._served)
+                    old = scale.view(old, self._served)  # the object's Scale, to match `new`
                 await stages.admit(dataclasses.replace(attributes, old=old, new=new))
                 if not is_scale:  # what the plugins added needs defaults too
                     strategies.of(self._served).default_update(new, old or {})

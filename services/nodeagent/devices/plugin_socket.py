@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 DIRECTORY: Final = "device-plugins"
 SOCKET: Final = "kubelet.sock"
 CHECKPOINT: Final = "device-allocations.json"
+"""The file in which the manager saves its allocations. If it exists, the manager is needed."""
 
 log = get_logger("device-plugins")
 
@@ -26,7 +27,10 @@ class PluginSocket:
     """The registration socket for device plugins."""
 
     def __init__(self, data_dir: Path, on_pod: Callable[[str], None]) -> None:
-        """`on_pod` gets the uid of a pod whose devices changed or became available."""
+        """The device manager gets this object, and calls its three callbacks.
+
+        `on_pod` gets the uid of a pod whose devices changed or became available.
+        """
         self._data_dir = data_dir.absolute()
         self.on_pod = on_pod
         self.on_capacity: Callable[[], None] = lambda: None
@@ -46,7 +50,7 @@ class PluginSocket:
         directory = self._data_dir / DIRECTORY
         public_paths.create_directory(directory)
         with (
-            short_path(directory) as short_directory,
+            short_path(directory) as short_directory,  # an alias: socket paths have a length limit
             closing(socket.socket(socket.AF_UNIX)) as listener,
         ):
             for path in directory.iterdir():

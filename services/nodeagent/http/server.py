@@ -1,6 +1,8 @@
 """The kubelet API server: authenticates, authorizes and routes each request.
 
-Differs: it is not served without TLS, since any local process, even a browser, could call it.
+Unlike the kubelet's, this API is never served without TLS, since any local process, even a browser,
+could then call it.
+
 Source: kubelet, pkg/kubelet/server/server.go.
 """
 
@@ -24,7 +26,10 @@ from .requests import Requests
 from .responses import RequestError, Response, text_response
 
 Route = Callable[[Request, Reply, list[str]], Awaitable[Response | None]]
-"""Handles a request, given the path segments after the first. None if already sent."""
+"""Handles a request, given the path segments after the first.
+
+It returns the response, or None if it has sent one itself through the `Reply`.
+"""
 
 NOT_FOUND: Final = text_response("404: Page Not Found", 404)
 
@@ -45,12 +50,17 @@ class KubeletServer:
         tasks: asyncio.TaskGroup,
         clock: Clock,
     ) -> None:
-        """`routes` is keyed by the first path segment."""
+        """`routes` is keyed by the first path segment.
+
+        `callers` authenticates and authorizes clients, and `requests` collects the request metrics.
+        """
         self._node_name = node_name
         self._rpc = rpc
         self._callers = callers
         self._routes = routes
         self._requests = requests
+        # The front owns the port, and passes gRPC connections on to `rpc`. Its TLS context is
+        # lenient: an invalid client certificate leaves the client unauthenticated, but connected.
         self._front = Front(
             self._serve,
             tasks,

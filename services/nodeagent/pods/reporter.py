@@ -1,4 +1,9 @@
-"""Writes one pod's status to the API server, only when it has changed."""
+"""Writes one pod's status to the API server, only when it has changed.
+
+This is part of each sync of a pod. `Inputs` holds the pod and what was observed of its containers,
+and `Plan` what the sync decided to do. A "run" is one execution of a container. `PodActions` gives
+access to the container runtime, the cgroups and the Event recorder.
+"""
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
@@ -47,12 +52,16 @@ class Reporter:
         runtime = self._actions.runtime
         runs = [run for runs in inputs.observed.runs.values() for run in runs]
         self._users = users(pod, runs, self._users)
+        # Without namespaces, images run under a system call tracer. `tracer_limit` is the warning
+        # for a failed run to which the tracer refused something. It is recorded only once, because
+        # the run has an entry in `_messages` from then on.
         for run in runs:
             if run.tracer_limit and run.id not in self._messages:  # it has just exited
                 self._actions.event(pod, run.name, "Warning", "TracerLimit", run.tracer_limit)
         self._messages = await termination.read_messages(
             runtime, self._actions.pod_dir(pod), pod, inputs.observed, self._messages
         )
+        # Compute the state of an in-place resize; this changes no container.
         resizing = resize(pod, inputs.observed, inputs.shortage, inputs.started_with)
         if inputs.observed.running():
             resizing = replace(resizing, error=self._actions.groups.resize_error(pod.metadata.uid))
@@ -86,7 +95,7 @@ class Reporter:
             written = await self._client.patch(
                 Pod,
                 meta.name,
-                guard_phase(pod, patch),
+                guard_phase(pod, patch),  # so that a late patch cannot undo a terminal phase
                 meta.namespace,
                 patch_type=PatchType.STRATEGIC,
                 subresource="status",

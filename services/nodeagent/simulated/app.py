@@ -1,4 +1,8 @@
-"""Composition root of the simulated nodes."""
+"""Builds and starts the service that simulates nodes, whose pods run no real containers.
+
+`Config` holds the command's flags. `config.config` is the path of an optional file with the
+`Settings` of the nodes and pods, which may change while the service runs.
+"""
 
 import asyncio
 import random
@@ -30,7 +34,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     clock = cluster_clock()
     rng = random.Random()
     channel = await resources.enter_async_context(dial(config.apiserver, tls))
-    progress = Progress()
+    progress = Progress()  # tracks pending work, so that clients can wait until there is none
     client = ObjectsClient(channel, field_manager="simulated-nodes", progress=progress)
     informers = Informers(client, tasks, managed_fields=False)
     nodes = Nodes(
@@ -47,6 +51,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     rpc = RpcServer(config.listen, tls)
     agent = SimulatedAgent(client, pods)
     v1_pb2_grpc.add_NodeAgentServicer_to_server(agent, rpc.server)
+    # Announce the service for gRPC reflection and health checks.
     rpc.add(v1_pb2.DESCRIPTOR.services_by_name["NodeAgent"].full_name)
     serve_progress(progress, rpc)
     informers.start()

@@ -40,13 +40,16 @@ class Disks:
         if not await in_thread(remote.is_mounted, target):
             fs_type = volume.type or DEFAULT_TYPE
             async with self._lock:
+                # `finish` defers cancellation, so that no disk is left half formatted.
                 await finish(_format_if_empty(volume, fs_type))
-                # The mount is not read-only, which would fail beside another pod's mount of the
-                # device. The containers' bind mounts get that flag instead.
+                # The code for network volumes (`remote`) can mount a device too. The mount is not
+                # read-only, which would fail beside another pod's mount of the device. The
+                # containers' bind mounts get that flag instead.
                 await remote.mount(
                     Remote(volume.name, fs_type, volume.path, volume.options), target
                 )
         if not volume.read_only and "ro" not in volume.options:
+            # Give the files to the fsGroup.
             await in_thread(ownership.ensure, target, group, self._owners, policy=policy)
         return target
 

@@ -1,4 +1,9 @@
-"""The binding cycle: prepares a pod's volumes and devices, then binds it to its node."""
+"""The binding cycle: prepares a pod's volumes and devices, then binds it to its node.
+
+Meanwhile the pod is "assumed": the scheduler's cache already counts it on that node. A `Plan` names
+the node, and the PVCs to bind or provision there. In a `Profile`, `volumes` and `devices` are None
+if the respective plugin is disabled.
+"""
 
 import asyncio
 
@@ -35,6 +40,7 @@ class BindingCycle:
         Kubernetes: `bindingCycle`, `RunPreBindPlugins`.
         """
         outcome, message = await self._bind_volumes(pod, plan, profile, slots)
+        # Wait for pending status patches, so that no old failure is written after the binding.
         await self._reporter.flush(pod.uid)
         if outcome is Outcome.BOUND:
             outcome, message = await self._bind_devices(pod, plan.node, profile, slots)
@@ -57,14 +63,15 @@ class BindingCycle:
     async def _bind_volumes(
         self, pod: PodInfo, plan: Plan, profile: Profile, slots: asyncio.Semaphore
     ) -> tuple[Outcome, str]:
-        if not plan or profile.volumes is None:
+        if not plan or profile.volumes is None:  # a plan without PVCs is false
             return Outcome.BOUND, ""
         slots.release()
         try:
-            if profile.nominates_waiting:
+            if profile.nominates_waiting:  # show the chosen node in status.nominatedNodeName
                 await self._reporter.nominate(pod.pod, plan.node)
             result = await self.volumes.bind(pod.uid, plan, profile.volumes.bind_timeout_seconds)
         finally:
+            # Whatever the outcome, the cache stops assuming the plan's volume bindings.
             self._cluster.volumes.forget(plan)
         await slots.acquire()
         return result

@@ -1,5 +1,8 @@
 """The scheduling algorithm: the best node for one pod, or the reasons why there is none.
 
+A `Profile` lists the enabled plugins. A `Rejection` is one plugin's reasons for refusing a node; it
+`is_final` if evicting pods would not help.
+
 Source: kube-scheduler schedule_one.go, framework/types.go (FitError).
 """
 
@@ -29,7 +32,7 @@ class ByNode(Mapping[str, V]):
 
     @property
     def names(self) -> Sequence[str]:
-        """The node names, in order. They must not change afterwards."""
+        """The node names, in order. Do not change the sequence: its positions are cached."""
         return self._names
 
     @abstractmethod
@@ -117,7 +120,8 @@ def format_fit_error(counts: Counter[Rejection], *, is_for_all: bool = False) ->
     if not total:
         return "no nodes available to schedule pods"
     if is_for_all:
-        return f"0/{total} nodes are available: {', '.join(next(iter(counts)).reasons)}."
+        only_rejection = next(iter(counts))
+        return f"0/{total} nodes are available: {', '.join(only_rejection.reasons)}."
     by_reason: Counter[str] = Counter()
     for rejection, count in counts.items():
         if not count:
@@ -137,7 +141,7 @@ def schedule(
 ) -> Assigned | Unschedulable:
     """Pick the best feasible node; `rng` breaks ties, so that equal nodes fill evenly.
 
-    `rejection` filters one node; it defaults to `first_rejection`.
+    `rejection` is the function that runs the filters on one node; by default `first_rejection`.
 
     Kubernetes: `schedulePod`, `findNodesThatFitPod`, `findNodesThatPassFilters`,
     `RunPreFilterPlugins`.
@@ -146,6 +150,7 @@ def schedule(
     for prefilter in profile.prefilters:
         if rejected := prefilter.prefilter(pod):
             return Unschedulable({node.name: rejected for node in nodes}, is_for_all=True)
+    # A pod's node affinity may list nodes by name, as a DaemonSet's does. Only those can fit.
     named = named_nodes(pod, profile)
     rejections = {}
     for node in nodes:

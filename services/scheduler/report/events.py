@@ -24,23 +24,24 @@ class Reporter:
         self._recorder = recorder
         self._clock = clock
         self._patches: dict[str, set[asyncio.Event]] = {}
-        """By pod UID, an event for each status patch in flight, which is set when it ends."""
+        """By pod UID, a signal for each status patch in flight. It is set when the request ends."""
 
     async def flush(self, uid: str) -> None:
         """Wait for a pod's status patches, so that no old failure is written after its binding."""
         while uid in self._patches:
-            await next(iter(self._patches[uid])).wait()
+            patch_done = next(iter(self._patches[uid]))
+            await patch_done.wait()
 
     def scheduled(self, pod: Pod, node: str) -> None:
         """Record the Scheduled Event."""
         name = f"{pod.metadata.namespace}/{pod.metadata.name}"
         log.info("pod bound", pod=name, node=node)
-        self._event(pod, "Normal", "Scheduled", f"Successfully assigned {name} to {node}")
+        self._record_event(pod, "Normal", "Scheduled", f"Successfully assigned {name} to {node}")
 
     def binding_conditions_pending(self, pod: Pod, node: str) -> None:
         """Record that a pod waits for its devices' binding conditions."""
         text = f"waiting for binding conditions for device on node {node}"
-        self._event(pod, "Normal", "BindingConditionsPending", text)
+        self._record_event(pod, "Normal", "BindingConditionsPending", text)
 
     async def failed(
         self, pod: Pod, reason: str, message: str, *, nominated: str = "", is_stale: bool = False
@@ -55,8 +56,8 @@ class Reporter:
         name = f"{pod.metadata.namespace}/{pod.metadata.name}"
         log.info("pod not bound", pod=name, reason=reason, message=message)
         note = message if len(message) <= NOTE_MAX else f"{message[: NOTE_MAX - 4]} ..."
-        self._event(pod, "Warning", "FailedScheduling", note)
-        status = self._condition(pod, reason, message)
+        self._record_event(pod, "Warning", "FailedScheduling", note)
+        status = self._unscheduled_patch(pod, reason, message)
         if is_stale or nominated != pod.status.nominated_node_name:
             status["nominatedNodeName"] = nominated or None
         if status:
@@ -71,6 +72,7 @@ class Reporter:
         name = f"{pod.metadata.namespace}/{pod.metadata.name}"
         uid = pod.metadata.uid
         done = asyncio.Event()
+        # The UID keeps the patch from applying to a new pod of the same name.
         patch = {"metadata": {"uid": uid}, "status": status}
         self._patches.setdefault(uid, set()).add(done)
         try:
@@ -92,10 +94,10 @@ class Reporter:
             if not self._patches[uid]:
                 del self._patches[uid]
 
-    def _event(self, pod: Pod, type_: str, reason: str, message: str) -> None:
+    def _record_event(self, pod: Pod, type_: str, reason: str, message: str) -> None:
         self._recorder.event(pod, type_, reason, message, component=pod.spec.scheduler_name)
 
-    def _condition(self, pod: Pod, reason: str, message: str) -> Json:
+    def _unscheduled_patch(self, pod: Pod, reason: str, message: str) -> Json:
         """Return the status patch that sets PodScheduled to False; empty if nothing changes."""
         now = self._clock.now()
         since = now

@@ -41,8 +41,9 @@ class Replayed:
 def replay(directory: Path, name: str) -> Replayed:
     """Read the directory of the member `name`, which may be running. Raises WrongDirectory.
 
-    Opening a log repairs it, so a copy is opened. The log is copied first: a snapshot that is
-    taken meanwhile then covers more, never less.
+    Opening a log repairs it, which must not happen under a running member, so this works on a copy.
+    The log is copied before the snapshots. If the member takes a snapshot in between, that overlaps
+    the copied log; in the other order, entries could be missing between the two.
     """
     disk = NoFsyncDisk()
     if read_owner(disk, directory, name) is None:
@@ -59,13 +60,16 @@ def replay(directory: Path, name: str) -> Replayed:
             loaded = SnapshotFiles(disk, copy / SNAPSHOTS).load()
             if loaded is None:
                 raise WrongDirectory(f"{directory}: this member has not received any data yet")
-            head, state = loaded
+            head, state = loaded  # `head` has the index and term at which the snapshot ends
+            # If there is no log yet, the new one must not begin after the snapshot's end.
             first_index = min(head.index, FIRST_INDEX)
             with closing(Journal(disk, copy / WAL, first_index=first_index)) as journal:
                 journal.align_with_snapshot(head.index, head.term)
-                entries = journal.entries(head.index + 1, journal.last_index - head.index)
-            for command, _, _ in entries:
-                _apply(state, command)
+                entries = journal.entries(
+                    start=head.index + 1, count=journal.last_index - head.index
+                )
+            for payload, _index, _term in entries:
+                _apply(state, payload)
         except (BrokenSnapshot, CorruptLog, UnknownFormat) as error:
             raise WrongDirectory(str(error).replace(str(copy), str(directory))) from None
     if not entries:
@@ -75,12 +79,16 @@ def replay(directory: Path, name: str) -> Replayed:
 
 
 def _apply(state: State, payload: bytes) -> None:
-    """Apply the commands in one entry of the Raft log."""
+    """Apply the commands in one entry of the Raft log.
+
+    The first byte tells the entry's type: a regular batch of commands, or a membership change,
+    which carries a batch too.
+    """
     if payload.startswith(REGULAR):
         batch = msgspec.msgpack.decode(memoryview(payload)[1:], type=Batch)
     elif payload.startswith(membership.CHANGE):
         batch = membership.decode(payload).batch
     else:
         return  # a new leader's no-op
-    for _, _, command in batch.items:
+    for _, _, command in batch.items:  # the first two fields identify the proposal
         state.apply(decode(command), batch.now_ms)

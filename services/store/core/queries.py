@@ -1,4 +1,8 @@
-"""Filters and sorts the records of a Range, and evaluates the comparisons of a transaction."""
+"""Filters and sorts the result of a `Range`, etcd's read request, and evaluates `Compare`s.
+
+A `Compare` is a condition of an etcd transaction. As in etcd's API, its `target` is the field to
+compare, and its `result` is the operator.
+"""
 
 import operator
 from collections.abc import Callable

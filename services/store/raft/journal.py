@@ -2,7 +2,10 @@
 
 Entries are readable at once and durable later: everything added while the disk is busy is written
 in one batch. Terms and votes are durable on return. The first entry in memory is a sentinel with an
-empty command: the last position covered by a snapshot.
+empty command: it stands for the last entry that was dropped because a snapshot covers it.
+
+An "index" is an entry's number in the Raft log; a "position" is its place in the list in memory.
+The WAL consists of files called segments. pysyncobj is the Raft library that uses this class.
 """
 
 import asyncio
@@ -30,10 +33,10 @@ FSYNC_BUCKETS_S = tuple(0.001 * 2**power for power in range(14))
 """The fsync latency histogram buckets, as in etcd."""
 
 FAST_SYNC_S = 0.001
-"""Faster syncs run on the event loop: the thread handoff would add a third or more."""
+"""Syncs faster than this run on the event loop: a thread would add a third or more to them."""
 
 ONLY_CLIENT_SYNC_S = 0.01
-"""The same limit while one client writes, and no other has requests that a sync would delay."""
+"""Replaces FAST_SYNC_S while only one client is active, since blocking delays nobody else."""
 
 INLINE_BYTES_MAX = 128 << 10
 """The largest batch that is written on the event loop.
@@ -77,7 +80,7 @@ class Journal:
         self._unwritten_bytes = 0
         self._wake = asyncio.Event()
         self._truncations = 0  # counted for `_mark_synced`
-        if not self._wal.replay(self._replay):
+        if not self._wal.replay(self._replay):  # there is no WAL yet
             self._entries = [(b"", first_index, 0)]
             self._wal.begin(first_index, 0, self._vote_written)
         self.synced_index = self.last_index
@@ -105,7 +108,7 @@ class Journal:
             case Kind.RESET:
                 self._entries = [(b"", record.index, record.term)]
                 self.bytes = 0
-            case Kind.SEGMENT:
+            case Kind.SEGMENT:  # a segment's header; the oldest one supplies the sentinel
                 if not entries:
                     entries.append((b"", record.index, record.term))
 
@@ -114,7 +117,8 @@ class Journal:
         try:
             while True:
                 await self._wake.wait()
-                # Cleared again if `write_inline` ran before this task was scheduled.
+                # `write_inline` may have taken the batch and cleared `_wake` before this task
+                # resumed.
                 if self._wake.is_set() and not self.write_inline():
                     batch, truncations, last = self._take_batch()
                     self.is_busy = True
@@ -130,7 +134,7 @@ class Journal:
         self._wal.close()
 
     def write_inline(self, *, is_only_client: bool = False) -> bool:
-        """Write and sync pending records on the event loop if that is fast; return whether it was.
+        """Write and sync pending records on the event loop if that is fast; return True if done.
 
         On a fast disk the round trip to the thread takes longer than the sync, and the clients
         waiting for these writes send no other work meanwhile.
@@ -217,9 +221,14 @@ class Journal:
         self._sync_now()
 
     async def forget(self, index: int, keep_entries: int, keep_bytes: int) -> None:
-        """Drop the entries up to an index that a durable snapshot covers, except the last few."""
+        """Drop the entries up to `index`, which a durable snapshot covers.
+
+        The newest of them stay, within both `keep_entries` and `keep_bytes`, so that a follower
+        that lags a little needs no snapshot.
+        """
         last_dropped = index - self.first_index  # a position in the list; it becomes the sentinel
         retained_bytes = 0
+        # Walk backwards, and spare one entry at a time until either limit is reached.
         for position in range(last_dropped, max(0, last_dropped - keep_entries), -1):
             retained_bytes += len(self._entries[position][_COMMAND])
             if retained_bytes > keep_bytes:
@@ -300,12 +309,13 @@ class Journal:
         self._thread.wait(self._write, batch)
         if truncations == self._truncations:
             self.synced_index = last
-        self._wake.set()  # `run` calls `on_synced` later: the caller is in the middle of a step
+        # `run` calls `on_synced` later, because Raft is in the middle of changing its state.
+        self._wake.set()
 
     def _write(self, batch: list[Record]) -> None:
         """Write and sync a batch. An error is fatal, since the disk's contents are then unknown."""
         if not batch:
-            return  # already written together with a vote
+            return  # `_sync_now` has already written the records
         for record in batch:
             if record.kind is Kind.VOTE:
                 self._vote_written = record
@@ -313,5 +323,6 @@ class Journal:
         self._wal.append(b"".join([record.encode() for record in batch]))
         self.fsync_s.observe(time.perf_counter() - started_s)
         is_full = self._wal.segment_bytes >= self.limits.segment_bytes
+        # A new segment's header needs the index and term of the last entry before it.
         if is_full and batch[-1].kind is Kind.ENTRY:
             self._wal.begin(batch[-1].index, batch[-1].term, self._vote_written)

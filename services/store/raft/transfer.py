@@ -6,7 +6,8 @@ decoded in a thread before it is installed. The task `run` does all taking and i
 methods only wake it.
 
 `Engine` is the Raft protocol, `Journal` its log, and `Machine` the state to which entries are
-applied.
+applied. A snapshot's `Head` has the index and term of the last entry that it covers. `writing` is a
+context manager that turns an OSError into DiskFailed.
 """
 
 import asyncio
@@ -31,7 +32,8 @@ from .messages import Send, SnapshotChunk, SnapshotRequest
 RESEND_S = 1.0
 """Minimum time after the last chunk before a transfer is restarted.
 
-Every append reports that the peer needs a snapshot, even while it is receiving or installing one.
+The leader calls `start_sending` whenever it tries to send entries to a lagging peer, even while
+that peer is receiving or installing the snapshot.
 """
 
 POSTPONED_S = 10.0
@@ -123,6 +125,7 @@ class Transfers:
         if self._to_install is not None:
             return  # a snapshot is already being installed
         if chunk.index <= engine.commit_index:
+            # This member has all that the snapshot covers. Saying so stops the leader's offers.
             engine.acknowledge_committed(peer)
             return
         incoming = self._incoming
@@ -195,7 +198,7 @@ class Transfers:
             if self._waiters or (self._is_snapshot_due() and now_s >= self._postponed_until_s):
                 waiters = self._waiters
                 self._waiters = []
-                succeeded = await self._take()
+                succeeded = await self._write_snapshot()
                 if not succeeded:
                     log.warning("no disk space for a snapshot; the log is kept instead")
                     self._postponed_until_s = now_s + POSTPONED_S
@@ -212,7 +215,7 @@ class Transfers:
             else:
                 future.set_result(file)
 
-    async def _take(self) -> bool:
+    async def _write_snapshot(self) -> bool:
         """Take a snapshot; return False if the disk has no space for it."""
         index = self._engine.applied_index
         newest = self._files.newest
@@ -222,13 +225,14 @@ class Transfers:
             covered_bytes = self._applied_bytes
             term = self._journal.term_at(index)
             assert term is not None
+            # Entries are still applied during the write. At this count, the next snapshot is due.
             urgent_bytes = covered_bytes + self._threshold_bytes()
 
             def is_urgent() -> bool:
-                """Whether to write at full speed.
+                """Whether to write the snapshot at full speed, instead of pacing it.
 
-                That is so if the next snapshot is due already, or if the leader's snapshot waits
-                for this one: nothing is applied until that is installed.
+                It is urgent if the next snapshot is due already. It is also urgent if a snapshot
+                from the leader is waiting to be installed, since nothing is applied until then.
                 """
                 return self._applied_bytes >= urgent_bytes or self._to_install is not None
 
@@ -255,7 +259,7 @@ class Transfers:
             return
         if self._acknowledge_if_redundant(peer, head):
             return
-        await self._files.adopt(path, head.index, head.term)
+        await self._files.adopt(path, head.index, head.term)  # makes it the newest snapshot file
         self._measure_newest()
         # Check again: the log may have advanced during the await.
         if self._acknowledge_if_redundant(peer, head):
@@ -270,10 +274,13 @@ class Transfers:
         """If the log has meanwhile reached the snapshot, tell the leader and return True."""
         engine = self._engine
         if engine.commit_index >= head.index:
-            engine.acknowledge_committed(peer)  # that entry may even be compacted
+            # Checked first, because `term_at` no longer knows a compacted entry.
+            engine.acknowledge_committed(peer)
             return True
         if self._journal.term_at(head.index) == head.term:
-            engine.mark_committed(peer, head.index)  # later entries may have been acknowledged
+            # The log has the snapshot's last entry. Keep the log: the leader may already count
+            # on the entries after that one.
+            engine.mark_committed(peer, head.index)
             return True
         return False
 

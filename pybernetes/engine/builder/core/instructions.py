@@ -35,8 +35,9 @@ INSTRUCTION_NAMES = (
     "WORKDIR",
 )
 SHELL_WORD = re.compile(rf"(?:{QUOTED}|<<-?\s*|\S)+")
-"""A word of a shell command. `<< EOF` counts as one word."""
+"""A word of a shell command. Spaces within quotes, or in `<< EOF`, do not end the word."""
 HEREDOC_OPENER = re.compile(r"\d*<<(?P<strips_tabs>-?)\s*(?P<name>[^<]+)")
+"""A word that opens a here-document: `<<EOF`, `<<-"EOF"`, or with a descriptor, `3<<EOF`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,6 +66,7 @@ class Instruction:
     """The whole instruction on one line, without its here-documents."""
     name: str
     flags: Mapping[str, list[str]]
+    """The values of each flag, such as `--mount`, which may be given more than once."""
     arguments: str
     """The text after the name and the flags."""
     escape: str
@@ -76,7 +78,10 @@ class Instruction:
         return self.flags[name][0] if name in self.flags else ""
 
     def expand(self, word: str, env: Mapping[str, str]) -> str:
-        """Return the value of one of this instruction's words. Raises ValueError."""
+        """Substitute the variables in a word, and remove its quotes and escapes.
+
+        Raises ValueError.
+        """
         return expand(word, env, self.escape)
 
     def words(self) -> list[str]:
@@ -94,7 +99,7 @@ def parse_instructions(lines: Iterable[str], escape: str = DEFAULT_ESCAPE) -> It
     reader = _LineReader(lines)
     while first_line := reader.read_code():
         line_number = reader.line_number
-        with at_line(line_number):
+        with at_line(line_number):  # turns a ValueError into a BuildError for this line
             text = _join_continuation_lines(first_line, reader, escape)
             instruction = _parse_instruction(text, line_number, escape)
             heredocs = [_read_heredoc(opener, reader) for opener in _heredoc_openers(instruction)]
@@ -163,7 +168,7 @@ class _LineReader:
 
 
 def _join_continuation_lines(line: str, reader: _LineReader, escape: str) -> str:
-    """Return the text of the instruction that starts with a line."""
+    """Return `line` joined with the lines that continue it after a trailing escape character."""
     parts: list[str] = []
     while True:
         trimmed = line.rstrip(" \t")
@@ -216,7 +221,7 @@ def _heredoc_openers(instruction: Instruction) -> Iterator[re.Match[str]]:
 
 
 def _read_heredoc(opener: re.Match[str], reader: _LineReader) -> Heredoc:
-    # The name loses its quotes, but a `$` in it is no variable.
+    # `expand` is called only to remove quotes. Escaping `$` keeps it from substituting variables.
     name = expand(opener["name"].replace("$", r"\$"), env={})
     lines: list[str] = []
     while (line := reader.read()) is not None:

@@ -17,6 +17,7 @@ from collections.abc import Mapping
 
 DEFAULT_ESCAPE = "\\"
 VARIABLE_NAME = re.compile(r"\d+|[-@*#?$!]|\w*")
+"""The name after a `$`: a number, a special shell parameter such as `@`, or a word, if any."""
 OPERATOR = re.compile(r":?[-+?]|##?|%%?|//?|\}")
 """What may follow the name inside `${…}`."""
 END_OF_TEXT = ""
@@ -59,7 +60,11 @@ class _WordReader:
         self._position = 0
 
     def read_until(self, end: str, *, keeps_escapes: bool = False) -> str:
-        """Read up to and including the character `end`, which is not part of the value."""
+        """Read up to and including the character `end`, which is not part of the value.
+
+        With `keeps_escapes`, an escaped character keeps a backslash before it, so that a pattern
+        can tell a literal `*` from a wildcard.
+        """
         in_double_quotes = end == '"'
         parts = []
         length = 0
@@ -160,6 +165,7 @@ class _WordReader:
 def _replace(value: str, pattern: str, replacement: str, *, only_first: bool) -> str:
     regex = _compile_pattern(_split_pattern(pattern), longest=True)
     _check_length(len(replacement) * len(regex.findall(value)))
+    # With a function, `sub` does not interpret backslashes in the replacement.
     return regex.sub(lambda _: replacement, value, count=1 if only_first else 0)
 
 
@@ -169,14 +175,16 @@ def _remove_prefix(value: str, tokens: list[str], *, longest: bool) -> str:
 
 
 def _remove_suffix(value: str, tokens: list[str], *, longest: bool) -> str:
-    # A search from the left cannot find the shortest suffix, so both are reversed.
+    # A regular expression cannot find the shortest suffix, so reverse the value and the pattern,
+    # and remove a prefix.
     reversed_rest = _remove_prefix(value[::-1], tokens[::-1], longest=longest)
     return reversed_rest[::-1]
 
 
 def _split_pattern(pattern: str) -> list[str]:
     """Split a pattern into tokens: wildcards, characters and escaped characters."""
-    with_single_stars = re.sub(r"(?<!\\)\*+", "*", pattern)  # more would only backtrack
+    # `**` matches the same as `*`, but would make the regular expression backtrack.
+    with_single_stars = re.sub(r"(?<!\\)\*+", "*", pattern)
     return re.findall(r"(?s)\\.|.", with_single_stars)
 
 
@@ -188,7 +196,7 @@ def _compile_pattern(tokens: list[str], *, longest: bool) -> re.Pattern[str]:
         elif token == "?":
             parts.append(".")
         else:
-            parts.append(re.escape(token[-1]))
+            parts.append(re.escape(token[-1]))  # the character, without any backslash before it
     return re.compile("".join(parts))
 
 

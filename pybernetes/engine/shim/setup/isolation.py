@@ -1,8 +1,9 @@
 """Creates a container's namespaces, or joins those of a running one.
 
-Each takes two calls: one in the shim, the container's parent process, and one in its forked child.
-A PID namespace applies only to later children, so the shim prepares that, and the user namespace
-that owns it, before its fork. The child does the rest.
+Both take two calls. The shim, which is the container's parent process, calls `prepare_to_create` or
+`prepare_to_join`, and forks. The child then calls `create` or `join`. The reason is that entering a
+PID namespace affects only later children, so the shim must enter it, and the user namespace that
+owns it, before the fork.
 
 The fields `pidns`, `netns`, `ipcns`, `userns` and `cluster_userns` of a `Spec` are the paths of
 existing namespaces that the container shares, or else empty.
@@ -25,11 +26,11 @@ NS_GET_USERNS = 0xB701
 
 def prepare_to_create(spec: Spec) -> None:
     """In the shim: become root of a rootless container, and choose the child's PID namespace."""
-    if not spec.inside_userns:
+    if not spec.inside_userns:  # otherwise the shim is in the right user namespace already
         if spec.cluster_userns:
             namespaces.enter(spec.cluster_userns)
         elif spec.mode.is_rootless:
-            users.enter_own()
+            users.enter_own()  # a new user namespace, in which this user is root
     if spec.pidns:
         namespaces.enter(spec.pidns)
     elif spec.mode.has_namespaces and not spec.host_pid:
@@ -51,6 +52,7 @@ def create(spec: Spec) -> None:
 
 
 def _own_kinds(spec: Spec) -> int:
+    """Return the unshare(2) flags for the namespaces that the container does not share."""
     kinds = namespaces.MOUNT | namespaces.UTS
     if not (spec.ipcns or spec.host_ipc):
         kinds |= namespaces.IPC
@@ -63,7 +65,8 @@ def prepare_to_join(spec: Spec, container_pid: int) -> None:
     """In the shim: enter a container's user and PID namespaces. Raises OSError."""
     if not _may_have_namespaces(spec):
         return
-    # The first process itself may be in a nested user namespace, which does not own its mounts.
+    # Enter the user namespace that owns the container's mounts. The container's main process may
+    # itself be in a nested user namespace, which does not own them.
     with open(f"/proc/{container_pid}/ns/mnt") as mounts:
         owner = fcntl.ioctl(mounts.fileno(), NS_GET_USERNS)
     if not os.path.samestat(os.fstat(owner), os.stat("/proc/self/ns/user")):
@@ -91,7 +94,10 @@ def open_user_namespace(spec: Spec) -> int | None:
 
 
 def _may_have_namespaces(spec: Spec) -> bool:
-    """Return False where namespaces are forbidden; /proc/PID/ns may be unreadable there."""
+    """Return whether the container may have namespaces, if only one that hides host files.
+
+    Where the kernel forbids namespaces, /proc/PID/ns may be unreadable.
+    """
     return spec.mode.has_namespaces or host_secrets.can_mask()
 
 

@@ -15,7 +15,7 @@ from ..auth.grants import Access
 from ..resource import Requester
 from .policy import LEVELS, Detail
 
-# The audit levels above None, as indexes into LEVELS.
+# The audit levels Metadata, Request and RequestResponse, as indexes into the names in LEVELS.
 METADATA = 1
 REQUEST = 2
 RESPONSE = 3
@@ -62,7 +62,9 @@ class Event:
     ) -> None:
         """Start the event of a request that was received at `now`.
 
-        `version` is the resource's API version. `user` is None if authentication failed.
+        `detail` is what the audit policy wants logged for this request. `access` has the verb and
+        the resource, as for authorization. `version` is the resource's API version. `user` is None
+        if authentication failed.
         """
         self.detail = detail
         self.level = detail.level
@@ -71,6 +73,7 @@ class Event:
         agent = request.agent
         if len(agent) > AGENT_CHARS_MAX:
             agent = agent[:AGENT_CHARS_MAX] + "...TRUNCATED"
+        # The event is kept in fragments, which `at` joins in a fixed order of fields.
         self._head: Json = {
             "kind": "Event",
             "apiVersion": "audit.k8s.io/v1",
@@ -86,6 +89,7 @@ class Event:
             "sourceIPs": list(request.sources),
             **({"userAgent": agent} if agent else {}),
         }
+        # Only a non-resource request, such as /healthz, has a `path`.
         self._object_ref = {} if access.path else _reference(access, version)
         self._impersonated: Json = {}
         self._status: Json = {}

@@ -42,7 +42,10 @@ _CROSS_ORIGIN = frozenset(
 """CORS headers are dropped: a backend must not set the API server's CORS policy."""
 _NOT_FORWARDED_PREFIXES = ("impersonate-", "x-remote-")
 _PROTOCOLS = "sec-websocket-protocol"
-"""The subprotocols may include a browser's bearer token."""
+"""The header that lists WebSocket subprotocols.
+
+A browser sends its token as a subprotocol that starts with `BEARER`. The backend must not see it.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +58,10 @@ class ProxyName:
 
 
 def parse_name(text: str, label: str) -> ProxyName:
-    """Parse the `[scheme:]name[:port]` of a proxy URL. Raises BadRequest."""
+    """Parse the `[scheme:]name[:port]` of a proxy URL.
+
+    Raises BadRequest, whose message names the kind of target with `label`, such as "pod".
+    """
     match text.split(":"):
         case [name] if name:
             return ProxyName(name)
@@ -69,7 +75,7 @@ def parse_name(text: str, label: str) -> ProxyName:
 def parse_port(text: str) -> int:
     """Parse a port number. Raises BadRequest."""
     number = int(text) if text.isascii() and text.isdigit() and len(text) < 6 else 0
-    if not 0 < number < 1 << 16:
+    if not 0 < number <= 65535:
         raise BadRequest(f'invalid port "{text}"')
     return number
 
@@ -77,12 +83,13 @@ def parse_port(text: str) -> int:
 def split_target(target: str) -> tuple[str, str, str]:
     """Split a request target into the proxy prefix, the backend path, and the query with its `?`.
 
+    For example, `/api/v1/nodes/a/proxy/logs?x=1` gives `/api/v1/nodes/a/proxy`, `/logs` and `?x=1`.
     The path keeps its escapes, and is empty if not even a slash follows the prefix.
     """
     path, mark, query = target.partition("?")
     parts = path.split("/")
-    # The prefix is /api/v1/namespaces/NAMESPACE/pods/NAME/proxy, the same for services, or
-    # /api/v1/nodes/NAME/proxy.
+    # The prefix is /api/v1/namespaces/NAMESPACE/pods/NAME/proxy or the same for services (8 parts,
+    # counting the empty first one), or /api/v1/nodes/NAME/proxy (6 parts).
     depth = 8 if parts[3:4] == ["namespaces"] else 6
     prefix = "/".join(parts[:depth])
     return prefix, path[len(prefix) :], mark + query
@@ -151,7 +158,7 @@ def location(value: str, prefix: str, hosts: Iterable[str]) -> str:
     if url.netloc and not path:
         path = "/"
     if not path.startswith("/"):
-        return value
+        return value  # the client resolves a relative path against the proxy's URL anyway
     if "/." in path:
         path = _without_dots(path)
     if path != prefix and not path.startswith(f"{prefix}/"):

@@ -22,7 +22,7 @@ INVALID_VERSION: Final = "request to convert CR from an invalid group/version"
 # A corrupt value may hold text of any length, so errors quote no more than a valid one could have.
 _KIND_CHARS_MAX: Final = 63
 _NAME_CHARS_MAX: Final = 253
-_API_VERSION_CHARS_MAX: Final = 317
+_API_VERSION_CHARS_MAX: Final = 317  # a group of 253, a slash, and a version of 63
 _ERROR_CHARS_MAX: Final = 200
 
 _ENCRYPTED_PREFIX: Final = b"k8s:enc:"
@@ -92,7 +92,7 @@ def decoding_fault(key: str, value: bytes, kind: str) -> str:
     try:
         decoded = decoder.decode(value)
         if not value.isascii():
-            value.decode()  # the decoder does not check the strings that it skips
+            value.decode()  # raises for invalid UTF-8, which msgspec misses in skipped fields
     except (ValueError, RecursionError) as error:
         if value.startswith(_ENCRYPTED_PREFIX):
             return "the value is encrypted, but --encryption-provider-config is not set"

@@ -39,7 +39,11 @@ class TargetScale(Scale, frozen=True, kw_only=True):
 
 @lru_cache(maxsize=_SCALE_TYPES_MAX)
 def scale_type(resource: Resource) -> type[TargetScale]:
-    """Return the Scale subclass for a resource."""
+    """Return a Scale subclass whose `resource` is the given one, such as deployments.
+
+    The client takes a request's resource from the object's class, so each resource needs its own
+    class.
+    """
     struct: Any = msgspec.defstruct(
         "Scaled",
         [],

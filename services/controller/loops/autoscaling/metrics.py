@@ -40,8 +40,13 @@ class MetricsClient:
         self._scales = scales
 
     async def read(self, hpa: HorizontalPodAutoscaler, selector: str) -> list[Reading]:
-        """Return a reading for each of an HPA's metrics; `selector` selects the pods."""
+        """Return a reading for each of an HPA's metrics; `selector` selects the pods.
+
+        A `Reading` holds a sample for each pod, or the values of an object or external metric, or
+        an error message.
+        """
         namespace = hpa.metadata.namespace
+        # CPU and memory are fetched once for all metrics. A string is the error of that fetch.
         usage: list[PodMetrics] | str = ""
         if any(metric.resource or metric.container_resource for metric in hpa.spec.metrics):
             usage = await self._fetch_usage(namespace, selector)
@@ -81,7 +86,7 @@ class MetricsClient:
             elif metric.object is not None:
                 items = await self._object_metric(metric.object, namespace)
             else:
-                return Reading()
+                return Reading()  # the metric names no source
         except errors.ApiError as error:
             return Reading(error=f"{failed}: {error.message}")
         if metric.object is not None and len(items) != 1:
@@ -106,8 +111,8 @@ class MetricsClient:
             return await self._query_custom_api(
                 f"namespaces/{namespace}/metrics/{metric}", source.metric
             )
-        resource = await self._scales.resource(object_ref)
-        plural = errors.qualified(resource.group, resource.plural)
+        resource = await self._scales.resource(object_ref)  # the API resource of the object's kind
+        plural = errors.qualified(resource.group, resource.plural)  # such as "deployments.apps"
         path = f"namespaces/{namespace}/{plural}/{quote(object_ref.name)}/{metric}"
         return await self._query_custom_api(path, source.metric)
 
@@ -121,7 +126,7 @@ class MetricsClient:
     ) -> list[Json]:
         """Query the newest registered version of the custom metrics API.
 
-        Raises NotFound if none is.
+        Raises NotFound if no version is registered.
         """
         registered = {
             service.metadata.name for service in (await self._client.list(APIService)).items
@@ -141,6 +146,7 @@ class MetricsClient:
 
 
 def _sample(item: Json) -> Sample:
+    # The field is `windowSeconds` in v1beta2, and `window` in v1beta1.
     window_s = item.get("windowSeconds", item.get("window"))
     return Sample(
         quantity.milli(item["value"]),

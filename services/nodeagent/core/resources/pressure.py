@@ -2,7 +2,10 @@
 
 A condition is reported as soon as a threshold is met, and for a transition period afterwards. Pods
 are evicted once a threshold has been met for its grace period, until the minimum reclaim is
-reached. Source: Kubernetes, pkg/kubelet/eviction/eviction_manager.go (synchronize).
+reached. A "signal" is a measured resource, such as `memory.available`. A threshold is "met" when
+less than its minimum is available. Its "minimum reclaim" is how much more must be freed.
+
+Source: Kubernetes, pkg/kubelet/eviction/eviction_manager.go (synchronize).
 """
 
 from collections.abc import Iterable, Mapping
@@ -42,7 +45,7 @@ class Pressure:
     conditions: frozenset[str] = frozenset()
     """The node conditions to report."""
     due: tuple[Threshold, ...] = ()
-    """The thresholds that require eviction, most urgent first."""
+    """The thresholds that require eviction; those for memory come first."""
     met_since_s: Mapping[Threshold, float] = field(default_factory=dict)
     last_true_s: Mapping[str, float] = field(default_factory=dict)
     """When a condition was last true."""
@@ -93,13 +96,14 @@ def evaluate(
         if threshold not in met and _is_met(threshold, availability, reclaim=True)
     ]
     since = {threshold: before.met_since_s.get(threshold, now_s) for threshold in met}
-    last_true_s = {**before.last_true_s, **dict.fromkeys(map(condition_of, met), now_s)}
+    true_now = {condition_of(threshold): now_s for threshold in met}
+    last_true_s = {**before.last_true_s, **true_now}
     due = [threshold for threshold in met if now_s - since[threshold] >= threshold.grace_s]
     recent = frozenset(
         name for name, last_s in last_true_s.items() if now_s - last_s < transition_s
     )
     return Pressure(
-        conditions=recent | frozenset(map(condition_of, met)),
+        conditions=recent | frozenset(true_now),
         due=tuple(sorted(due, key=lambda threshold: condition_of(threshold) != MEMORY)),
         met_since_s=since,
         last_true_s=last_true_s,
@@ -122,6 +126,7 @@ def _is_met(
     observed = availability.get(threshold.signal)
     if observed is None:
         return False
+    # An amount may be a percentage, which `of` resolves against the capacity.
     minimum = threshold.minimum.of(observed.capacity)
     margin = threshold.reclaim.of(observed.capacity) if reclaim else 0
     return observed.available < minimum + margin

@@ -1,4 +1,8 @@
-"""Verifies the password hashes of htpasswd files, if their cost is bounded."""
+"""Checks passwords against the hashes in htpasswd files, for HTTP basic authentication.
+
+A hash states how much work its check takes. The patterns here reject hashes that would take too
+long.
+"""
 
 import hmac
 import re
@@ -7,6 +11,7 @@ from typing import Final
 
 PASSWORD_BYTES_MAX: Final = 256
 BCRYPT_BYTES_MAX: Final = 72
+"""bcrypt uses only this many bytes of a password."""
 FORMATS: Final = (
     "apr1, MD5-crypt, bcrypt up to cost 14, SHA-crypt below 100000 rounds, {SHA}, {SSHA} or {PLAIN}"
 )
@@ -25,7 +30,7 @@ _SCHEMES: Final = {
     # Base64 of the digest and the salt: 8 to 12 groups of four characters.
     "ldap_salted_sha1": rb"\{SSHA\}(?=(.{4}){8,12}$)[+/A-Za-z0-9]{32,}={0,2}",
 }
-"""The pattern of a hash, by the name of passlib's scheme."""
+"""The pattern of a hash, by the name of passlib's scheme. Most look like `$ID$SALT$DIGEST`."""
 
 
 def is_supported(hashed: bytes) -> bool:
@@ -38,6 +43,7 @@ def verify(password: bytes, hashed: bytes) -> bool:
     if len(password) > PASSWORD_BYTES_MAX or b"\0" in password:
         return False
     if not (scheme := _scheme(hashed)):
+        # The only supported form without a scheme is `{PLAIN}password`.
         return hmac.compare_digest(_PLAIN + password, hashed)
     if scheme == "bcrypt":  # passlib 1.7 cannot use bcrypt 5
         import bcrypt

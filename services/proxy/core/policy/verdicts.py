@@ -1,4 +1,7 @@
-"""Decides whether the policies allow one connection. The kernel's rules must agree with this.
+"""Decides whether NetworkPolicies allow one connection.
+
+Both ends have a say: the client's policies for egress, and the server's for ingress. The packet
+filter rules that enforce policies in the kernel must give the same answers.
 
 Source: the API reference of networking.k8s.io/v1 NetworkPolicy.
 """
@@ -37,6 +40,7 @@ class Verdict(NamedTuple):
 
 def selects(policy: Policy, pod: Endpoint) -> bool:
     """Return whether a policy applies to an endpoint."""
+    # An endpoint without a UID is no real pod, such as a built-in server, and is never isolated.
     return bool(pod.uid) and policy.pods.matches(pod.labels or {})
 
 
@@ -50,7 +54,8 @@ def ingress(
 ) -> Verdict:
     """Return the verdict of the server's policies.
 
-    For a request through the built-in Ingress `gateway`, they may allow either that or the client.
+    `gateway` is the built-in Ingress gateway, if the request came through it. Then it is enough
+    that a rule allows either the gateway or the original client.
     """
     peers = [connection.client] if gateway is None else [connection.client, gateway]
     return _verdict(selecting(connection.server), INGRESS, peers, connection)
@@ -87,6 +92,7 @@ def _has_port(rule: Rule, connection: Connection) -> bool:
 def _has_peer(rule: Rule, peer: Endpoint) -> bool:
     if rule.is_any_peer:
         return True
+    # An endpoint outside any pod has None as its labels, so only an ipBlock can match it.
     if peer.labels is not None and any(
         selector.matches(peer.labels) for selector in rule.selectors
     ):

@@ -1,6 +1,9 @@
 """The VolumeBinding plugin for large clusters, on arrays with one row per node.
 
 Only bound PVCs are checked for all nodes at once. Unbound ones need the plugin, node by node.
+
+The `Table` holds the nodes. `FilterResults.reject` takes a boolean mask of its rows, and the reason
+for rejecting them. A rejection `is_final` if preemption cannot resolve it.
 """
 
 import numpy as np
@@ -20,8 +23,9 @@ class VolumeBindingForm:
     """The vectorised form of VolumeBinding."""
 
     is_rechecked_per_node = True
-    """Unbound PVCs can add a reason for a node that a bound PVC has rejected."""
+    """Has the plugin also check the nodes rejected here: unbound PVCs may add another reason."""
     scores_per_node = True
+    """Tells the scheduler that `scores` is too slow to call for all nodes."""
 
     def __init__(self, plugin: VolumeBinding) -> None:
         self._plugin = plugin
@@ -30,12 +34,13 @@ class VolumeBindingForm:
     def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
         """Reject the nodes outside the node affinity of the pod's bound PVs.
 
-        Returns whether that settles it. With unbound PVCs, the plugin must still check each node.
+        Returns True if filtering is complete, and False if the pod has unbound PVCs, for which the
+        plugin must still check each node.
         """
         if not pod.claims:
             return True
         for volume in self._volumes.bound(pod.pod):
-            if volume is None:
+            if volume is None:  # the PVC's PV does not exist, so no node fits
                 filtered.reject(np.ones(len(table), np.bool_), _MISSING_VOLUME)
                 break
             affinity = volume.spec.node_affinity

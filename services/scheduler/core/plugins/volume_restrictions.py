@@ -1,5 +1,8 @@
 """VolumeRestrictions: a ReadWriteOncePod PVC has one pod; an inline disk has one writer per node.
 
+An inline disk is an iSCSI, RBD, GCE or EBS volume that a pod's spec names directly, without a PVC.
+ReadWriteOncePod PVCs are called "exclusive" here.
+
 Source: kube-scheduler plugin of the same name.
 """
 
@@ -27,6 +30,7 @@ class VolumeRestrictions:
 
     name = NAME
     wakes_on = frozenset({Change.POD_REMOVED, Change.CLAIM, Change.NODE_ADDED})
+    """The cluster changes after which a pod that this plugin rejected is tried again."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -46,7 +50,9 @@ class VolumeRestrictions:
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
         """Yield, for preemption, how many users of the pod's disks and PVCs would have to leave.
 
-        Each `Excess` also has a function that says how many of them one victim accounts for.
+        An `Excess` holds the rejection, the number of conflicts, and a function that returns how
+        many of them go away if a given pod is evicted. This plugin does not need `lower`, the
+        pods of lower priority.
         """
         if disks := disks_of(pod):
             conflicts = partial(_conflicts, disks)
@@ -70,6 +76,9 @@ class VolumeRestrictions:
         return frozenset(disk for other in node.pods.values() for disk in disks_of(other))
 
     def _count_exclusive_users(self, pod: PodInfo) -> int:
+        """Return the number of pods that use each of this pod's ReadWriteOncePod PVCs, summed
+        up.
+        """
         return sum(map(self._cluster.users, self._exclusive_claims(pod)))
 
     def _exclusive_claims(self, pod: PodInfo) -> set[str]:
@@ -89,12 +98,12 @@ def disks_of(pod: PodInfo) -> list[_Disk]:
         elif (gce := volume.gce_persistent_disk) is not None:
             disks.append((("gce", gce.pd_name), gce.read_only))
         elif (ebs := volume.aws_elastic_block_store) is not None:
-            disks.append((("ebs", ebs.volume_id), False))
+            disks.append((("ebs", ebs.volume_id), False))  # never shared, even if read-only
     return disks
 
 
 def _conflicts(disks: Sequence[_Disk], other: PodInfo) -> int:
-    """Whether another pod uses one of the disks, unless both only read it.
+    """Return 1 (True) if another pod uses one of the disks, unless both only read it; else 0.
 
     Kubernetes: `isVolumeConflict`.
     """
