@@ -44,12 +44,13 @@ class Environment:
 
         `expected_type` is the required result type, if any.
         """
-        issues = Issues(expression)
-        tree = parse(expression, issues, binds="cel.bind" in self.scope.functions.macros)
+        issues = Issues(expression)  # collects the errors of the parser and the type checker
+        has_bind_macro = "cel.bind" in self.scope.functions.macros
+        tree = parse(expression, issues, binds=has_bind_macro)
         try:
             if tree is None or issues.found:
                 raise CompileError(str(issues))
-            names = check(tree, self.scope, issues)
+            names = check(tree, self.scope, issues)  # also sets `tree.type`
             if issues.found:
                 raise CompileError(str(issues))
             if expected_type is not None and tree.type != expected_type:
@@ -73,7 +74,9 @@ class Program:
         compiled = compile_tree(tree, scope)
         self._run = compiled.run
         self._constant_cost = compiled.cost
+        """The part of the cost that every evaluation has, which is charged in advance."""
         self._variables = compiled.variables
+        """The name of each variable, with its index in the frame (see `evaluate`)."""
         self._may_return_constants = compiled.shares
         self._empty_frame = [None] * compiled.size
 
@@ -93,16 +96,15 @@ class Program:
             raise self._exceeded(error, budget) from None
         except RecursionError:
             raise EvaluationError(_TOO_DEEP) from None
-        except FAULTS as error:
+        except FAULTS as error:  # the exceptions that a failing expression can raise
             fault = _evaluation_error(error)
             fault.cost = min(budget, budget - frame[0])
             raise fault from None
         remaining = frame[0]
         if remaining < 0:
             raise self._exceeded(CostExceeded(), budget)
-        if (
-            self._may_return_constants
-        ):  # the caller must not get the program's own constants to modify
+        if self._may_return_constants:
+            # Return a copy, so that the caller cannot modify the program's own constants.
             value = deep_copy(value, memo={})
         return value, budget - remaining
 

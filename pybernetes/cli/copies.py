@@ -1,4 +1,7 @@
-"""`pybernetes up --from`: starts a copy of a saved cluster, and waits for its pods."""
+"""`pybernetes up --from`: starts a copy of a saved cluster, and waits for its pods.
+
+`activity.doing` sets the progress text that the user sees meanwhile.
+"""
 
 import argparse
 import asyncio
@@ -29,7 +32,10 @@ DESCRIPTORS_MAX = 253
 def start_copy(
     directory: Path, name: str, overrides: Mapping[str, Any], arguments: argparse.Namespace
 ) -> ClusterSpec:
-    """Return the copy once the pods that were Ready are so again. Raises ClusterError, OSError."""
+    """Start a cluster from the archive, and wait for the pods that were Ready when it was saved.
+
+    Returns the new cluster's spec. Raises ClusterError and OSError.
+    """
     if not arguments.archive:
         raise ClusterError("--from: Required value")
     activity.doing("verifying and unpacking the archive")
@@ -58,11 +64,11 @@ def _unpack_in_child(
     """
     parent_end, child_end = socket.socketpair()
 
-    def run() -> int:
+    def unpack_and_report() -> int:
         from pybernetes.operations.backup import copying, parts
 
         parent_end.close()
-        parts.end_with_parent(child_end.fileno())
+        parts.end_with_parent(child_end.fileno())  # kills this child if the parent dies
         try:
             result: object
             result, reservations = copying.create(directory, name, overrides, location)
@@ -70,6 +76,7 @@ def _unpack_in_child(
             result = error
             reservations = []
         with suppress(BrokenPipeError):  # the parent was interrupted
+            # Descriptors can only be sent along with data, hence the one dummy byte.
             socket.send_fds(
                 child_end, [b"\0"], [reservation.fileno() for reservation in reservations]
             )
@@ -77,10 +84,11 @@ def _unpack_in_child(
         return 0
 
     with child_end:
-        pid = forks.fork(run)
+        pid = forks.fork(unpack_and_report)
     try:
         with parent_end, parent_end.makefile("rb") as rest:
-            # Meanwhile, import the services for the supervisor, a later fork of this process.
+            # While the child unpacks, import the cluster's programs. The supervisor, which runs
+            # them, is later forked from this process, and so finds them already imported.
             gc.disable()  # as the supervisor does
             for program in programs.MODULES:
                 programs.load(program)
@@ -103,7 +111,7 @@ def _wait_for_pods(spec: ClusterSpec, pods: Collection[tuple[str, str]], until_s
     waiting = set(pods)
     try:
         if waiting:
-            asyncio.run(_wait(spec, waiting, until_s - time.monotonic()))
+            asyncio.run(_watch_until_started(spec, waiting, until_s - time.monotonic()))
     except TimeoutError:
         names = _format_pods(waiting)
         raise ClusterError(
@@ -116,7 +124,9 @@ def _format_pods(pods: Collection[tuple[str, str]]) -> str:
     return ", ".join(sorted(map("/".join, pods))[:NAMED_MAX]) + more
 
 
-async def _wait(spec: ClusterSpec, waiting: set[tuple[str, str]], timeout_s: float) -> None:
+async def _watch_until_started(
+    spec: ClusterSpec, waiting: set[tuple[str, str]], timeout_s: float
+) -> None:
     """Remove each pod from `waiting` once it has started; then let the Services catch up."""
     from pybernetes.api.core_v1 import Pod
     from pybernetes.client.connect import connect
@@ -141,9 +151,12 @@ async def _wait(spec: ClusterSpec, waiting: set[tuple[str, str]], timeout_s: flo
                     while waiting:
                         activity.doing(f"waiting for the pods {_format_pods(waiting)}")
                         if not (event := await anext(events, None)):
-                            break
+                            break  # the watch has ended, so list the pods again
                         if event.type == "DELETED" or not is_starting(event.object):
                             waiting.discard(key_of(event.object))
         activity.doing("waiting for the Services")
         with suppress(NotSettledError):
-            await (await components_of(spec, stack)).settle(SETTLE_S, ignore_blocked=True)
+            # Wait until the cluster's components, including the Service proxy, have no pending
+            # work. Blocked work, such as a pod in back-off, does not count.
+            components = await components_of(spec, stack)
+            await components.settle(SETTLE_S, ignore_blocked=True)

@@ -45,25 +45,26 @@ def require_systemd(command: str) -> None:
 
 def _install(arguments: argparse.Namespace) -> int:
     require_systemd("install")
-    service.require_root_only(data_dir(arguments))
+    service.require_root_only(data_dir(arguments))  # no other user may be able to write to it
     spec = existing_cluster(arguments)
     directory = spec.data_dir
-    launch_record = launch.read(spec)
+    launch_record = launch.read(spec)  # how the cluster was last started
     if (directory / "cluster.json").stat().st_uid != 0:
         raise ClusterError(f"{directory} is another user's cluster; the service would run as root")
     if launch_record.living_owner is not None:
         raise ClusterError(f"this cluster stops with process {launch_record.owner} (`up --owner`)")
-    local.require_member(spec)
+    local.require_member(spec)  # refuses a machine that is still joining, or has been removed
     unit_file = service.find(directory) or _new_unit(spec)
     unit.format_unit(sys.executable, directory)  # validate before writing any files
     if not arguments.force:
+        # The store (etcd) must keep its quorum while this machine's member restarts.
         require_spare_member(spec)
     if unsafe := service.writable_by_others(Path(sys.executable).parent):
         text = f"another user can write to {unsafe}, and so replace {sys.executable}"
         print(f"Warning: {text}, which the service runs as root", file=sys.stderr)
 
     # The service must get the environment with which the cluster runs.
-    supervisor_pid = run_dir.locked_by(spec.run)
+    supervisor_pid = run_dir.locked_by(spec.run)  # None if no supervisor is running
     supervisor_environ = {}
     if supervisor_pid is not None:
         launch.refuse_other_settings(spec, os.environ)
@@ -81,7 +82,11 @@ def _install(arguments: argparse.Namespace) -> int:
 
 
 def _new_unit(spec: ClusterSpec) -> Path:
-    """Return an unused unit file, named like the cluster if possible."""
+    """Return the path for a new systemd unit file.
+
+    It is named after the cluster's kubeconfig context. If that name is taken or is no valid unit
+    name, a hash of the data directory is used instead.
+    """
     digest = hashlib.sha256(os.fsencode(spec.data_dir)).hexdigest()[:8]
     for name in (data_dirs.context_of(spec.data_dir), f"{CONTEXT}-{digest}"):
         file = service.UNITS / f"{name}.service"

@@ -23,6 +23,11 @@ TTL_MAX_S = 365 * 86_400
 
 
 def add_command(commands: Commands) -> None:
+    """Add `token` and its subcommands to the command line.
+
+    `add_for_cluster` adds a command with the flags `--name` and `--data-dir`, and returns its
+    parser. `is_nested` says that the parent command has these flags too.
+    """
     help = "Manage join tokens. Alone, print a node's bootstrap kubeconfig, valid for 24 hours."
     tokens = Commands(
         commands.add_for_cluster("token", _print_bootstrap_kubeconfig, help), required=False
@@ -39,7 +44,7 @@ def add_command(commands: Commands) -> None:
 
 def _parse_ttl(text: str) -> timedelta:
     try:
-        seconds = durations.parse(text) / 1e9
+        seconds = durations.parse(text) / 1e9  # from nanoseconds
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from error
     if not 1 <= seconds <= TTL_MAX_S:
@@ -71,6 +76,7 @@ def _create(arguments: argparse.Namespace) -> int:
     role = tokens.CONTROL_PLANE if arguments.control_plane else tokens.WORKER
     token = _run_as_admin(spec, lambda client: tokens.create(client, spec, role, arguments.ttl))
     print(token)
+    # This machine's address for `pybernetes join`, without the port if that is the default.
     server = local.own_server(spec).removesuffix(f":{ports.MACHINES_PORT}")
     command = f"pybernetes join {server} --token {token}"
     flag = " --control-plane" if arguments.control_plane else ""

@@ -1,8 +1,9 @@
 """The Kubernetes API as typed calls: get, list, watch, create, update, patch, delete.
 
-An object is read as the typed view that the caller names (a Struct of `pybernetes.api`) and written
-as a Struct or as a JSON tree. A view drops unknown fields, so never `update` an object that was
-decoded into one: patch it instead.
+Each call takes a `kind`: a msgspec Struct class such as `Pod` of `pybernetes.api`. Responses are
+decoded into that class, which is called a *view*. Objects are written as a Struct or as a *tree*
+(JSON as plain dictionaries). A view drops the fields that it does not declare, so never `update` an
+object that was decoded into one: patch it instead.
 
 Every call raises the ApiError that the server returned: Unavailable when no server could be
 reached, Timeout when the deadline passed. After either of those, a write may or may not have
@@ -55,7 +56,8 @@ class Event(Generic[T]):
 class ObjectsClient(RawObjects):
     """The typed Kubernetes client; `connect` creates one from a kubeconfig.
 
-    It uses one gRPC channel, which the caller owns and closes.
+    It uses one gRPC channel, which the caller owns and closes. The base class makes the RPCs
+    (`_calls`, `_create`, `_patch`), which return encoded JSON, and this class decodes the results.
     """
 
     async def get(self, kind: type[T], name: str, namespace: str = "") -> T:
@@ -159,9 +161,9 @@ class ObjectsClient(RawObjects):
     ) -> T:
         """Create an object and return it as stored.
 
-        Raises AlreadyExists if the name is taken. `name` is for a subresource (`binding`,
-        `eviction`), whose response may be a bare Status; the result is then an empty view. Use
-        `create_raw` for responses of another kind.
+        Raises AlreadyExists if the name is taken. With a `subresource` (`binding`, `eviction`),
+        `name` names the object that it belongs to. The server may then respond with a bare Status,
+        and the result is an empty `kind`. Use `create_raw` for responses of another kind.
         """
         tree = _tree(kind, obj, defaults=not subresource)
         response = await self._create(kind.resource, tree, namespace, subresource, name)
@@ -294,7 +296,10 @@ class ObjectsClient(RawObjects):
 
 
 def _tree(kind: type[Kind], obj: Any, *, defaults: bool) -> Json:
-    """Return the JSON tree to send; `defaults` fills in a missing apiVersion and kind."""
+    """Return the JSON tree to send; `defaults` fills in a missing apiVersion and kind.
+
+    Callers turn `defaults` off for a subresource, whose body may be of another kind.
+    """
     tree: Json = msgspec.to_builtins(obj) if isinstance(obj, msgspec.Struct) else obj
     if not defaults:
         return tree

@@ -1,4 +1,8 @@
-"""Configuration: one frozen dataclass defines a program's flags, environment variables and help."""
+"""Configuration: one frozen dataclass defines a program's flags, environment variables and help.
+
+Each field is declared with `option`. For example, the field `dns_port` of `pybernetes-proxy` is set
+by the flag `--dns-port`, or by the variable `PYBERNETES_PROXY_DNS_PORT`.
+"""
 
 import argparse
 import dataclasses
@@ -77,8 +81,8 @@ def parse(config: type[C], program: str, argv: Sequence[str], environ: Mapping[s
     `--help` prints and exits as argparse does. Raises ConfigError for unknown or malformed
     settings.
     """
-    declared: Any = config
-    fields = dataclasses.fields(declared)
+    config_class: Any = config
+    fields = dataclasses.fields(config_class)
     prefix = environment_prefix(program)
     variables = {
         field.name: [variable_of(prefix, flag) for flag in flags_of(field)] for field in fields
@@ -87,7 +91,7 @@ def parse(config: type[C], program: str, argv: Sequence[str], environ: Mapping[s
     _reject_unknown_environment(prefix, all_variables, environ)
     flag_values = _parse_simple_flags(argv, {field.name for field in fields})
     if flag_values is None:
-        flag_values = vars(build_parser(declared, program).parse_args(argv))
+        flag_values = vars(build_parser(config_class, program).parse_args(argv))
     values: dict[str, Any] = {}
     for field in fields:
         text = _combine_repeats(field.type, flag_values.get(field.name))
@@ -101,7 +105,7 @@ def parse(config: type[C], program: str, argv: Sequence[str], environ: Mapping[s
         if text is not None:
             values[field.name] = _convert(field.type, text, source)
             _check_range(values[field.name], field.metadata["range"], source)
-            if field.name.endswith("listen"):
+            if field.name.endswith("listen"):  # by convention, an address to listen on
                 check_address(text, source)
         elif field.default is dataclasses.MISSING:
             raise ConfigError(f"{_flag_of(field.name)}: Required value")
@@ -121,7 +125,8 @@ def _combine_repeats(hint: Any, texts: Sequence[str] | None) -> str | None:
 def _parse_simple_flags(argv: Sequence[str], names: Set[str]) -> dict[str, list[str]] | None:
     """Parse arguments that all have the form `--name=value`; None if argparse is needed.
 
-    The supervisor uses only this form, and argparse costs each service 0.3 MiB.
+    The supervisor, which starts the cluster's services, passes only this form. Avoiding argparse
+    saves each service 0.3 MiB.
     """
     flag_values: dict[str, list[str]] = {}
     for argument in argv:
@@ -136,13 +141,17 @@ def _parse_simple_flags(argv: Sequence[str], names: Set[str]) -> dict[str, list[
 def overlaid(config: C, program: str, overrides: Mapping[str, str]) -> C:
     """Return `config` with `overrides` applied to the settings that still have their defaults.
 
-    `overrides` are flags without their dashes; those unknown to the program are ignored. Raises
-    ConfigError.
+    The keys of `overrides` are flags without the leading dashes, as in `{"dns-port": "53"}`. Flags
+    that the program does not have are ignored. Raises ConfigError.
     """
     config_class: Any = type(config)
-    names = {name.replace("-", "_"): name for name in overrides}
-    shared_names = [field.name for field in dataclasses.fields(config_class) if field.name in names]
-    flags = [f"--{names[name]}={overrides[names[name]]}" for name in shared_names]
+    key_by_field = {key.replace("-", "_"): key for key in overrides}
+    shared_names = [
+        field.name for field in dataclasses.fields(config_class) if field.name in key_by_field
+    ]
+    shared_keys = [key_by_field[name] for name in shared_names]
+    flags = [f"--{key}={overrides[key]}" for key in shared_keys]
+    # Parsing the overrides as flags converts and validates their values.
     parsed = parse(config_class, program, flags, {})
     defaults = config_class()
     changes = {
@@ -199,6 +208,7 @@ def build_parser(config: Hashable, program: str) -> argparse.ArgumentParser:
     for field in sorted(dataclasses.fields(cast("Any", config)), key=lambda field: field.name):
         help = field.metadata["help"] + _describe_default(field.default)
         kind = next(iter(get_args(field.type)), field.type)  # X of `X | None` or `tuple[X, ...]`
+        # A boolean flag without a value means true.
         flag_options: dict[str, Any] = {"nargs": "?", "const": "true"} if kind is bool else {}
         parser.add_argument(
             *flags_of(field),
@@ -222,7 +232,7 @@ def _describe_default(value: object) -> str:
 def check_address(text: str, source: str) -> None:
     """Raise ConfigError unless `text` is empty, host:port or a Unix socket."""
     _, has_port, port = text.rpartition(":")
-    is_valid = has_port and port.isdecimal() and int(port) < 1 << 16
+    is_valid = has_port and port.isdecimal() and int(port) <= 65535
     if text and not text.startswith("unix:") and not is_valid:
         raise ConfigError(f"{source}: Invalid value: {text!r}: must be host:port")
 

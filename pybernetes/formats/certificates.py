@@ -52,8 +52,9 @@ def keys_in(pem: bytes) -> list[bytes]:
 def key_of(certificate: "x509.Certificate", pem: bytes) -> Any:
     """Return the private key that belongs to a certificate. Raises ValueError.
 
-    During a rotation a CA's key file holds several. The first certificate of ca.crt decides which
-    one signs, so one rename switches both.
+    During a rotation, a CA's key file holds several keys. The key that signs is the one that
+    matches the first certificate in ca.crt. So replacing ca.crt switches the certificate and the
+    key at once.
     """
     from cryptography.hazmat.primitives import serialization
 

@@ -1,4 +1,8 @@
-"""`pybernetes status`: a cluster's processes, also if its supervisor is dead or frozen."""
+"""`pybernetes status`: a cluster's processes, even if its supervisor is dead or frozen.
+
+The supervisor is the process that starts and restarts the cluster's services. While it lives, it
+holds a lock in the cluster's run directory, `spec.run`.
+"""
 
 import json
 from collections.abc import Mapping
@@ -24,12 +28,13 @@ PROBLEMS = {
 
 
 def observe(spec: ClusterSpec) -> Status | None:
-    """Return the supervisor's status with its own state and pid; None if the cluster is down."""
+    """Return the state of the cluster's processes and of its supervisor; None if it is down."""
     pid = run_dir.locked_by(spec.run)
     status = None if pid is None else _query_supervisor(spec)
     if status is not None:
-        status.pop("exit_codes", None)  # they are for kind's mirror pods; users get `detail`
-        state = "running" if launch.read(spec).code == code_version.installed() else "outdated"
+        status.pop("exit_codes", None)  # only for the kind emulation; users get a row's `detail`
+        runs_installed_code = launch.read(spec).code == code_version.installed()
+        state = "running" if runs_installed_code else "outdated"
         return {**status, "supervisor": {"state": state, "pid": pid}}
     pid = run_dir.locked_by(spec.run)  # again, since it may have exited during the query
     running = run_dir.running_pids(spec.run)

@@ -2,6 +2,10 @@
 
 The node agents read a list of rules from a ConfigMap in the pods' namespace. A rule selects
 containers and says how they behave. These methods edit that list, whose newest rule is first.
+For example, `{"selector": "app=web", "ready": "never"}` keeps the web pods unready.
+
+`pyb` is the pytest fixture. `cluster.run` and `cluster.arun` run a coroutine for a synchronous and
+an asynchronous test. `with_usage` makes a call with wrong arguments show the right parameters.
 """
 
 from collections.abc import Callable
@@ -65,7 +69,7 @@ class Pods:
 
         `name`, `container` and `restarts` narrow the rule. The other fields are `starts`, `ready`,
         `lasts`, `exits`, `stops`, `fails` and `logs`, as for simulated pods. Calls for the same
-        pods and container add up; otherwise the newest matching rule applies.
+        pods and container are merged into one rule; otherwise the newest matching rule applies.
         """
         __tracebackhide__ = True
         self._namespace.cluster.run(_set_rule(self._namespace, selector, fields))
@@ -88,7 +92,7 @@ async def _set_rule(namespace: Namespace[Any], selector: Selector, fields: Json)
     selector = selector_of(selector)
     rule = {"selector": selector, **fields} if selector else dict(fields)
     try:
-        rules_of([rule])
+        rules_of([rule])  # only validates the rule
     except ValueError as error:
         # The error's field path starts with the index in the list, which the user did not write.
         problem = str(error).removeprefix("[0]").lstrip(".: ")
@@ -104,7 +108,10 @@ async def _set_rule(namespace: Namespace[Any], selector: Selector, fields: Json)
 
 
 async def _exit_containers(namespace: Namespace[Any], name: str, code: int, container: str) -> None:
-    """Add a rule that ends the current instance of each container, until that has exited."""
+    """Make containers exit: add a rule for each, wait for the exits, and remove the rules.
+
+    A rule names the container's restart count, so it does not apply after a restart.
+    """
     client = (await namespace.cluster.access()).client
     await _require_fake(client)
     name = await namespace.pod_name(name)
@@ -139,7 +146,7 @@ async def _exit_containers(namespace: Namespace[Any], name: str, code: int, cont
 async def _change_rules(
     namespace: Namespace[Any], change: Callable[[list[Json]], list[Json]]
 ) -> None:
-    """Replace the namespace's rules; without any, it has no ConfigMap."""
+    """Replace the namespace's rules with `change(rules)`. The ConfigMap goes if none is left."""
     client = (await namespace.cluster.access()).client
     await _require_fake(client)
     for _ in range(ATTEMPTS_MAX):
@@ -155,7 +162,7 @@ async def _write(
         stored = await client.get(ConfigMap, CONFIG_MAP, namespace)
     except errors.NotFound:
         stored = ConfigMap()
-    version = stored.metadata.resource_version
+    version = stored.metadata.resource_version  # empty if the ConfigMap does not exist
     before = yaml_text.parse(stored.data.get(KEY, "")) or []
     rules = change(before)
     rules_of(rules)  # raises ValueError for an invalid rule

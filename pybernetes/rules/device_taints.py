@@ -1,6 +1,8 @@
 """The taints that DeviceTaintRules add to devices.
 
-A rule is the typed view of `pybernetes.api`, which this layer may not import.
+A `rule` is a DeviceTaintRule object of `pybernetes.api`. Rules and taints are annotated as `Any`,
+because this package may not import `pybernetes.api`.
+
 Source: Kubernetes pkg/controller/devicetainteviction.
 """
 

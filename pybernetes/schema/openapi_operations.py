@@ -1,5 +1,8 @@
 """Every path and operation of the API, for OpenAPI v2 and v3.
 
+The `Scheme` is the registry of the API's resources and of their schemas (`Type`). The `_VERBS`
+table at the end of this file says how each Kubernetes verb appears as an operation.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/installer.go and openapi/openapi.go
 (operation IDs, tags and response types).
 """
@@ -46,6 +49,7 @@ class Operation:
     method: str
     id: str
     action: str
+    """The value of `x-kubernetes-action`, such as "list" or "connect"."""
     description: str
     tag: str
     group_version_kind: tuple[str, str, str] | None
@@ -111,7 +115,7 @@ class _PathBuilder:
     def __init__(self, scheme: Scheme, resource_type: ResourceType) -> None:
         resource = resource_type.resource
         self._scheme = scheme
-        self._served = resource_type
+        self._resource_type = resource_type
         self._kind = resource.kind
         self._group_id, self._tag = names(resource.group, resource.version)
         self._scope = "Namespaced" if resource.namespaced else ""
@@ -122,7 +126,7 @@ class _PathBuilder:
 
     def paths(self) -> Iterator[Path]:
         """Yield the paths; some may be without operations."""
-        verbs = self._served.verbs
+        verbs = self._resource_type.verbs
         scope = self._scope_parameters
         collection = self._path(self._collection, *scope)
         single_object = self._path(self._collection + "/{name}", parameters.NAME, *scope)
@@ -133,7 +137,7 @@ class _PathBuilder:
                 single_object.operations.append(self._operation(verb, self._scope))
         yield collection
         yield single_object
-        plural = self._served.resource.plural
+        plural = self._resource_type.resource.plural
         if "list" in verbs and self._scope:
             all_namespaces = self._path(plural)
             all_namespaces.operations.append(
@@ -142,7 +146,7 @@ class _PathBuilder:
             yield all_namespaces
         if "watch" in verbs:
             yield from self._watches(plural)
-        for name, sub in self._served.subresources.items():
+        for name, sub in self._resource_type.subresources.items():
             yield from self._subresource_paths(name, sub)
 
     def _watches(self, plural: str) -> Iterator[Path]:
@@ -166,7 +170,7 @@ class _PathBuilder:
             action=action,
             description=f"Watch {self._kind} objects. Deprecated: use watch=true.",
             tag=self._tag,
-            group_version_kind=_group_version_kind(self._served.type),
+            group_version_kind=_group_version_kind(self._resource_type.type),
             response=self._scheme.types["meta.v1.WatchEvent"],
             can_watch=True,
             is_deprecated=True,
@@ -178,24 +182,34 @@ class _PathBuilder:
         path = f"{self._collection}/{{name}}/{name}"
         suffix = name[:1].upper() + name[1:]
         common = (parameters.NAME, *self._scope_parameters)
-        kind = (sub.group, sub.version, sub.kind)
-        type_ = self._scheme.kind(*kind)
+        group_version_kind = (sub.group, sub.version, sub.kind)
+        type_ = self._scheme.kind(*group_version_kind)
         if name in STREAMS:
             options = tuple(parameters.of_options(type_)) if type_ is not None else ()
             methods = _PROXY_METHODS if name == "proxy" else _STREAM_METHODS
             yield self._connect_path(
-                path, methods, name, suffix=suffix, kind=kind, common=(*common, *options)
+                path,
+                methods,
+                name,
+                suffix=suffix,
+                kind=group_version_kind,
+                common=(*common, *options),
             )
             if name == "proxy":
                 with_path = (*common, parameters.PATH, *options)
                 path += "/{path}"
                 yield self._connect_path(
-                    path, methods, name, suffix=suffix + "WithPath", kind=kind, common=with_path
+                    path,
+                    methods,
+                    name,
+                    suffix=suffix + "WithPath",
+                    kind=group_version_kind,
+                    common=with_path,
                 )
             return
         subresource_path = self._path(path, *common)
         for verb in sub.verbs:
-            operation = self._operation(verb, self._scope, suffix, type_, kind)
+            operation = self._operation(verb, self._scope, suffix, type_, group_version_kind)
             subresource_path.operations.append(
                 self._log_operation(operation) if name == "log" else operation
             )
@@ -209,7 +223,7 @@ class _PathBuilder:
             action="get",
             description=f"Read the log of one {self._kind}.",
             tag=self._tag,
-            group_version_kind=_group_version_kind(self._served.type),
+            group_version_kind=_group_version_kind(self._resource_type.type),
             parameters=tuple(
                 option for option in parameters.of_options(options) if option.name != "pretty"
             ),
@@ -246,9 +260,14 @@ class _PathBuilder:
         type_: Type | None = None,
         kind: tuple[str, str, str] | None = None,
     ) -> Operation:
-        """Return the operation of a verb. `type_` and `kind` are those of a subresource."""
+        """Return the operation of a verb.
+
+        `scope` is "Namespaced" or "". `suffix` ends the operation's ID: "ForAllNamespaces", or a
+        subresource such as "Scale". For a subresource, `type_` is its schema, and `kind` is its
+        group, version and kind.
+        """
         rule = _VERBS[verb]
-        body = type_ or self._served.type
+        body = type_ or self._resource_type.type
         is_subresource = suffix and suffix != "ForAllNamespaces"
         about = f" the {suffix.lower()} subresource of" if is_subresource else ""
         return Operation(
@@ -257,13 +276,13 @@ class _PathBuilder:
             action=rule.action,
             description=rule.description.format(subresource=about, kind=self._kind),
             tag=self._tag,
-            group_version_kind=kind or _group_version_kind(self._served.type),
+            group_version_kind=kind or _group_version_kind(self._resource_type.type),
             body=self._body(verb, body),
             is_body_required="delete" not in verb,
             response=self._response(verb, body),
             codes=rule.codes,
             parameters=rule.parameters,
-            can_watch=verb == "list" and "watch" in self._served.verbs,
+            can_watch=verb == "list" and "watch" in self._resource_type.verbs,
         )
 
     def _body(self, verb: str, type_: Type) -> Type | None:
@@ -272,9 +291,11 @@ class _PathBuilder:
         return self._scheme.types["meta.v1.DeleteOptions"] if "delete" in verb else None
 
     def _response(self, verb: str, type_: Type) -> Type | None:
-        resource = self._served.resource
+        resource = self._resource_type.resource
         if verb == "list":
-            list_type = self._scheme.kind(resource.group, resource.version, self._served.list_kind)
+            list_type = self._scheme.kind(
+                resource.group, resource.version, self._resource_type.list_kind
+            )
             return list_type or type_
         if verb == "deletecollection":
             return self._scheme.types["meta.v1.Status"]

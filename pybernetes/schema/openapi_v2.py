@@ -46,23 +46,26 @@ _SECURITY: Final = {
 
 def document(scheme: Scheme) -> Json:
     """Return the OpenAPI v2 document."""
-    api_paths = list(overview(scheme))
+    api_paths = list(overview(scheme))  # the discovery paths, such as /apis/ and /version/
     types: list[Type] = []
     for group, version in scheme.group_versions():
         api_paths += paths(scheme, group, version)
         types += kinds(scheme, group, version)
     api_paths.sort(key=lambda path: path.path)
+    # Define these types, the operations' bodies, and every type that their fields refer to.
     used = reachable([*types, *bodies(api_paths)])
-    published = schemas(used, scheme, *untyped_of(api_paths))
-    published |= {
+    untyped_names = untyped_of(api_paths)  # schemas without a `Type`, such as that of a patch
+    definitions = schemas(used, scheme, *untyped_names)
+    # A `Published` type, such as a custom resource, brings its own simplified schema for v2.
+    definitions |= {
         type_.openapi_name: type_.simple_schema for type_ in used if isinstance(type_, Published)
     }
-    shared: dict[str, Json] = {}
+    shared: dict[str, Json] = {}  # the shared parameters by name, which `_path` fills below
     return {
         "swagger": "2.0",
         "info": INFO,
         "paths": {path.path: _path(path, shared) for path in api_paths},
-        "definitions": {name: _to_v2(schema) for name, schema in published.items()},
+        "definitions": {name: _to_v2(schema) for name, schema in definitions.items()},
         "parameters": dict(sorted(shared.items())),
         **_SECURITY,
     }
@@ -150,9 +153,10 @@ def _to_v2(schema: Mapping[str, Any]) -> Json:
     """Convert a v3 schema to v2."""
     v2_schema = dict(schema)
     v2_schema.pop("default", None)
-    if "oneOf" in v2_schema:
+    if "oneOf" in v2_schema:  # a number or a string, such as IntOrString
         del v2_schema["oneOf"]
         v2_schema["type"] = "string"
+    # v3 wraps a `$ref` in `allOf` to give it sibling keys. Unwrap it.
     for part in v2_schema.pop("allOf", ()):
         v2_schema |= part
     if "$ref" in v2_schema:

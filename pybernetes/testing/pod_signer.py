@@ -50,12 +50,16 @@ class Signer:
     """A CA that answers the PodCertificateRequests of one signer name."""
 
     def __init__(self, name: str, clock: Clock, *, refresh_early: bool = False) -> None:
-        """Create a CA. Its certificates are refreshed halfway, or early: after six minutes."""
+        """Create a CA.
+
+        Its certificates are due for refresh halfway through their lifetime. With `refresh_early`
+        they are due six minutes after they are issued, which is REFRESH_MARGIN minus BACKDATED.
+        """
         self.name = name
         self._clock = clock
         self._refresh_early = refresh_early
         self._key = ec.generate_private_key(ec.SECP256R1())
-        self._id = f"{x509.random_serial_number():040x}"[-8:]
+        self._id = f"{x509.random_serial_number():040x}"[-8:]  # eight random hex digits
         self._subject = subject_of(f"sample CA {self._id}")
         key = self._key.public_key()
         start = self._not_before()

@@ -1,8 +1,14 @@
 """Client-side calls: grpc.aio's call objects on our own HTTP/2.
 
-`channel.py` creates a call. It may wait for a connection (`begin`, `unavailable`), then opens a
-stream (`send`), and gets that stream's events (`headers_received` and so on). It finishes exactly
-once, when `_code` is set: by the server's status, its deadline, a local error or `cancel`.
+A call goes through these steps:
+
+1. The channel creates it, and calls `send` to open a stream. Without a connection the call waits,
+   until the channel calls `begin` with one, or gives up with `unavailable`.
+2. The connection reports the stream's events: `headers_received`, `data_received`,
+   `trailers_received` and `closed`. The server's status in the trailers is passed to `ended`.
+3. Every outcome leads to `_finish`: the server's status, the deadline, a local error or `cancel`.
+   Only the first counts. `_finish` sets `_code`, and then calls the subclass's hook `finished`.
+
 `stream_calls.py` has the four concrete kinds of call.
 """
 
@@ -27,7 +33,7 @@ Headers = tuple[tuple[bytes, bytes], ...]
 
 
 class Route(Protocol):
-    """The interface of a channel's method that a call uses."""
+    """One RPC method on one channel, as its calls see it. The size limits are in bytes."""
 
     receive_max: int
     send_max: int
@@ -69,6 +75,7 @@ class Call:
     _details = ""
     _is_cancelled = False
     _was_refused = False
+    """Whether the one retry of a refused stream is used up, or is not possible."""
     _changed: asyncio.Future[None] | None = None
     _callbacks: list[Callable[[Any], None]] | None = None
     _timer: asyncio.TimerHandle | None = None
@@ -111,7 +118,7 @@ class Call:
         self.on_started()
 
     def body(self) -> bytes | None:
-        """Return the whole request if it is one small message."""
+        """Return the whole framed request, or None if the requests are streamed."""
         return None
 
     def on_started(self) -> None:
@@ -122,11 +129,15 @@ class Call:
         self._finish(grpc.StatusCode.UNAVAILABLE, details)
 
     def frame(self, request: Any) -> bytes:
-        """Serialize and frame a request; fail the call if it is too large."""
+        """Serialize a request, and put gRPC's length prefix before it.
+
+        A request that is too large fails the call. Its frame is still returned, but is never sent:
+        the channel does not start a finished call, and a streaming call checks before it writes.
+        """
         raw: bytes = self._route.format(request)
         if len(raw) > self._route.send_max:
             self.fail(too_large("CLIENT", "Sent", len(raw), self._route.send_max))
-        return prefix(0, len(raw)) + raw
+        return prefix(0, len(raw)) + raw  # 0: not compressed
 
     # --- the response ---
 
@@ -169,7 +180,10 @@ class Call:
         """Hook called when the stream becomes writable."""
 
     def closed(self, error_code: int | None) -> None:
-        """End a call whose stream ended without a status."""
+        """Handle the closing of the stream. A call without a status yet is failed or retried.
+
+        `error_code` is the HTTP/2 error code, or None if the connection was lost.
+        """
         self._stream = None
         if self._code is not None:
             return
@@ -196,7 +210,10 @@ class Call:
     def _finish(
         self, code: grpc.StatusCode, details: str, *, has_server_status: bool = False
     ) -> None:
-        """End the call, and the stream with it unless the server has ended it already."""
+        """Record the final status, and wake everything that waits for it.
+
+        Later calls do nothing.
+        """
         if self._code is not None:
             return
         self._code = code
@@ -208,6 +225,7 @@ class Call:
         if stream is None:
             self._route.forget(self)
         elif not has_server_status or not stream.is_ended:
+            # One side has not completed the stream; `is_ended` means that the request is complete.
             stream.reset(ErrorCode.CANCEL)
         self._wake_observers()
         self.finished()
@@ -346,7 +364,8 @@ class OneResponse(Call):
         if self._code is not None:
             return
         if self._reader is None and self._raw is None:
-            # Fast path: the chunk is exactly one uncompressed message.
+            # Fast path: the chunk is exactly one uncompressed message within the size limit. A
+            # message's prefix is a compression flag of one byte, and then the length.
             size = len(data) - PREFIX_BYTES
             if (
                 size >= 0
@@ -360,7 +379,7 @@ class OneResponse(Call):
                 encoding = dict(self._headers or ()).get(b"grpc-encoding", b"identity")
                 self._reader = MessageReader("CLIENT", self._route.receive_max, encoding)
             if self._stream is not None:
-                self._stream.consumed(len(data))
+                self._stream.consumed(len(data))  # flow control: lets the server send more
             for message in self._reader.feed(data):
                 if self._raw is not None:
                     raise RpcStatus(grpc.StatusCode.INTERNAL, "Too many responses to one request")

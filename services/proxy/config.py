@@ -1,4 +1,9 @@
-"""Settings of pybernetes-proxy."""
+"""Settings of pybernetes-proxy.
+
+A *joined* machine was added to the cluster as a worker, and its proxy runs with `--kubeconfig`. A
+*rootless* cluster runs without root privileges. A `Front` is an IP, port and protocol that clients
+connect to.
+"""
 
 import ipaddress
 from contextlib import ExitStack, suppress
@@ -93,7 +98,8 @@ class Config(ComponentOptions):
             with checking("--no-masquerade", cidr):
                 ipaddress.IPv4Network(cidr)
         with checking("--ingress", self.ingress):
-            if ingress_ports.parse(self.ingress) and self.kubeconfig is not None:
+            fixed_ports = ingress_ports.parse(self.ingress)  # empty for "auto" and "off"
+            if fixed_ports and self.kubeconfig is not None:
                 raise ValueError("the proxy of a joined machine serves no Ingresses")
         if self.ingress_address:
             with checking("--ingress-address", self.ingress_address):
@@ -112,6 +118,7 @@ def cluster_networks(config: Config) -> Networks:
     services = ipaddress.IPv4Network(config.service_cidr)
     pods = ipaddress.IPv4Network(config.cluster_cidr)
     load_balancers = ipaddress.IPv4Network(config.load_balancer_cidr or services)
+    # The load balancers' range is only named if it is outside the Service CIDR.
     return Networks(services, pods, None if load_balancers.subnet_of(services) else load_balancers)
 
 
@@ -138,7 +145,7 @@ def has_host_bridge(config: Config) -> bool:
 def serves_ingress(config: Config) -> bool:
     """Return whether this proxy serves Ingresses.
 
-    That of a joined machine does not, because it may not read their Secrets.
+    The proxy of a joined machine does not, because it may not read the Ingresses' Secrets.
     """
     return config.ingress != "off" and config.kubeconfig is None
 
@@ -151,7 +158,11 @@ def protected_networks(config: Config) -> list[ipaddress.IPv4Network]:
 
 
 def with_rootless_network(config: Config) -> tuple[Config, RootlessNetwork | None]:
-    """Return the config with the range of a rootless pod network, and that network, if any."""
+    """Find the pods' own network of a rootless cluster.
+
+    Returns the config with that network's range as `cluster_cidr`, and the network. Without such a
+    network, returns the unchanged config and None.
+    """
     network = RootlessNetwork.find(
         config.rootless_network, config.cluster_cidr, config.service_cidr
     )
@@ -161,7 +172,7 @@ def with_rootless_network(config: Config) -> tuple[Config, RootlessNetwork | Non
 
 
 def with_node_settings(config: Config) -> Config:
-    """Overlay the cluster settings from the kubeconfig. Raises ConfigError."""
+    """Replace default settings with the node flags in the kubeconfig. Raises ConfigError."""
     if config.kubeconfig is None:
         return config
     from pybernetes.client import kubeconfig as kubeconfigs  # lazy: most proxies have no kubeconfig
@@ -186,10 +197,10 @@ def with_kubeconfig(config: Config, resources: ExitStack) -> Config:
 
     scratch = resources.enter_context(temporary_directory(prefix="pybernetes-proxy-"))
     try:
-        access = kubeconfigs.load(scratch, config.kubeconfig, kubeconfigs.PROXY)
+        access = kubeconfigs.load(scratch, config.kubeconfig, context=kubeconfigs.PROXY)
     except kubeconfigs.KubeconfigError as error:
         raise ConfigError(f"--kubeconfig: {error}") from error
-    files = access.tls
+    files = access.tls  # None without TLS; a lone Path is a CA without a client certificate
     if files is None or isinstance(files, Path):
         requirement = "https" if files is None else "a client certificate"
         raise ConfigError(f"--kubeconfig: {config.kubeconfig}: the proxy needs {requirement}")

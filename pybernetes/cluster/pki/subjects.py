@@ -1,4 +1,8 @@
-"""Derives from a cluster's spec the certificates that it needs, and their subjects. Pure."""
+"""Derives from a cluster's spec the certificates that it needs, and their subjects. Pure.
+
+The *store* is the cluster's etcd. In a cluster of several machines, `spec.machine` is this
+machine's name, and a *worker* is a machine without a control plane.
+"""
 
 from collections.abc import Iterator
 
@@ -35,7 +39,7 @@ class Certificate:
     groups: tuple[str, ...] = ()
     hosts: tuple[str, ...] = ()
     authority: str = ""
-    """The subdirectory of pki/ with the CA that signs it."""
+    """The subdirectory of pki/ with the CA that signs it; "" for the cluster's main CA."""
 
 
 def worker_certificates(spec: ClusterSpec, machine_id: str) -> list[Certificate]:
@@ -54,13 +58,15 @@ def certificates(spec: ClusterSpec) -> list[Certificate]:
 
 
 def _control_plane_certificates(spec: ClusterSpec) -> Iterator[Certificate]:
-    # Differs: kubeadm binds its admin through RBAC; see docs/security.md for the reason.
+    # Unlike kubeadm, which grants its admin's rights through RBAC, this puts the admin in
+    # system:masters. docs/security.md gives the reason.
     yield Certificate("admin", "kubernetes-admin", _MASTERS)
     yield from _store_certificates(spec)
     yield Certificate("apiserver", "kube-apiserver", _MASTERS, hosts=_apiserver_hosts(spec))
     for name, file_name in COMPONENTS.items():
         service_name = f"{name}.kube-system.svc"
         yield Certificate(file_name, f"system:{name}", hosts=(*_LOCAL_HOSTS, service_name))
+    # `node_slots` includes the nodes that may be added later, so that they can start at once.
     for number in range(1, spec.node_slots + 1):
         node_name = spec.node_name(number)
         hosts = (*_LOCAL_HOSTS, node_name, spec.node_ip(number))

@@ -1,9 +1,15 @@
 """The rules of `pybernetes why` for objects and Namespaces that stay in Terminating.
 
-The `Inquiry` holds the question and a snapshot of the cluster. A `Cause` is one problem; its
-`chain` leads from the examined object to the one at fault, and until `report_after` it counts as
-normal. One with `fallback_for` is shown only if no better cause affects that object. Harmless
-states are reported only if the user asked about that object (`wants_details`).
+The `Inquiry` holds the user's question and a snapshot of the cluster. Harmless states are reported
+only if the user asked about that very object (`wants_details`). A `Ref` names an object, and
+`Ref.to_all` all objects of a resource. The rules yield a `Cause` for each problem:
+
+- `chain` leads from the examined object to the object at fault. `affecting(ref)` puts `ref` at the
+  front of the chain.
+- `report_after` is the time until which the state counts as normal. `clamp_time` limits an object's
+  timestamp, so that adding a grace period cannot overflow.
+- `fallback_for` marks a vague cause, which is shown only if no better cause affects that object.
+- `next_steps` is advice for the user, built by `steps` and `changes`. Nothing is executed.
 """
 
 import re
@@ -34,7 +40,10 @@ _DEPENDENCY_FINALIZERS: Final = {
 }
 """Kubernetes' own finalizers, each with what it waits for. They must not be removed by hand."""
 _REMAINING: Final = re.compile(r"(\S+?)\.? has \d+ resource instances")
-"""Finds the resources in Kubernetes' message for the NamespaceContentRemaining condition."""
+"""Finds the resources in Kubernetes' message for the NamespaceContentRemaining condition.
+
+For example, it finds "pods" in "pods. has 2 resource instances".
+"""
 
 
 def check(inquiry: Inquiry, obj: Any) -> Iterator[Cause]:
@@ -94,7 +103,7 @@ def _check_remaining_objects(inquiry: Inquiry, ref: Ref, resource: Ref) -> Itera
     terminating = [object_ref for object_ref, meta in metadata.items() if meta.deletion_timestamp]
     for object_ref in terminating:
         for cause in _check_finalizers(inquiry, object_ref, metadata[object_ref]):
-            if cause.fallback_for is None:
+            if cause.fallback_for is None:  # a StuckFinalizer; the other causes are fallbacks
                 names = abbreviate(map(str, terminating))
                 evidence = [f"{ref.title} remains until these are gone: {names}."]
                 yield cause._replace(evidence=evidence).affecting(ref)
@@ -108,7 +117,8 @@ def _check_finalizers(inquiry: Inquiry, ref: Ref, meta: ObjectMeta) -> Iterator[
     subject = inquiry.pod_title(obj) if isinstance(obj, Pod) else ref.title
     stuck = [name for name in meta.finalizers if name not in _DEPENDENCY_FINALIZERS]
     awaited = [_DEPENDENCY_FINALIZERS[name] for name in meta.finalizers if name not in stuck]
-    # A PV's other finalizers are not removed before its PVC is gone either.
+    # While a PV waits for the deletion of its PVC, its other finalizers stay too. They are not
+    # stuck.
     is_protected = ref.kind == "PersistentVolume" and bool(awaited)
     if stuck and not is_protected:
         names = abbreviate(stuck)
@@ -228,6 +238,7 @@ def _check_namespace(inquiry: Inquiry, namespace: Namespace) -> Iterator[Cause]:
         )
     elif namespace.spec.finalizers:
         if "NamespaceFinalizersRemaining" not in conditions:
+            # No finalizer holds the content back, so allow the longer time that pods need to stop.
             report_after = since + TERMINATION_GRACE
         next_steps = steps.kubectl(
             "Check the remaining objects and their finalizers", "describe", ref

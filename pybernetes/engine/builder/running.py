@@ -1,7 +1,8 @@
 """Runs the command of a RUN instruction in a container, and leaves its changes as a layer.
 
 The container's root is an overlay, whose upper directory gets the changes. Where the host forbids
-namespaces, a tracer emulates the container with ptrace, on a full copy of the image.
+namespaces (`mode.is_traced`), a tracer emulates the container with ptrace, on a full copy of the
+image.
 """
 
 import asyncio
@@ -52,7 +53,10 @@ PROXY_VARIABLES = (*_LOWER_CASE_PROXIES, *map(str.upper, _LOWER_CASE_PROXIES))
 
 @contextmanager
 def fit_for_overlay(directory: Path, mode: spec.Mode) -> Iterator[None]:
-    """Cover an empty directory with a tmpfs during a block, if it cannot hold an upper layer."""
+    """Make an empty directory usable for an overlay's upper directory during a `with` block.
+
+    If its own file system does not support that, a tmpfs is mounted over it.
+    """
     if mode.is_traced or _can_hold_upper_layer(directory, mode):
         yield
         return
@@ -64,6 +68,7 @@ def fit_for_overlay(directory: Path, mode: spec.Mode) -> Iterator[None]:
 
 
 def _can_hold_upper_layer(directory: Path, mode: spec.Mode) -> bool:
+    """Return whether a trial overlay can be mounted with its upper directory in `directory`."""
     lower = tempfile.mkdtemp(dir=directory)
     upper = tempfile.mkdtemp(dir=directory)
     work = tempfile.mkdtemp(dir=directory)
@@ -91,6 +96,7 @@ async def run_step(
     """
     mode = workspace.mode
     image = image_tree(layers, workspace.store.owners)
+    # `traced_because` is the host restriction that makes the tracer necessary, if any.
     if restriction := workspace.store.owners.traced_because:
         workspace.progress.show_once(
             f"warning: RUN is not isolated from your files, because {restriction.cause}"
@@ -98,6 +104,7 @@ async def run_step(
     with ExitStack() as cleanup:
         sources = MountSources(workspace, directory, cleanup)
         mounts = await sources.create(step, bind_copies)
+        # Mount points that the image lacks are no changes by the command, and are removed below.
         mount_points = new_mount_points([mount.target for mount in mounts], image)
         container_spec = spec.Spec(
             mode,
@@ -114,14 +121,16 @@ async def run_step(
             inside_userns=mode.is_rootless,
             capabilities=DOCKER_CAPABILITIES,
         )
+        # `finish` defers a cancellation until its operation is complete.
         container = await finish(workspace.engine.create(directory / "container", container_spec))
         try:
             await finish(workspace.engine.start(container))
             await _show_output_until_exit(container, workspace.progress)
         finally:
-            await finish(stop(container, 0))
+            await finish(stop(container, grace_s=0))
     _require_success(container)
     changes = container.path / "scratch" / ("root" if mode.is_traced else "upper")
+    # Delete everything from that directory that the command has not changed.
     await in_thread(
         reduce_to_layer, changes, image, mount_points=mount_points, is_full_copy=mode.is_traced
     )
@@ -133,7 +142,7 @@ def _environment(step: Run, request: Request) -> dict[str, str]:
     env = {name: value for name, value in offered.items() if name in PROXY_VARIABLES}
     env.update(step.env)
     for mount in step.mounts:
-        if mount.variable:
+        if mount.variable:  # --mount=type=secret,env=VARIABLE
             env[mount.variable] = os.fsdecode(request.secrets.get(mount.id, b""))
     return env
 
@@ -147,6 +156,7 @@ async def _show_output_until_exit(container: Container, progress: Progress) -> N
                 progress.show(text.rpartition("\r")[2])  # the last state of a progress bar
             if running is None:
                 return
+            # The shim is the process that supervises the container, and exits after it.
             with suppress(TimeoutError):
                 await asyncio.wait_for(wait_until_gone(running.shim), POLL_S)
 
@@ -156,6 +166,7 @@ def _require_success(container: Container) -> None:
     if exited is None:
         raise ValueError("the command's exit was not recorded; the disk may be full")
     if exited.code != 0:
+        # In this file the tracer lists the features that it has refused to the command.
         refused = read_if_present(f"{container.path}/scratch/refused").splitlines()
         hints = "".join(f"; the tracer does not support {feature}" for feature in refused)
         raise ValueError(f"the command exited with code {exited.code}{hints}")

@@ -21,7 +21,10 @@ Natural = Annotated[int, msgspec.Meta(ge=0)]
 
 
 class FileHeader(msgspec.Struct, array_like=True, tag=0):
-    """A file of any type, in the latest directory whose depth is one less."""
+    """The metadata of a file of any type, including a directory.
+
+    Its parent is the most recent directory in the stream whose `depth` is one less.
+    """
 
     depth: Natural
     name: bytes
@@ -35,12 +38,15 @@ class FileHeader(msgspec.Struct, array_like=True, tag=0):
     target: bytes = b""
     """The target of a symlink."""
     inode: Natural = 0
-    """A number that a file's hard links share, of which the first has the chunks; otherwise 0."""
+    """A number that all hard links to one file share; 0 for a file without other links.
+
+    Only the first of these links in the stream is followed by the file's chunks.
+    """
     xattrs: list[tuple[bytes, bytes]] = []
 
 
 class FileChunk(msgspec.Struct, array_like=True, tag=1):
-    """A part of the latest regular file. Parts that are missing are holes."""
+    """A part of the most recent regular file. Ranges without a chunk are sparse holes."""
 
     offset: Natural
     content: bytes

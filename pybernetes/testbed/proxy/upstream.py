@@ -1,4 +1,7 @@
-"""The pool of HTTP/1.1 connections over which the fault proxy reaches the API server."""
+"""The pool of HTTP/1.1 connections over which the fault proxy reaches the API server.
+
+The fault proxy stands between a client under test and the API server, and injects failures.
+"""
 
 import asyncio
 import ssl
@@ -64,7 +67,7 @@ class Connection(StreamPipe):
 
 @dataclass(frozen=True, slots=True)
 class Response:
-    """A response whose body has yet to be read."""
+    """A response's status and headers (`head`). Its body has yet to be read from `exchange`."""
 
     head: Head
     exchange: Exchange
@@ -79,6 +82,7 @@ class Upstream:
         self._idle: list[Connection] = []
         self._context: ssl.SSLContext | None = None
         if tls := access.tls:
+            # A lone Path is the CA's file. Otherwise `tls` has a client certificate too.
             self._context = (
                 client_context(ca_file=tls) if isinstance(tls, Path) else client_ssl_context(tls)
             )

@@ -1,4 +1,4 @@
-"""Writes type-checking warnings to the status of ValidatingAdmissionPolicies.
+"""Type-checks the CEL expressions of ValidatingAdmissionPolicies, and notes warnings in the status.
 
 Differs: the status is written together with the policy; in Kubernetes a controller adds it later.
 """
@@ -38,6 +38,8 @@ class PolicyTypes:
         policy = attributes.new
         if policy is None or type_checking.is_checked(policy):
             return
+        # The CEL type of each kind that the policy's rules name, under a key such as "apps/v1,
+        # Kind=Deployment".
         kinds = {}
         for resource in type_checking.named_kinds(policy, self._find_resource):
             if (object_type := self._type_of(resource)) is not None:
@@ -46,7 +48,9 @@ class PolicyTypes:
         policy["status"] = type_checking.status(policy, warnings)
 
     def cache_key(self, _: Attributes) -> None:
-        """Not cacheable: the served kinds may change."""
+        """Return None, so that this plugin's result is never cached: the served kinds may
+        change.
+        """
 
     def _find_resource(self, group: str, version: str, plural: str) -> Resource | None:
         resolved = self._resources.at(group, version, plural)

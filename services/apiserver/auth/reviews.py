@@ -57,6 +57,7 @@ class Reviews:
         """
         metadata = review["metadata"] = trees.without(review.get("metadata") or {}, *_WIPED)
         meta.match_request_namespace(metadata, resource, namespace)
+        # The response has managedFields, although a review is never stored.
         set_unstored_managers(resource, review, manager, self._clock.now())
         head = {"kind": resource.kind, "apiVersion": resource.api_version}
         match resource.plural:
@@ -75,7 +76,7 @@ class Reviews:
             case "localsubjectaccessreviews":
                 _raise_if_invalid(resource, review_rules.validate_local(review))
                 status = await self._access_status(review, _subject(review))
-            case _:
+            case _:  # subjectaccessreviews
                 _raise_if_invalid(resource, review_rules.validate_subject(review))
                 status = await self._access_status(review, _subject(review))
         return {**review, "status": status}
@@ -85,6 +86,7 @@ class Reviews:
         if not token:
             raise BadRequest("token is required for TokenReview in authentication")
         audiences = [str(audience) for audience in trees.items(review, "spec.audiences")]
+        # If the token is rejected, the response repeats the rest of the status that was sent.
         status = trees.without(trees.members(review, "status"), "authenticated")
         try:
             identity = await self._authenticators.identify(token, audiences)
@@ -99,6 +101,7 @@ class Reviews:
             raise BadRequest("no namespace on request")
         permissions = self._authorizers.rules_for(user, namespace)
         granted = permissions.grants
+        why_incomplete = permissions.gap
         return {
             "resourceRules": [
                 _resource_rule(grant) for grant in granted if isinstance(grant, ResourceGrant)
@@ -106,8 +109,8 @@ class Reviews:
             "nonResourceRules": [
                 _path_rule(grant) for grant in granted if isinstance(grant, PathGrant)
             ],
-            "incomplete": bool(permissions.gap),
-            **({"evaluationError": permissions.gap} if permissions.gap else {}),
+            "incomplete": bool(why_incomplete),
+            **({"evaluationError": why_incomplete} if why_incomplete else {}),
         }
 
     async def _access_status(self, review: Json, user: User) -> Json:
@@ -163,11 +166,12 @@ def _access(review: Json) -> tuple[Access, list[str]]:
     """Return the access under review, and any errors from parsing it."""
     path = trees.at(review, "spec.nonResourceAttributes")
     if path is not None:
-        # An empty path must not match any rule.
+        # An empty path is replaced by a space, because it must not match any rule's path.
         return Access(verb=trees.text(path, "verb"), path=trees.text(path, "path") or " "), []
     return from_resource_attributes(trees.members(review, "spec.resourceAttributes"))
 
 
 def _raise_if_invalid(resource: Resource, causes: Iterable[Cause]) -> None:
     if cause_list := list(causes):
+        # The error names neither a kind nor an object.
         raise errors.invalid(replace(resource, kind=""), "", cause_list)

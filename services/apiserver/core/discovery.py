@@ -55,7 +55,7 @@ class Subresource(Protocol):
 
 
 class Served(Protocol):
-    """A resource, as the schema describes it: a `pybernetes.schema.scheme.ResourceType`."""
+    """A resource that this server serves: a built-in `ResourceType` or a `CustomResource`."""
 
     @property
     def resource(self) -> Resource:
@@ -263,7 +263,7 @@ def _resource_entry(served: Served) -> Json:
         resource_entry["shortNames"] = list(served.short_names)
     if served.categories:
         resource_entry["categories"] = list(served.categories)
-    if "watch" in served.verbs:
+    if "watch" in served.verbs:  # a resource that can be watched is a stored one
         resource = served.resource
         stored = (
             served.storage if isinstance(served, CustomResource) else convert.storage_of(resource)
@@ -296,6 +296,7 @@ def _subresource_entry(served: Served, name: str, subresource: Subresource) -> J
 
 def _aggregated_resource(served: Served) -> Json:
     """Return a resource's entry in aggregated discovery."""
+    # The responseKind of a built-in resource leaves its group and version empty.
     is_custom = isinstance(served, CustomResource)
     resource_entry: Json = {
         "resource": served.resource.plural,
@@ -335,6 +336,9 @@ def _response_kind(served: Served, subresource: Subresource) -> Json:
 
 
 def _has_other_group_version(served: Served, subresource: Subresource) -> bool:
-    """Return whether a subresource's kind is in another group version, as Scale is."""
+    """Return whether a subresource's kind is in another group version, as Scale is.
+
+    An empty group and version count as those of the parent resource.
+    """
     group_version = (served.resource.group, served.resource.version)
     return (subresource.group, subresource.version) not in (group_version, ("", ""))

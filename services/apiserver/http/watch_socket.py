@@ -1,5 +1,8 @@
 """Watches over WebSocket, for browser dashboards: one message for each event.
 
+A handler returns an `Upgrade` in place of a response. The server then calls the upgrade's function
+with an `Opening`, the pending request, whose `websocket` method accepts the WebSocket.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/watch.go (HandleWS).
 """
 
@@ -51,5 +54,9 @@ async def _send_events(
 
 
 def _message(event: bytes, *, is_text: bool) -> str | bytes:
-    """Return an event without its length prefix, since WebSocket messages are framed."""
+    """Convert an encoded event to a WebSocket message.
+
+    A JSON event becomes text. A binary event loses its length prefix, because a WebSocket message
+    has a length of its own.
+    """
     return event.decode() if is_text else event[wire.FRAME_HEAD_BYTES :]

@@ -1,4 +1,7 @@
-"""ComponentStatuses: probes the scheduler, the controllers and the store members on demand.
+"""Computes the ComponentStatuses on demand.
+
+The scheduler and the controllers are healthy while they renew their leader election Leases. The
+members of the store (etcd) are probed.
 
 Source: Kubernetes pkg/registry/core/componentstatus.
 """
@@ -26,8 +29,8 @@ class Components:
         self._clock = clock
 
     async def statuses(self, selection: Selection) -> Sequence[Json]:
-        """Return the status of every component."""
-        problems = await self._etcd.problems()
+        """Return the status of every component, regardless of the request's `selection`."""
+        problems = await self._etcd.problems()  # an error message for each member, "" if healthy
         now = self._clock.now()
         statuses = [
             component_health.of_lease(name, self._lease(lease), now)

@@ -15,7 +15,10 @@ change. Clients accept 4 MiB by default.
 def watch_messages(
     events: Iterable[tuple[str, bytes]], *, allow_batches: bool
 ) -> Iterator[pb.WatchEvent]:
-    """Yield the messages for events, which are given as a type and an encoded object."""
+    """Yield the messages for events, which are given as a type and an encoded object.
+
+    A batch is the message of its first event, with the further events in its field `following`.
+    """
     message: pb.WatchEvent | None = None
     size_bytes = 0
     for event_type, encoded in events:

@@ -89,6 +89,7 @@ class PodDevices:
         self._waiting: dict[str, set[str]] = {}
         """Waiting pod UIDs, by the name of a missing driver or the UID of an old claim."""
         self.plugins = PluginSocket(config.data_dir, self._pod_changed)
+        """Where device plugins register. `plugins.devices` is None until a plugin is known."""
         self._health: dict[DeviceKey, Health] = {}
         self._watches: dict[str, asyncio.Task[None]] = {}
         """The device health watch of each driver."""
@@ -106,7 +107,7 @@ class PodDevices:
                 self._tasks.create_task(serving, name="device-plugins")
             if self._config.release.serves("resource.k8s.io", "resourceslices"):
                 await PublishedSlices(self._client, self._config, self.drivers).run()
-            await asyncio.Event().wait()  # later tasks need the group
+            await asyncio.Event().wait()  # keep the group open for `_driver_changed` to add tasks
 
     def pods(self) -> set[str]:
         """Return the UIDs of all pods that have devices on this node."""
@@ -136,6 +137,7 @@ class PodDevices:
 
         Raises ConfigError, ApiError.
         """
+        # A claim's key is "namespace/name".
         names = [key.partition("/")[2] for key in device_claims.claim_keys(pod)]
         if not names or not self._uses_devices:
             return {}
@@ -160,6 +162,8 @@ class PodDevices:
         names: list[str] = []
         for claim, request in requests(pod, container):
             for device in by_claim.get(claim, ()):
+                # A container that names no request gets all of the claim's devices. A device that
+                # names no request serves all of them.
                 if not request or not device.request_names or request in device.request_names:
                     names.extend(device.cdi_device_ids)
         edits = cdi.Edits(names=names)
@@ -168,7 +172,7 @@ class PodDevices:
         if not edits.names or self._runtime_resolves_cdi:
             return [*dict.fromkeys(edits.names)], edits
         specs = await in_thread(lambda: list(_cdi_specs()))
-        return [], cdi.edits(edits.names, specs, edits)
+        return [], cdi.edits(edits.names, specs, merged=edits)
 
     async def release(self, uid: str) -> None:
         """Release the devices of a terminated pod.
@@ -254,6 +258,7 @@ class PodDevices:
                 raise ConfigError(f"old ResourceClaim with {detail} still exists ({hint})")
 
     def _require_driver(self, driver: str, pod: Pod) -> None:
+        """Raise ConfigError if a driver is not registered, and wake the pod once it is."""
         try:
             self.drivers.get(driver)
         except ConfigError:
@@ -261,6 +266,7 @@ class PodDevices:
             raise
 
     def _driver_changed(self, name: str) -> None:
+        """Handle a driver that came or went: renew its health watch, and wake its waiting pods."""
         if name in self._watches:
             self._watches.pop(name).cancel()
         if name not in self.drivers.names():
@@ -282,6 +288,7 @@ class PodDevices:
                     self.on_change(uid)
 
     def _wake(self, awaited: str) -> None:
+        """Notify the pods that wait for `awaited`, a driver's name or an old claim's UID."""
         for uid in sorted(self._waiting.pop(awaited, ())):
             self.on_change(uid)
 

@@ -45,7 +45,11 @@ async def _send(
     writer: asyncio.StreamWriter,
     output_ended: asyncio.Event,
 ) -> None:
-    """Write the client's data to the socket, then close it. `closed` only half-closes it."""
+    """Write the client's data to the pod's socket, and close the socket when the client is done.
+
+    The client's message `closed` only half-closes the socket, so that the pod can still reply.
+    `relay` sets `output_ended` when it has read the pod's last byte.
+    """
     with suppress(OSError):
         async for message in requests:
             if writer.is_closing():  # the pod has reset the connection
@@ -57,7 +61,8 @@ async def _send(
                 case "closed":
                     _half_close(writer)
         _half_close(writer)  # a gRPC client may leave without `closed`
-        # Output to a closed socket resets the connection, which discards the undelivered input.
+        # Let the pod finish writing first. If it wrote to a socket that is closed here, the
+        # connection would be reset, and the pod would lose the input that it has not read yet.
         with suppress(TimeoutError):
             async with asyncio.timeout(LINGER_S):
                 await output_ended.wait()

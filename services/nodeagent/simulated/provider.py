@@ -30,7 +30,11 @@ class SimulatedNodes:
         wake: Callable[[], None],
         release: Release = DEFAULT,
     ) -> None:
-        """`wake` is called when the file has changed. Raises ConfigError."""
+        """Read the configuration file. Raises ConfigError.
+
+        `count` is the number of nodes given on the command line, if any. `wake` is called whenever
+        the file has changed.
+        """
         self._file = file
         self._count = count
         self._settings = read(file, count)
@@ -45,11 +49,12 @@ class SimulatedNodes:
         """Return the groups in the file's order."""
         return [
             NodeGroup(
-                group.name,
-                group.min,
-                group.max,
-                frozenset(self._members.get(group.name, ())).union(range(1, group.min + 1)),
-                partial(nodes.autoscaled_node, group, release=self._release),
+                name=group.name,
+                minimum=group.min,
+                maximum=group.max,
+                # The nodes 1 to `min` are permanent, and count even before their Nodes exist.
+                members=frozenset(self._members.get(group.name, ())).union(range(1, group.min + 1)),
+                template=partial(nodes.autoscaled_node, group, release=self._release),
                 zones=len(group.zones) or 1,
             )
             for group in self._settings.nodes
@@ -74,6 +79,7 @@ class SimulatedNodes:
                 self._wake()
 
     def _on_node(self, old: Node | None, new: Node | None) -> None:
+        """Update `_members` when a Node is added, changed or deleted."""
         group, _, number = (new or old or Node()).metadata.name.rpartition("-")
         if not number.isdecimal():
             return

@@ -36,9 +36,10 @@ def is_managed(volume: PersistentVolume) -> bool:
 
 
 def locate(data_dir: Path, volume: PersistentVolume) -> Path:
-    """Return a managed PV's directory, which is missing only if it has no data yet.
+    """Return a managed PV's directory, which is missing only if the PV has no data yet.
 
-    Raises ConfigError if its data is lost or elsewhere, and OSError.
+    The path in the PV's spec is the "old path" if the data directory has been moved or copied.
+    Raises ConfigError if the data is lost or is at the old path, and OSError.
     """
     assert volume.spec.local is not None
     path = root_of(data_dir) / volume.metadata.name
@@ -52,9 +53,11 @@ def locate(data_dir: Path, volume: PersistentVolume) -> Path:
                 f" mkdir -p -m 777 {path}"
             )
     elif old_path_exists and not path.samefile(spec_path):
-        # The old path is CLUSTER/nodes/NODE/local-volumes/PV. If that cluster still exists, this
-        # one is its copy. Otherwise an older release may have created the path again after a move.
-        cluster_dirs = spec_path.parents[3:4]  # empty for a shorter path
+        # Both directories exist. That is fine if this cluster is a copy of another, which still
+        # owns the old path. Otherwise an older Pybernetes release may have created the old path
+        # again after a move, and pods may have written to it.
+        # Take CLUSTER from CLUSTER/nodes/NODE/local-volumes/PV; a shorter path gives nothing.
+        cluster_dirs = spec_path.parents[3:4]
         belongs_to_other_cluster = any(
             (directory / "cluster.json").exists() for directory in cluster_dirs
         )
@@ -67,7 +70,7 @@ def locate(data_dir: Path, volume: PersistentVolume) -> Path:
 
 
 def mark_used(data_dir: Path) -> None:
-    """Record the directories that exist, so that none is created again. Raises OSError."""
+    """Create a marker file for each PV directory that exists. Raises OSError."""
     root = root_of(data_dir)
     names = {name for name in os.listdir(root) if name[0] != "."} if root.exists() else set()
     if names:
@@ -77,7 +80,8 @@ def mark_used(data_dir: Path) -> None:
 
 
 def forget(data_dir: Path, name: str) -> None:
-    """Remove the records of a deleted PV."""
+    """Remove the marker files of a deleted PV."""
+    # The container engine has its own marker, for PVs with file owners in extended attributes.
     recorded_volumes.marker(root_of(data_dir) / name).unlink(missing_ok=True)
     _marker(data_dir, name).unlink(missing_ok=True)
 

@@ -28,7 +28,7 @@ class NodeInfo(msgspec.Struct, frozen=True):
 
 
 class Nodes:
-    """All nodes, seen from this machine. Immutable."""
+    """All nodes, seen from this machine. One machine may run several nodes. Immutable."""
 
     def __init__(
         self, by_name: Mapping[str, NodeInfo], machine: Collection[str], services: IPv4Network
@@ -51,8 +51,13 @@ class Nodes:
             for node in by_name.values()
             for address in (node.address, node.external_ip)
         }
+        """The IPs and ports of the node agents (kubelets)."""
         self._owners: dict[int, dict[int, str]] = {}
-        """The node name or HOST of each network: `_owners[host_bits][address >> host_bits]`."""
+        """The node name or HOST of each network: `_owners[host_bits][address >> host_bits]`.
+
+        For example, 10.244.1.0/24 has 8 host bits. Shifting those out gives the same key for every
+        address in that network.
+        """
         for name in self.local_names:
             with suppress(ValueError):  # no pod CIDR, or an IPv6 one
                 self._add(IPv4Network(by_name[name].pod_cidr, strict=False), name)

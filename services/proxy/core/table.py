@@ -49,7 +49,10 @@ Backends = tuple[Backend, ...]
 
 
 class Origin(Enum):
-    """The source of a frontend's address."""
+    """Where a frontend's IP comes from, which says whether this machine has that IP.
+
+    The values only describe the members.
+    """
 
     CLUSTER = "the Service network or a node: it is local, or will be"
     HOST = "the user says that this machine has it"
@@ -62,7 +65,10 @@ class Clients:
 
     nodes: Nodes
     by_node: Mapping[str, Backends]
-    """Backends by node name, for clients on this machine's nodes and for HOST."""
+    """The backends for clients on this machine, by the name of the client's node.
+
+    The key `nodes.HOST` stands for clients in the host's network namespace.
+    """
     others: Backends
     """The backends for all other clients."""
     source_ranges: tuple[ipaddress.IPv4Network, ...] | None = None
@@ -83,7 +89,8 @@ class Clients:
     def split(self) -> "tuple[Backends, Clients | None]":
         """Return the values for a `Route`'s `backends` and `clients`.
 
-        These are the backends of all clients, and this object, or None if all clients are alike.
+        The first value holds every backend that any client can get. The second is this object, or
+        None if all clients get the same backends, so that no choice by client is needed.
         """
         are_all_alike = self.source_ranges is None and all(
             backends == self.others for backends in self.by_node.values()
@@ -246,15 +253,19 @@ def _rank(request: Request) -> tuple[int, str]:
 
 PAGE_ROUTES_MAX = 500
 PAGE_BACKENDS_MAX = 5_000
-"""Backends per page: no traffic is forwarded while a page is built."""
+"""A page ends once it has this many backends, since building it blocks all traffic."""
 
 
 def page(routes: Iterable[Route], token: str, limit: int) -> tuple[list[Route], str]:
-    """Return the routes after `token`, and the token of the next page; "" if there is none."""
+    """Return one page of a listing of the routes, and the token of the next page, or "".
+
+    A token is the sort key of the previous page's last route. A `limit` of 0 means the maximum.
+    """
     limit = min(limit or PAGE_ROUTES_MAX, PAGE_ROUTES_MAX)
     later = ((key, route) for route in routes if (key := _key(route)) > token)
     page_routes: list[Route] = []
     backend_count = 0
+    # One route more than the limit shows whether there is a next page.
     for _, route in heapq.nsmallest(limit + 1, later):
         if len(page_routes) == limit or backend_count >= PAGE_BACKENDS_MAX:
             return page_routes, _key(page_routes[-1])

@@ -2,7 +2,10 @@
 
 Each stream passes its request to `dispatch`. That either responds at once, or sets the stream's
 `exchange`: the object that forwards the request to a backend, and sends the response back through
-the `Client` methods (see `peers`).
+the stream's methods from `inform` on. Those implement the protocol `peers.Client`.
+
+On the underlying `ServerStream`, `is_complete` means that the whole request has arrived, and
+`is_ended` that the whole response has been queued for sending.
 """
 
 import asyncio
@@ -28,7 +31,11 @@ curl 7.88 drops such a response if the reset arrives with it.
 
 
 class Http2Client(ServerConnection):
-    """An HTTP/2 client connection. The base class enforces the idle timeout and flood limits."""
+    """The gateway's end of a client's HTTP/2 connection.
+
+    `site` is the listening address that accepted it, and `origin` holds the client's IP and SNI
+    name. The base class enforces the idle timeout and flood limits.
+    """
 
     def __init__(self, gateway: Gateway, site: Site, origin: Origin) -> None:
         limits = replace(
@@ -48,7 +55,7 @@ class Http2Client(ServerConnection):
         return Http2Stream(self, stream)
 
     def control(self, event: Event) -> None:
-        """Deliver a request's trailers."""
+        """Deliver a request's trailers, and leave other HTTP/2 events to the base class."""
         if not isinstance(event, TrailersReceived):
             super().control(event)
             return
@@ -59,7 +66,7 @@ class Http2Client(ServerConnection):
             stream.handler.end_received(trailers_of(event.headers))
 
     def check(self, now_s: float) -> None:
-        """Reset streams whose client has stopped reading the rest of the response."""
+        """Reset streams whose client has stopped reading the response. Called periodically."""
         before = self._stalled
         self._stalled = {}
         for stream in self.streams:
@@ -77,8 +84,10 @@ class Http2Client(ServerConnection):
         self.gateway.clients.add(self)
         self.site.connections.add(self)
         super().connection_made(transport)
-        self.peer.authenticated()  # the limits for anonymous API clients do not apply
-        if not self.site.is_open:
+        # The base class also serves the API, where it restricts clients until they authenticate.
+        # Those restrictions do not apply to the gateway, so lift them.
+        self.peer.authenticated()
+        if not self.site.is_open:  # the port has been removed meanwhile
             self.drain()
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -115,11 +124,14 @@ class Http2Stream:
         """Forward a chunk of the body. libnghttp2 has checked it against Content-Length."""
         if self.exchange is not None:
             self.exchange.request_data(data)
+        # Let the client send more, unless the exchange has paused it. Without an exchange, the body
+        # is discarded.
         if not self._is_paused or self.exchange is None:
             self.resume_reading()
 
     def end_received(self, trailers: Fields | None = None) -> None:
         """Forward the end of the request."""
+        # For a request without a body, `dispatch` has already been told of the end.
         if self.exchange is not None and not self._has_no_body:
             self.exchange.request_end(trailers or [])
 
@@ -133,7 +145,7 @@ class Http2Stream:
         if self.exchange is not None:
             self.exchange.cancel()
 
-    # --- Client ---
+    # --- the `Client` protocol, through which the response is sent ---
 
     def inform(self, response: Response) -> None:
         """Send an interim response."""
@@ -143,7 +155,7 @@ class Http2Stream:
             stream.engine.send_informational_response(stream.stream_id, block)
         except NGH2Error as error:
             stream.lost(error)
-        stream.sent(end=False)
+        stream.sent(end=False)  # schedules the write to the socket
 
     def respond(self, response: Response, body: bytes, is_end: bool) -> None:
         """Send the head of the response and the beginning of its body."""

@@ -1,10 +1,11 @@
 """Maintains this machine's routes, and its VXLAN tunnel, to pods on other machines.
 
 `Machines` reduces each Node to a `Site`, its routing-related fields. From these, `core/machines.py`
-makes a `Plan`: the next hop (`Path`) for each remote pod CIDR. `KernelRoutes` applies the plan. It
-also keeps an nftables table that admits only the other machines to the tunnel, and installs the
-*relays*: routes by which a worker passes Ingress and Gateway addresses on to a control-plane
-machine.
+makes a `Plan`: the next hop (`Path`) for each remote pod CIDR. `KernelRoutes` applies the plan, and
+keeps an nftables table that admits only the other machines to the tunnel.
+
+Only control-plane machines serve Ingresses and Gateways. So a worker also gets *relays*: routes
+that send the traffic for their IPs to a control-plane machine. `GatewayRelay` chooses these.
 
 The routes and the tunnel outlive the process. A single-machine cluster needs no changes.
 """
@@ -77,10 +78,11 @@ class Machines:
             while True:
                 self._changed.clear()
                 sites = [machines.site_of(node) for node in self._nodes.list()]
-                # A site names its machine only in a cluster of several machines.
+                # `site.machine` is set only in a cluster of several machines. Until one is seen,
+                # nothing needs a route, and the kernel is not watched.
                 if not is_watching and any(site.machine for site in sites):
                     is_watching = True
-                    # route changes occur when the bridge appears, for example
+                    # Sync whenever an address or route changes, as when the pod bridge appears.
                     groups = RTMGRP_IPV4_IFADDR | RTMGRP_IPV4_ROUTE
                     resources.enter_context(watching(groups, self._changed.set))
                 await self._sync(sites if is_watching else [])
@@ -95,7 +97,7 @@ class Machines:
             local_ips = self._kernel.addresses() if sites else set()
             plan = machines.plan(sites, self._cluster_cidr, local_ips)
             if self._clients is not None:
-                self._clients.set_remote(plan.paths)
+                self._clients.set_remote(plan.paths)  # the keys are the remote pod CIDRs
             self._report(plan.problems)
             relays = self._relay.routes(plan.paths.values(), local_ips)
             error = "; ".join(await asyncio.to_thread(self._kernel.apply, plan, relays))
@@ -139,7 +141,10 @@ class KernelRoutes:
         """The peers allowed by the tunnel's nftables table, if this process has written it."""
 
     def addresses(self) -> set[IPv4Address]:
-        """Return the machine's addresses, without the tunnel's copy of one. Raises OSError."""
+        """Return the machine's IPs. Raises OSError.
+
+        The VXLAN device is skipped, because its IP only duplicates that of another interface.
+        """
         with Netlink() as links:
             tunnel = links.index(self._device)
             return {address.ip for index, address in links.all_addresses() if index != tunnel}
@@ -190,7 +195,7 @@ class KernelRoutes:
 
         peers = frozenset(path.machine for path in plan.paths.values() if path.is_tunneled)
         if peers != self._admitted_peers or not self._nftables.has_table(self._table):
-            self._admitted_peers = frozenset()
+            self._admitted_peers = frozenset()  # stays empty if the commit fails
             self._nftables.commit(firewall.tunnel(self._cluster_cidr, self._port, peers))
             self._admitted_peers = peers
         index = vxlan.ensure_device(links, self._cluster_cidr, self._port, plan.tunnel)
@@ -202,14 +207,16 @@ class KernelRoutes:
     ) -> Iterator[str]:
         """Set the routes, and yield the errors, so that one failure does not block the others.
 
-        `tunnel` is the index of the VXLAN device, or 0. `owner` marks routes outside the pod
-        network as this cluster's; those inside need no mark.
+        `tunnel` is the index of the VXLAN device, or 0 if there is none.
+
+        Several clusters may share a machine, and each may delete only its own routes. A route to
+        pods is recognized by its destination in the cluster CIDR, and its `owner` is 0. A relay
+        leads elsewhere, so it is tagged with `owner`, a number that identifies this cluster.
         """
         existing = links.routes(owner)
         for network in existing.keys() - paths.keys():
-            if owner or network.subnet_of(
-                self._cluster_cidr
-            ):  # otherwise it belongs to another cluster
+            is_ours = owner != 0 or network.subnet_of(self._cluster_cidr)
+            if is_ours:
                 links.remove_route(network, owner)
         for network, path in paths.items():
             if path.is_tunneled and not tunnel:

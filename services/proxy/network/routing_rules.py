@@ -1,8 +1,11 @@
 """Keeps the cluster's policy routing rules in place, alongside VPNs and systemd-networkd.
 
-A VPN such as Tailscale has a table that is searched before the main one, and may cover the pod
-network. While the host has any such rule, this one precedes it: `ip rule add to POD_CIDR lookup
-main`.
+A VPN such as Tailscale adds a rule for its own routing table, which is searched before the main
+table and may cover the pod network. While the host has any such foreign rule, this module keeps
+a rule ahead of it: `ip rule add to POD_CIDR lookup main`.
+
+`PortRules` are the proxy's other rules, which match destination ports. They are restored here if
+another program deletes them. The RTMGRP_* and FRA_* constants are those of Linux's netlink headers.
 """
 
 import asyncio
@@ -76,14 +79,18 @@ def set_pod_rule(pods: IPv4Network, *, is_wanted: bool = True) -> None:
         foreign_priorities = set()
         for rule in port_rules.list_rules(kernel):
             priority = number_in(rule, FRA_PRIORITY)
+            # Pybernetes tags its rules with a protocol number of its own.
             if number_in(rule, FRA_PROTOCOL) == netlink.RTPROT_OURS:
                 if rule.get(FRA_DST) == pods.network_address.packed:
                     our_priorities.add(priority)
             elif 0 < priority < PRIORITY_MAIN and port_rules.FRA_DPORT_RANGE not in rule:
+                # Another program's rule precedes the main table, and is not limited to some ports.
                 foreign_priorities.add(priority)
         desired = set()
         if is_wanted and foreign_priorities:
-            # Lower numbers come first; 0 belongs to the kernel's local table.
+            # Lower numbers come first. Use the priority of the port rules, or less if that is
+            # needed to precede every foreign rule, but not 0, which belongs to the kernel's local
+            # table.
             before_foreign = min(port_rules.PRIORITY, min(foreign_priorities) - 1)
             desired.add(max(1, before_foreign))
         for priority in desired - our_priorities:

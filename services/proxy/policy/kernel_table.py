@@ -46,9 +46,10 @@ class KernelTable:
         await self._nftables.wait_until_missing(self._name)
 
     async def write(self, compiler: Compiler) -> None:
-        """Write the compiler's changes, or else its whole table.
+        """Bring the kernel's table up to date with the compiler.
 
-        The compiler must not change meanwhile.
+        Only the changes are written, unless the table's content is unknown or the update fails. The
+        whole table is then replaced. The compiler must not change during the call.
         """
         old_layout = self._layout
         layout = compiler.layout
@@ -59,7 +60,8 @@ class KernelTable:
             changed_layout = None if layout == old_layout else layout
             is_updated = await asyncio.to_thread(self._update, changed_layout, changes)
         if not is_updated:
-            await asyncio.to_thread(self._replace, layout, [*compiler.elements.counts])
+            all_elements = [*compiler.elements.counts]  # the keys of `counts` are the elements
+            await asyncio.to_thread(self._replace, layout, all_elements)
             log.info("installed nftables table", table=self._name, policies=len(compiler.policies))
         self._layout = layout
 
@@ -86,8 +88,9 @@ class KernelTable:
     def _replace(self, layout: Layout, elements: Sequence[Element]) -> None:
         """Replace the table, in one transaction if it fits.
 
-        A larger one is written in parts, and twice. A staging copy comes first, and filters while
-        the real table is incomplete.
+        A larger table needs several transactions, and is incomplete between them. So a staging copy
+        is written first, which filters the traffic while the real table is written. The last
+        messages delete the staging copy.
         """
         table = ruleset.creation(self._name, self._pod_cidr, layout, elements, self._bridge)
         table += nft.deletion(self._staging_name)

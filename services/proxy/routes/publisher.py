@@ -4,14 +4,17 @@ Each Gateway is an *owner* here, and so is the Ingress controller. An owner's po
 
 - the IPs of a LoadBalancer Service that is created for it;
 - 127.0.0.1, under another number if the port's own is not free;
-- the machine's address, with `--ingress-address`. Owners compete for these ports: the oldest wins.
+- the machine's address, with `--ingress-address`. If several owners want the same port there, the
+  owner with the oldest Service gets it.
 
 A *number* is a port as the owner declares it; the port that really listens may differ. For example,
 number 80 may be served at 127.0.0.1:8080, which is `{80: 8080}` in `_Owner.localhost_ports`. A
 `Front` is an IP and port that clients connect to, and a `Place` is where a socket for it is bound.
 
 `publish` recomputes everything for one owner. Whatever affects an owner later, such as a failed
-bind or a lost port, only marks its key as stale in `Lookups`, and `publish` is then called again.
+bind or a lost port, only calls `Lookups.mark` with the owner's key. That marks the owner as stale,
+and the controller then calls `publish` again. `Lookups` also reads objects from the informers, and
+marks an owner when an object that it has read changes. `Writer.add` queues a write to the API.
 
 Where several machines serve the owners (`--ingress-address`), each writes the Services and the
 status. These therefore hold nothing machine-specific, and a port that one machine cannot use only
@@ -58,7 +61,7 @@ log = get_logger("routes")
 
 
 class _Claim(NamedTuple):
-    """An owner's request for a port at the machine's address. The lowest, the oldest, wins."""
+    """An owner's request for a port at the machine's address. The oldest claim sorts first."""
 
     service_created: str
     owner_name: str
@@ -77,11 +80,12 @@ class _Owner:
     is_fixed: bool = False
     """Whether the user chose the localhost ports, so that they must not move."""
     service: Service | None = None
-    numbers: tuple[int, ...] = ()
-    """The ports that the owner requests at the machine's address."""
+    claimed_numbers: tuple[int, ...] = ()
+    """The numbers that the owner claims at the machine's address."""
     machine_ports: tuple[int, ...] = ()
-    """The subset of `numbers` that it gets."""
+    """The subset of `claimed_numbers` that the owner has won, and that nothing else uses."""
     warnings: frozenset[str] = frozenset()
+    """The current warnings, kept so that each causes only one Event."""
     urls: tuple[str, ...] = ()
     bind_errors: dict[tuple[str, int], str] = field(default_factory=dict)
     """The error for each IP and port at which the server cannot listen."""
@@ -108,6 +112,7 @@ class Publisher:
         """For each port of the machine's address, the claims to it, by the owner's name."""
         selector = f"{well_known.PROXY_NAME}={ingress_ports.CONTROLLER_NAME}"
         self._endpoints = proxy.informers.of(Endpoints, label_selector=selector)
+        # When an Endpoints object changes, republish the owner that depends on it.
         lookups.follow(self._endpoints, lookups.mark_dependents)
         self.server = GatewayServer(
             network=proxy.engine.network,
@@ -129,7 +134,9 @@ class Publisher:
     ) -> Published:
         """Serve an owner's ports at the addresses of the Service that `metadata` describes.
 
-        `fixed` are the localhost ports that the user chose. Call it within `Lookups.reading(key)`.
+        `name` and `key` identify the owner, to the server and to `Lookups`. `fixed` holds the
+        localhost ports that the user chose, by number. Call this method within
+        `Lookups.reading(key)`, which records the objects read here as the owner's dependencies.
         """
         owner = self._owners.setdefault(name, _Owner(key))
         service = self._lookups.service(metadata["namespace"], metadata["name"])
@@ -146,9 +153,10 @@ class Publisher:
         service_ips = addresses.addresses_of(service)
         owner.machine_ports = self._claim_machine_ports(name, owner, numbers if service else [])
         service_ports, host_aliases = self._service_ports(service_ips, numbers)
-        hosts = addresses.localhost_hosts(ports)
+        hosts = addresses.localhost_hosts(ports)  # such as "shop.localhost"
 
-        # Listen there.
+        # Listen there. `with_addresses` copies each `Port`, and fills in the given IPs and the real
+        # port that stands for its number.
         listening_ports = list(
             addresses.with_addresses(ports, service_ips, service_ports, aliases=host_aliases)
         )
@@ -232,7 +240,10 @@ class Publisher:
         self._writer.add(("Service", namespace, name), delete)
 
     def yield_port(self, front: Front) -> bool:
-        """Make an owner give up a port that a Service or pod needs; False if none can."""
+        """Make an owner give up a port that a Service or pod needs; return False if none can.
+
+        The owner is only marked here. Its next `publish` avoids the ports in `_used_by_others`.
+        """
         for owner in self._owners.values():
             movable = [Front(self._machine_ip, port) for port in owner.machine_ports]
             if not owner.is_fixed:
@@ -266,7 +277,7 @@ class Publisher:
         if not self._machine_ip:
             return ()
         service_created = str(owner.service.metadata.creation_timestamp) if owner.service else ""
-        for number in {*owner.numbers, *numbers}:
+        for number in {*owner.claimed_numbers, *numbers}:
             claimants = self._claimants.setdefault(number, {})
             old_winner = _oldest(claimants)
             claimants.pop(name, None)
@@ -278,7 +289,7 @@ class Publisher:
                     self._lookups.mark(self._owners[other].key)
             if not claimants:
                 del self._claimants[number]
-        owner.numbers = tuple(numbers)
+        owner.claimed_numbers = tuple(numbers)
         won = [number for number in numbers if _oldest(self._claimants[number]) == name]
         fronts = [Front(self._machine_ip, number) for number in won]
         return tuple(
@@ -289,7 +300,7 @@ class Publisher:
 
     def _warn_of_unserved_ports(self, owner: _Owner) -> None:
         """Record an event on the Service for each new port that this machine does not serve."""
-        missing = (port for port in owner.numbers if port not in owner.machine_ports)
+        missing = (port for port in owner.claimed_numbers if port not in owner.machine_ports)
         reason = "it belongs to an older Gateway, to the Ingresses, or to another Service or pod"
         warnings = {f"cannot listen on {self._machine_ip}:{port}: {reason}" for port in missing}
         warnings.update(f"on {self._machine_ip}: {error}" for error in owner.bind_errors.values())
@@ -310,7 +321,8 @@ class Publisher:
         assigned = dict[int, int]()
         bound_ports = set(_bound_localhost_ports(owner).values())
         reserved = ingress_ports.parse(self._proxy.config.ingress).values()
-        inherited = self._proxy.engine.network.bound.inherited  # from the proxy before an upgrade
+        # Sockets handed over by the previous proxy in an upgrade are bound, but usable.
+        inherited = self._proxy.engine.network.bound.inherited
         for number in numbers:
             previous_port = remembered.get(number) or owner.localhost_ports.get(number)
             for port in _candidates(number, previous_port):
@@ -328,8 +340,11 @@ class Publisher:
     ) -> tuple[dict[int, int], dict[int, int]]:
         """Return two maps by number: the port to listen on at a Service's IP, and the host's alias.
 
-        The alias is the port that the host's own programs connect to; it is left out if it is the
-        number. Both differ from the number only where the cluster cannot bind that.
+        The listening port is the number itself, unless that is a privileged port which may not be
+        bound. `port_on_host` then gives an unprivileged substitute, such as 64080 for 80.
+
+        The alias is the port at which programs on the host, outside any pod, reach the Service.
+        The second map holds only the aliases that differ from their number.
         """
         if not ips:
             return {}, {}
@@ -337,11 +352,13 @@ class Publisher:
         from_host = {}
         for number in numbers:
             places = self._proxy.engine.network.places(Front(ips[0], number))
+            place_for_pods = places[0]
+            place_for_host = places[-1]  # the same, unless pods have a rootless network
             is_privileged = port_on_host(number) != number
-            is_denied = is_privileged and isinstance(_bind_error(places[0]), PermissionError)
+            is_denied = is_privileged and isinstance(_bind_error(place_for_pods), PermissionError)
             listening[number] = port_on_host(number) if is_denied else number
-            if places[-1].port != number:
-                from_host[number] = places[-1].port
+            if place_for_host.port != number:
+                from_host[number] = place_for_host.port
         return listening, from_host
 
     async def _apply_service(self, owner: _Owner, desired: Json) -> None:

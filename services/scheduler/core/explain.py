@@ -1,6 +1,9 @@
 """Explains a pod's placement, or why it is pending: each plugin's current result for each node.
 
 It repeats the scheduling decision on all nodes, without sampling and without side effects.
+
+A `Profile` is a scheduler's set of plugins. `Nominations` holds the pods that wait for a node after
+a preemption; `Nominations.rejection` runs the filter plugins with those pods taken into account.
 """
 
 from collections.abc import Mapping, Sequence
@@ -78,15 +81,19 @@ def _explain(
     if cluster.is_large:
         from .columns.decide import Columns  # loads NumPy
 
+        # `Columns` computes the same as `evaluate_nodes`, but on arrays of all nodes at once.
         rejections, names, scores = cluster.view(Columns).evaluate(pod, profile, nominations)
     else:
         rejections, names, scores = evaluate_nodes(pod, profile, cluster.snapshot(), nominations)
     if not names:
+        # No node is feasible. Without rejections there are no nodes, and so nothing to preempt.
         preemption = (
             evaluator.choose(pod, Unschedulable(rejections), profile) if rejections else None
         )
         return Explanation(rejections, eviction=preemption)
     weights = [weight for _, weight in profile.scores]
+    # `scores` has one list per plugin, so `zip` yields each node with its score from every plugin.
+    # A node's total is the weighted sum of these scores.
     candidates = [
         Scored(name, sum(map(mul, weights, node_scores)), node_scores)
         for name, *node_scores in zip(names, *scores, strict=True)
@@ -130,6 +137,7 @@ def skip_reason(pod: Pod, profiles: Mapping[str, Profile]) -> str:
     if profile is None:
         names = ", ".join(profiles)
         return f"uses schedulerName {scheduler_of(pod)}, but this scheduler is {names}"
+    # `delay` returns the PreEnqueue plugin that holds the pod back, such as SchedulingGates.
     if not pod.spec.node_name and (delay := profile.delay(pod)):
         plugin, reason = delay
         return f"is gated: {reason} ({plugin})"

@@ -16,6 +16,7 @@ from .words import DEFAULT_ESCAPE
 INSTRUCTIONS_MAX = 1000
 DIRECTIVE = re.compile(r"(?i)\s*#\s*(?P<name>syntax|escape|check)\s*=\s*(?P<value>.+?)\s*")
 STANDARD_FRONTEND = re.compile(r"(?:[^/]+/)*docker/dockerfile(?:-upstream)?(?:[:@].*)?")
+"""Matches Docker's own `# syntax=` images, such as `docker.io/docker/dockerfile:1`."""
 STAGE_NAME = re.compile(r"[a-z][a-z0-9_.-]*")
 
 
@@ -51,7 +52,7 @@ def decode_lines(data: bytes) -> list[str]:
 
 def parse(data: bytes) -> Dockerfile:
     """Parse the content of a Dockerfile. Raises BuildError."""
-    with at_line(1):
+    with at_line(1):  # turns a ValueError into a BuildError with this line number
         lines = decode_lines(data)
     directives = _parse_directives(lines)
     instructions = parse_instructions(lines, directives.get("escape", DEFAULT_ESCAPE))

@@ -1,5 +1,8 @@
 """The kubectl table columns of pods, above all STATUS.
 
+Pods are plain JSON here. The `trees` functions read the value at a dotted path, and return an
+empty value if it is missing.
+
 Source: Kubernetes pkg/printers/internalversion/printers.go, printPod.
 """
 
@@ -122,7 +125,10 @@ def _termination_reason(terminated: Json) -> str:
 
 
 def _status_from_containers(pod: Json, reason: str) -> str:
-    """Derive STATUS from the container statuses; the first container takes precedence."""
+    """Derive STATUS from the containers; return `reason` if none is waiting or terminated.
+
+    The loop runs backwards, so that the first container's reason overwrites the others.
+    """
     is_any_ready = False
     error = ""
     for status in reversed(trees.items(pod, "status.containerStatuses")):
@@ -138,6 +144,7 @@ def _status_from_containers(pod: Json, reason: str) -> str:
             is_any_ready = True
     if reason != "Completed":
         return reason
+    # One container has completed, but others may still be running or may have failed.
     if is_any_ready and conditions.is_true(trees.items(pod, "status.conditions"), "Ready"):
         return "Running"
     if error:
@@ -168,8 +175,8 @@ COLUMNS = (
     Column("Restarts", restarts, description="Container restarts, and time since the last one."),
     cols.AGE,
     cols.computed("IP", _ip_cell, "IP address of the pod.", wide=True),
-    cols.at("Node", "spec.nodeName", cols.NONE, wide=True),
-    cols.at("Nominated Node", "status.nominatedNodeName", cols.NONE, wide=True),
+    cols.at("Node", "spec.nodeName", default=cols.NONE, wide=True),
+    cols.at("Nominated Node", "status.nominatedNodeName", default=cols.NONE, wide=True),
     cols.computed(
         "Readiness Gates",
         _readiness_gates_cell,

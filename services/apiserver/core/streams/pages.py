@@ -1,6 +1,8 @@
 """Rewrites HTML responses of the proxy subresource, compressed or not.
 
-Pure. Links are rewritten while streaming, and compressed responses are compressed again.
+`Links` finds the URLs in a stream of HTML, and replaces each with `rewrite(url)`. This module
+decompresses the body before that, and compresses the result again. It does no I/O.
+
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/proxy/transport.go (rewriteResponse).
 """
 
@@ -54,7 +56,7 @@ def page_of(
         case "gzip" | "x-gzip":
             return _Compressed(Links(rewrite), _GZIP)
         case "deflate":
-            return _Compressed(Links(rewrite), None)
+            return _Compressed(Links(rewrite), window=None)
     return None
 
 
@@ -112,7 +114,11 @@ class _Compressed:
             self._deflate = zlib.compressobj(wbits=_DEFLATE)
 
     def _next_member(self) -> bytes:
-        """Return the next gzip member, if any; other trailing data is ignored."""
+        """Prepare to decompress a further gzip member, and return its input; b"" if there is none.
+
+        A gzip body may be several compressed streams ("members") in a row. Any other trailing data
+        is ignored.
+        """
         rest = self._inflate.unused_data
         if self._window != _GZIP or not rest.startswith(_GZIP_MAGIC):
             return b""

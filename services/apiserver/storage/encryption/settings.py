@@ -18,7 +18,7 @@ log = get_logger("encryption")
 
 
 def read(file: Path) -> list[Encrypted]:
-    """Parse and validate the file. Raises ValueError."""
+    """Return the file's entries, each with resources and their providers. Raises ValueError."""
     tree = load(
         file,
         encryption_settings.GROUP,
@@ -32,7 +32,7 @@ def read(file: Path) -> list[Encrypted]:
 
 async def follow(file: Path, transformer: Transformer) -> None:
     """Reload the file into the transformer until cancelled. An invalid file is ignored."""
-    last_state = state_of(file)
+    last_state = state_of(file)  # the inode, modification time and size
     while True:
         await asyncio.sleep(POLL_INTERVAL_S)
         if (state := state_of(file)) == last_state:

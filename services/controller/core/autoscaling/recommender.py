@@ -57,7 +57,10 @@ class Usage:
 
     @property
     def days(self) -> float:
-        """The history's length in days. A sample counts for at most one minute."""
+        """The history's length in days: the time from the first sample to the last.
+
+        It is capped at one minute per sample, so that a sparse history counts as a short one.
+        """
         if self.first is None or self.last is None:
             return 0.0
         return min((self.last - self.first) / timedelta(days=1), self.samples / SAMPLES_A_DAY)
@@ -68,6 +71,7 @@ class Peak:
     """A container's peak memory usage in its current 24-hour interval."""
 
     until: datetime
+    """The end of the interval. It is also the peak's timestamp in the memory histogram."""
     used: int = 0
     oom: int = 0
     """The estimated memory need after an OOM kill."""
@@ -85,14 +89,15 @@ def with_memory(
     The histogram holds one peak per container and day, so a higher sample replaces that day's
     entry.
     """
-    peak = peak or Peak(sampled_at)
+    peak = peak or Peak(until=sampled_at)  # already over, so the first sample begins a day
     memory = usage.memory
     if sampled_at >= peak.until:  # a new day begins
+        # Advance by whole days, to the first end of an interval that is after the sample.
         periods = (sampled_at - peak.until) // PEAK_PERIOD + 1
         peak = Peak(peak.until + periods * PEAK_PERIOD)
     elif used <= peak.bytes:
         return usage, peak
-    elif peak.bytes:
+    elif peak.bytes:  # take this day's previous peak out of the histogram
         memory = memory.minus(peak.bytes, peak.until)
     peak = replace(peak, oom=used) if is_oom else replace(peak, used=used)
     return replace(usage, memory=memory.plus(used, peak.until)), peak
@@ -126,10 +131,10 @@ def recommend(usage: Usage, containers: int) -> Recommendation:
     )
 
 
-def _resources(usage: Usage, share: float, factor: float, containers: int) -> Resources:
+def _resources(usage: Usage, percentile: float, factor: float, containers: int) -> Resources:
     """Return a usage percentile with the margin, times `factor`, but at least the minimum."""
-    cpu_milli = usage.cpu.percentile(share) * 1_000 * (1 + MARGIN)
-    memory_bytes = usage.memory.percentile(share) * (1 + MARGIN)
+    cpu_milli = usage.cpu.percentile(percentile) * 1_000 * (1 + MARGIN)
+    memory_bytes = usage.memory.percentile(percentile) * (1 + MARGIN)
     cpu = max(_scaled(cpu_milli, factor), POD_CPU_MILLI_MIN // containers)
     memory = max(_scaled(memory_bytes, factor), POD_MEMORY_BYTES_MIN // containers)
     return {"cpu": quantity.canonical(f"{cpu}m"), "memory": quantity.canonical(memory)}

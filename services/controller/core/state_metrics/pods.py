@@ -65,6 +65,14 @@ def _resources(pod: Pod, read: Callable[[ResourceRequirements], Mapping[str, str
     }
 
 
+def _requests(pod: Pod) -> Samples:
+    return _resources(pod, lambda resources: resources.requests)
+
+
+def _limits(pod: Pod) -> Samples:
+    return _resources(pod, lambda resources: resources.limits)
+
+
 PODS: Final = Table[Pod](
     kind=Pod,
     name_label="pod",
@@ -111,13 +119,13 @@ PODS: Final = Table[Pod](
             "kube_pod_container_resource_requests",
             "The container's resource requests.",
             labels=_RESOURCE_LABELS,
-            samples=lambda pod: _resources(pod, lambda resources: resources.requests),
+            samples=_requests,
         ),
         Family(
             "kube_pod_container_resource_limits",
             "The container's resource limits.",
             labels=_RESOURCE_LABELS,
-            samples=lambda pod: _resources(pod, lambda resources: resources.limits),
+            samples=_limits,
         ),
         Family(
             "kube_pod_container_status_waiting_reason",

@@ -1,7 +1,8 @@
 """The backoff before a failed DaemonSet pod is replaced.
 
-A node that rejects a pod usually rejects the next one too. The first is replaced immediately, the
-following ones after 1 s, 2 s, 4 s … The state is in memory only, so a restart resets the backoff.
+A node that rejects a pod usually rejects the next one too. The first failed pod of a node is
+replaced immediately, the following ones after 1 s, 2 s, 4 s … The state is in memory only, so a
+restart resets the backoff.
 
 Source: Kubernetes pkg/controller/daemon (failedPodsBackoff), client-go util/flowcontrol/backoff.go.
 """
@@ -27,7 +28,7 @@ BackoffKey = tuple[str, int]
 class _NodeBackoff:
     """The backoff state of one node."""
 
-    last: datetime
+    latest_replacement: datetime
     """When the latest failed pod may be replaced."""
     delay: timedelta = INITIAL
     """The delay before the next failed pod may be replaced."""
@@ -62,13 +63,13 @@ class Failures:
         if backoff is None:
             backoff = self._nodes[node_name] = _NodeBackoff(now)
         elif uid not in backoff.due:
-            backoff.last = max(now, backoff.last + backoff.delay)
+            backoff.latest_replacement = max(now, backoff.latest_replacement + backoff.delay)
             backoff.delay = min(2 * backoff.delay, MAXIMUM)
-        return backoff.due.setdefault(uid, backoff.last)
+        return backoff.due.setdefault(uid, backoff.latest_replacement)
 
     def _prune(self, due: Mapping[str, datetime], now: datetime) -> None:
-        """Drop deleted pods, and nodes without a recent failure."""
+        """Forget the pods that are not in `due`, and the nodes without a recent failure."""
         for name, backoff in [*self._nodes.items()]:
             backoff.due = {uid: when for uid, when in backoff.due.items() if uid in due}
-            if not backoff.due and now - backoff.last > 2 * MAXIMUM:
+            if not backoff.due and now - backoff.latest_replacement > 2 * MAXIMUM:
                 del self._nodes[name]

@@ -1,7 +1,10 @@
 """Wires up the controller that gives Services of type LoadBalancer an address from a range.
 
-Its decisions are in `core/networking/load_balancer.py`. It reserves an address by creating an
-IPAddress object. A Service is "pending" while it has no address.
+The decisions are in `core/networking/load_balancer.py`. The controller reserves an address by
+creating an IPAddress object, which is named after the address.
+
+A Service is "managed" if it has type LoadBalancer and no `loadBalancerClass`. A managed Service is
+"pending" while it has no address.
 """
 
 from collections import Counter
@@ -20,7 +23,11 @@ from ...core.networking.load_balancer import is_in, is_managed, owner_of
 from ..parts import ControllerContext, Loop
 
 INDEX = "load-balancer"
-"""The name of two indexes: of IPAddresses by their Service, and of the PENDING Services."""
+"""The name of an index in each of two caches.
+
+IPAddresses are indexed by `owner_of`: the "namespace/name" of the Service that they are reserved
+for. Among the Services, all pending ones are indexed under the single value PENDING.
+"""
 PENDING = "pending"
 REMOVALS_MAX = 3
 """How often another client may remove a Service's address before the controller gives up.
@@ -37,6 +44,7 @@ def load_balancers(context: ControllerContext, config: Config) -> Loop:
     addresses.add_index(INDEX, owner_of)
     services.add_index(INDEX, lambda service: (PENDING,) if _is_pending(service) else ())
     removals: Counter[Key] = Counter()
+    # Older Kubernetes releases have no IPAddress objects.
     has_ip_addresses = config.release.serves("networking.k8s.io", "ipaddresses")
     status_reservations = None if has_ip_addresses else _StatusReservations(services)
 
@@ -71,7 +79,7 @@ def load_balancers(context: ControllerContext, config: Config) -> Loop:
         if old is None or new is None or old.spec != new.spec:
             del removals[key]
         elif _is_pending(new) and not _is_pending(old):
-            removals[key] += 1
+            removals[key] += 1  # the spec is the same, so another client removed the address
         controller.queue.add(key)
         # Without IPAddress objects, only a Service's status shows that an address became free.
         if status_reservations and _published_addresses(old) - _published_addresses(new):
@@ -109,6 +117,8 @@ class _StatusReservations:
         """Whether an address is a ClusterIP, or belongs to a Service other than `key`."""
         holders = self._services.by_index("address", address)
         chosen = self._chosen.get(address)
+        # While the cache holds the very object that the address was chosen for, it has not seen the
+        # status write yet, and so the index lacks this holder.
         if chosen is not None and self._services.get(*key_of(chosen)) is chosen:
             holders.append(chosen)
         return any(

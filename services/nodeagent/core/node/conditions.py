@@ -76,9 +76,10 @@ def conditions(health: Health, node: Node, now: datetime) -> list[Json]:
         _condition(node, now, name, has_pressure, texts[has_pressure])
         for (name, texts), has_pressure in zip(_PRESSURES.items(), pressures, strict=True)
     ]
-    ready = _ConditionText("KubeletReady", "kubelet is posting ready status", "")
+    # `events` chooses the event reasons of the Ready condition itself.
+    ready = _ConditionText("KubeletReady", "kubelet is posting ready status", event="")
     if health.faults:
-        ready = _ConditionText("KubeletNotReady", _aggregate(health.faults), "")
+        ready = _ConditionText("KubeletNotReady", _aggregate(health.faults), event="")
     return [*computed, _condition(node, now, READY, not health.faults, ready)]
 
 

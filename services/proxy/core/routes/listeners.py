@@ -1,4 +1,10 @@
-"""Validates a Gateway's listeners, and attaches routes to them."""
+"""Validates a Gateway's listeners, and attaches routes to them.
+
+A Gateway is compiled in three steps: `validate` its listeners, `attach` each route, and convert
+each listener with `model_of`. A `Problem` is the reason and message of a status condition, and
+`Cluster` looks up other objects, such as Secrets. A host name is exact, a wildcard such as
+`*.example.com`, or "" for all hosts.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import field
@@ -31,7 +37,7 @@ class ListenerState:
     kinds: tuple[str, ...] = ()
     """The kinds of route that may attach."""
     certificates: tuple[tuple[str, Certificate], ...] = ()
-    """Each certificate after its SNI name; "" names the default."""
+    """Pairs of an SNI name and its certificate. The default certificate has the name ""."""
     refused: Problem | None = None
     """Why the condition Accepted is false."""
     conflict: Problem | None = None
@@ -39,7 +45,10 @@ class ListenerState:
     unresolved: Problem | None = None
     """Why the condition ResolvedRefs is false."""
     routes: dict[tuple[str, str, str], tuple[Route, list[str]]] = field(default_factory=dict)
-    """The attached routes, oldest first, each with the host names that it serves here."""
+    """The attached routes by kind, namespace and name, oldest first.
+
+    Each route is paired with the host names that it serves on this listener.
+    """
 
     @property
     def terminates_tls(self) -> bool:
@@ -67,7 +76,8 @@ def validate(
             for other in accepted
             if other is not listener and other.spec.port == spec.port
         ]
-        if any((other.protocol == "HTTP") != (spec.protocol == "HTTP") for other in others):
+        is_plain = spec.protocol == "HTTP"
+        if any((other.protocol == "HTTP") != is_plain for other in others):
             text = f"port {spec.port} has listeners with and without TLS"
             listener.conflict = Problem("ProtocolConflict", text)
         elif any(other.hostname == spec.hostname for other in others):
@@ -110,7 +120,8 @@ def _certificates(
 ) -> tuple[tuple[str, Certificate], ...]:
     """Return a listener's certificates by SNI name. Raises Invalid.
 
-    The first one is the default, under the name "". Of several, each serves its own DNS names.
+    The first certificate is the default, under the name "". If the listener has several
+    certificates, each is also listed under the DNS names that it is valid for.
     """
     refs = spec.tls.certificate_refs if spec.tls else ()
     if not refs:
@@ -120,6 +131,7 @@ def _certificates(
         namespace = ref.namespace or gateway.metadata.namespace
         if (ref.group, ref.kind) != ("", "Secret"):
             raise Invalid(f"{ref.kind} {ref.name} is not a core Secret", "InvalidCertificateRef")
+        # A Secret in another namespace needs a ReferenceGrant.
         require_grant(cluster, gateway, "Secret", namespace, ref.name)
         secret = cluster.tls_secret(namespace, ref.name)
         if isinstance(secret, str):  # an error message
@@ -135,6 +147,7 @@ def attach(
     route: Route, ref: ParentRef, gateway: Object, listeners: list[ListenerState], cluster: Cluster
 ) -> Problem | None:
     """Attach a route to the listeners that `ref` selects; return the problem if none accepts it."""
+    # An unset `sectionName` is "" and an unset `port` is 0. Both select every listener.
     selected = [
         listener
         for listener in listeners
@@ -144,7 +157,8 @@ def attach(
         return Problem("NoMatchingParent", "the Gateway has no such listener")
     allowing = [listener for listener in selected if _allows(listener, route, gateway, cluster)]
     if not allowing:
-        text = f"no listener allows a {route.kind} from namespace {route.age.namespace}"
+        _, namespace, _ = route.key
+        text = f"no listener allows a {route.kind} from namespace {namespace}"
         return Problem("NotAllowedByListeners", text)
     is_attached = False
     for listener in allowing:
@@ -158,12 +172,15 @@ def attach(
 
 
 def _allows(listener: ListenerState, route: Route, gateway: Object, cluster: Cluster) -> bool:
-    """Return whether `allowedRoutes` admits a route. An invalid selector refuses the listener."""
+    """Return whether the listener's `allowedRoutes` admits a route.
+
+    If its namespace selector turns out to be invalid, this also sets `listener.refused`.
+    """
     allowed = listener.spec.allowed_routes.namespaces
-    namespace = route.age.namespace
+    _, namespace, _ = route.key
     if route.kind not in listener.kinds:
         return False
-    if allowed.source != "Selector":
+    if allowed.source != "Selector":  # `source` is the API's field `from`
         is_same = namespace == gateway.metadata.namespace
         return allowed.source == "All" or (allowed.source == "Same" and is_same)
     try:
@@ -196,10 +213,12 @@ def model_of(listener: ListenerState) -> Listener:
                 ranked.setdefault(hostname, []).extend(route.rules)
     hosts = []
     for hostname, rules in ranked.items():
-        # Sort by rank. Among equal ranks, the oldest route and its first rule stay in front.
+        # A rank is the precedence of a rule's match, and the lowest is tried first. Among equal
+        # ranks, the oldest route and its first rule stay in front.
         rules.sort(key=lambda rank_and_rule: rank_and_rule[0])
         hosts.append(VirtualHost(hostname=hostname, rules=tuple(rule for _, rule in rules)))
     if listener.spec.protocol == "TLS" and not tls_targets:
+        # A TLS listener without routes still serves its host name, with no backends.
         tls_targets[listener.spec.hostname] = ()
     return Listener(
         hostname=listener.spec.hostname,

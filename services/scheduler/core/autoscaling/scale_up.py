@@ -1,8 +1,8 @@
 """Decides which nodes the autoscaler adds: first-fit packing of the pending pods, largest first.
 
 Pods are packed into a `Simulation` of the cluster as it will soon be, without the nodes and the
-pods that are about to go. So a pod that only waits for those gets no node. Each pod takes the first
-of these that fits:
+pods that are about to go. So no node is added for a pod that only waits for a terminating pod's
+room. Each pod takes the first of these that fits:
 
 1. a node that exists, or that an earlier pod has added;
 2. a node that is being drained for a scale-down, which is then "taken back";
@@ -10,6 +10,10 @@ of these that fits:
 
 Each attempt is made in the simulation, after a `mark` to which `undo` returns if it fails. Pods are
 of one "kind" if the scheduler's filters treat them alike, such as a workload's replicas.
+
+`Simulation.put` assigns a pod to a node unchecked. `Simulation.place` assigns it to one of several
+nodes that passes the filters, and returns that node's name, or "". The `workload_pods` of a node
+are its pods that neither belong to a DaemonSet nor are terminating.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -27,7 +31,7 @@ from .simulation import DaemonPods, Simulation, group_by_kind, new_node, workloa
 
 GROUP_IS_FULL: Final = "max node group size reached"
 ENDS_SOON: Final = timedelta(seconds=30)
-"""A terminating pod leaves room while the end of its grace period is at most this far from now."""
+"""A terminating pod counts as gone if its grace period ends, or ended, this close to now."""
 
 _Draining = dict[str, tuple[Node, list[PodInfo]]]
 """The nodes that are being drained, with their pods, by name."""
@@ -46,7 +50,7 @@ class ScaleUp:
     stuck: list[PodInfo] = field(default_factory=list)
     """The first pod of each kind that no new node helps."""
     awaited: set[str] = field(default_factory=set)
-    """The names of the nodes that pending pods need."""
+    """The names of the nodes that pending pods need, which scale-down must therefore keep."""
     placed: list[Pod] = field(default_factory=list)
     """The pending pods that fit on existing nodes."""
 
@@ -87,7 +91,8 @@ def plan(
     for info in cluster.snapshot():
         if info.node and drain_taint(info.node):
             draining[info.name] = info.node, list(info.pods.values())
-            # A node stays while it has pods, because they still repel or attract others.
+            # A draining node stays in the simulation while it has workload pods, because the
+            # affinity and anti-affinity of other pods still apply to them.
             if not workload_pods(info):
                 simulation.remove_node(info)
     packing = _Packing(simulation, groups, daemon_pods, draining)
@@ -111,8 +116,8 @@ def competing_pod(
 ) -> Pod | None:
     """Return a stuck pod that would fit, or get a node, after the simulated removal of a node.
 
-    `removed` names that node. Such a pod would compete with the replacements of the node's pods, or
-    bring the node back. None means that there is no such pod.
+    `up` is the result of `plan`, and `removed` names the node. Such a pod would compete with the
+    replacements of the node's pods, or bring the node back. None means that there is no such pod.
     """
     # The removed node still counts as a member of its group, so make room for one more.
     groups = [
@@ -142,8 +147,8 @@ class _Packing:
     def place(self, kind: Sequence[PodInfo]) -> None:
         """Place pods of one kind.
 
-        One unschedulable pod speaks for its kind, so a large workload need not wait until the
-        scheduler has tried every replica.
+        Nodes may be added for all of them as soon as the scheduler has marked one as unschedulable.
+        So a large workload need not wait until the scheduler has tried every replica.
         """
         simulation = self.simulation
         result = self.result
@@ -165,7 +170,7 @@ class _Packing:
                     if refusal:
                         result.stuck.append(pod)
                 else:
-                    break
+                    break  # wait until the scheduler finds one of them unschedulable
             if refusal and is_unschedulable(pod.pod):
                 result.refused.append((pod.pod, refusal))
 
@@ -197,7 +202,7 @@ class _Packing:
         for group in self.groups:
             added = result.added.get(group.name, set())
             problems = set[str]()
-            for number in group.next_numbers(added):
+            for number in group.next_numbers(added):  # the lowest free number in each zone
                 mark = simulation.mark()
                 node = simulation.add_node(new_node(group, number), self.daemon_pods)
                 rejected = simulation.rejection(pod, node)
@@ -219,11 +224,12 @@ class _Packing:
     def _empty_nodes_in_zone(self, group: NodeGroup, number: int) -> Iterator[str]:
         """Yield the group's empty nodes in the zone of node `number`, which must not be removed.
 
-        The pod fits their template but not them, for example because of a taint, so removing one
-        would only add it again. A node that is cordoned or not Ready is left out: it is worth
-        replacing.
+        The pending pod fits a new node of the group, but not these nodes, for example because of a
+        taint. If scale-down removed one, scale-up would only add it again. A node that is cordoned
+        or not Ready (it has a `node.kubernetes.io/` taint) is left out: it is worth replacing.
         """
         for member in group.members:
+            # Consecutive node numbers take the zones in turn.
             if member % group.zones != number % group.zones:
                 continue
             info = self.simulation.cluster.node(group.node_name(member))

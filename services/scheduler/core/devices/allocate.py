@@ -9,6 +9,10 @@ A request is a list of alternatives, each a `ClassRequest`: one for `exactly`, s
 `firstAvailable`. A `Candidate` is a device. Where a selector fails on a device, a `SelectorError`
 takes its place in the list, and is raised only if the search gets that far.
 
+`Usage` holds what other claims have already been allocated, and `Chosen` holds this search's picks.
+A request's `count` is None for allocationMode All. A request that `is_admin` (adminAccess) may also
+get devices that are in use.
+
 Source: structured/internal/incubating/allocator_incubating.go.
 """
 
@@ -78,6 +82,7 @@ def allocate(
     except (_OutOfBudget, RecursionError):
         return TIMED_OUT
     finally:
+        # The node's own allowance is spent first. Only the steps beyond it reduce the pod's budget.
         budget.backtracks_left = min(budget.backtracks_left, search.backtracks_left)
 
 
@@ -97,6 +102,7 @@ class _Search:
         self._node = node
         self._usage = usage
         self._pools = pools.at(node)
+        """The pools that the node can reach, each paired with its groups of ResourceSlices."""
         self.backtracks_left = 0
         self._candidates: dict[tuple[int, str], Sequence[Candidate | SelectorError]] = {}
         """The results of `_devices`, by claim index and request name."""
@@ -170,12 +176,13 @@ class _Search:
             return allocate_rest()
         candidates = self._devices(claim_index, class_request)
         failed: set[tuple[object, ...]] = set()  # the equivalence keys that led to no solution
+        # Stop where too few candidates remain to reach `count`.
         for index in range(start, len(candidates) - count + 1):
             candidate = self._require_device(claim_index, class_request, candidates[index])
             if failed and self._equivalence_key(candidate) in failed:
                 continue
             allocated = self.chosen.evaluate(claim_index, class_request, candidate)
-            if allocated is None:
+            if allocated is None:  # the device is taken, tainted, or violates a constraint
                 continue
             self.chosen.add(claim_index, allocated)
             if self._choose_devices(
@@ -186,7 +193,7 @@ class _Search:
             self.backtracks_left -= 1
             if self.backtracks_left <= 0:
                 raise _OutOfBudget
-            if not class_request.is_admin:
+            if not class_request.is_admin:  # equivalence is only defined for free devices
                 failed.add(self._equivalence_key(candidate))
         return False
 
@@ -238,8 +245,9 @@ class _Search:
             for group in groups:
                 for match in group.selected(class_request.selectors, self._node):
                     candidate = self._require_device(claim_index, class_request, match)
-                    # A device that is full belongs to "all" too, and so fails the request.
-                    needs = capacity.consumption(candidate.device, class_request.capacity, {})
+                    # Check the capacity as if the device were unused. A device that is merely
+                    # full still belongs to "all", and so makes the request fail later.
+                    needs = capacity.consumption(candidate.device, class_request.capacity, used={})
                     if needs is not None:
                         yield candidate
 
@@ -266,7 +274,11 @@ class _Search:
         return self._equivalence_keys[candidate.id]
 
     def _ids_by_selector(self) -> Sequence[frozenset[DeviceId]]:
-        """Return the matching devices of each distinct selector set, if there are several."""
+        """Return, for each distinct set of selectors in the requests, the devices that it matches.
+
+        Two devices are only interchangeable if the same sets match them. A single set matches every
+        candidate and tells none apart, so the result is then empty.
+        """
         if self._selected_ids is None:
             requests = chain(*(pending.requests for pending in self._claims))
             selector_sets = {

@@ -21,10 +21,14 @@ class Needs:
     allocated: tuple[ResourceClaim, ...] = ()
     pending: tuple[PendingClaim, ...] = ()
     extended: Mapping[str, DeviceClass] = field(default_factory=dict)
-    """Extended resources that a DeviceClass backs on nodes that do not advertise them."""
+    """The DeviceClass for each extended resource of the pod, such as `example.com/gpu`.
+
+    On a node that does not advertise the resource, devices of that class are allocated instead.
+    """
     budget: SearchBudget = field(default_factory=SearchBudget)
+    """How much more the search for this pod's devices may backtrack."""
     _claims: dict[tuple[str, ...], PendingClaim] = field(default_factory=dict)
-    """The claims for those resources, by the set of resources that a node lacks."""
+    """A cache of the claims for extended resources, by the resources that a node lacks."""
 
     def at(self, node: NodeInfo) -> tuple[PendingClaim, ...]:
         """Return the ResourceClaims that must be allocated on a node.
@@ -43,6 +47,7 @@ class Needs:
             }
             resolved = resolve_claim(extended.claim, classes)
             assert isinstance(resolved, PendingClaim)
+            # The mappings say which request of the claim serves which container's resource.
             self._claims[lacking] = PendingClaim(
                 resolved.claim, resolved.requests, extended.mappings
             )

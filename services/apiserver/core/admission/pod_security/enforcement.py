@@ -1,5 +1,8 @@
 """Evaluates a namespace's Pod Security policy on a pod, a pod template, or existing pods.
 
+A `Policy` has a `Level`, such as `baseline:latest`, for each mode: enforce, audit and warn.
+`trees.members` and `trees.items` return the JSON object or list at a dotted path.
+
 Source: Kubernetes staging/src/k8s.io/pod-security-admission/admission/admission.go.
 """
 
@@ -22,6 +25,7 @@ class Verdict:
     """The Pod Security result for one pod."""
 
     refusal: str = ""
+    """The message with which the pod is denied, or "" if it is allowed."""
     warning: str = ""
     annotations: dict[str, str] = field(default_factory=dict)
     """Audit annotations."""
@@ -43,6 +47,7 @@ def evaluate_pod(pod: Json, policy: Policy, faults: Sequence[Cause], *, is_pod: 
     }
     if is_pod:
         verdict.annotations["enforce-policy"] = str(policy.enforce)
+        # Reuse the violations found above if the enforce level is also the audit or warn level.
         violations = violations_by_level.get(policy.enforce)
         if not violations:
             violations = _violations(policy.enforce, metadata, spec)
@@ -58,6 +63,7 @@ def evaluate_pod(pod: Json, policy: Policy, faults: Sequence[Cause], *, is_pod: 
 
 
 def _violations(level: Level, metadata: Json, spec: Json) -> str:
+    """Return the pod's violations of a level as one text, or "" if there are none."""
     return ", ".join(map(str, evaluate.findings(level, metadata, spec)))
 
 
