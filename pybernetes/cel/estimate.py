@@ -79,7 +79,7 @@ class ElementSizes(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class NodeEstimate:
-    """The static cost and size of a subexpression; implements `Argument` for estimators."""
+    """The static cost and size of a subexpression. A function's estimator gets one per argument."""
 
     type: CelType
     cost: int = 0
@@ -91,6 +91,7 @@ class NodeEstimate:
     element_sizes: ElementSizes | None = None
     """The sizes of the elements, if the expression itself builds the list or map."""
     literal: Any = None
+    """The value, if the subexpression is a literal."""
 
     @property
     def size(self) -> Size:
@@ -114,11 +115,16 @@ class NodeEstimate:
         return NodeEstimate(self.type.parameters[0], schema_type=_element_type(self.schema_type, 0))
 
 
-def _is_scalar(kind: CelType) -> bool:
-    return _is_scalar(kind.parameters[0]) if kind.kind == "optional" else kind.kind in _SCALARS
+def _is_scalar(cel_type: CelType) -> bool:
+    return (
+        _is_scalar(cel_type.parameters[0])
+        if cel_type.kind == "optional"
+        else cel_type.kind in _SCALARS
+    )
 
 
 def _max_size(declared: CelType) -> int | None:
+    """Return the schema's size limit: None if unlimited, 0 for a type without a length."""
     if declared.size_max is not None:
         return declared.size_max
     return None if declared.kind in _SIZED else 0
@@ -129,7 +135,7 @@ def _element_type(schema_type: CelType | None, index: int) -> CelType | None:
     if schema_type is None or len(schema_type.parameters) <= index:
         return None
     element = schema_type.parameters[index]
-    return element.sized(0) if schema_type.kind == "map" and index == 0 else element
+    return element.sized(0) if schema_type.kind == "map" and index == _KEYS else element
 
 
 def estimate(tree: Node, variables: Mapping[str, CelType], root: CelType | None) -> int:
@@ -161,10 +167,10 @@ class _Estimator:
                 return self.estimate_select(node)
             case Call():
                 return self.estimate_call(node)
-            case Logic():
+            case Logic():  # a && b, or a || b
                 cost = sum(self.estimate(term).cost for term in node.terms)
                 return NodeEstimate(node.type, bounded(cost))
-            case Choice():
+            case Choice():  # test ? yes : no
                 return self.estimate_choice(node)
             case List():
                 return self.estimate_list(node)
@@ -174,7 +180,7 @@ class _Estimator:
                 return self.estimate_loop(node)
             case Bind():
                 return self.estimate_bind(node)
-            case Make():
+            case Make():  # Object{field: value}
                 cost = OBJECT_CREATE_COST + sum(
                     self.estimate(entry.value).cost for entry in node.fields
                 )
@@ -224,7 +230,7 @@ class _Estimator:
                 known_size=only.size_if_known,
                 element_sizes=only.element_sizes,
             )
-        if node.function in ("_[_]", "_[?_]"):
+        if node.function in ("_[_]", "_[?_]"):  # in an operator's name, `_` marks an operand
             return self.estimate_index(node, arguments, arguments_cost)
         costs = []
         size = None
@@ -257,7 +263,9 @@ class _Estimator:
             left, right = arguments
             if left.type.kind == "opaque" and left.type == right.type:
                 return Estimate(1)
-            return Estimate(Size(0, min(left.size.most, right.size.most)).times(TRAVERSAL))
+            # At worst, all of the shorter operand is read, at a cost of TRAVERSAL per element.
+            compared_size = Size(0, min(left.size.most, right.size.most))
+            return Estimate(compared_size.times(TRAVERSAL))
         if overload.name == "@in":
             return Estimate(arguments[1].size.most if overload.parameters[1].kind == "list" else 1)
         if overload.estimate is not None:
@@ -339,7 +347,7 @@ class _Estimator:
         test_cost = self.estimate(node.test).cost if node.test else 0
         step = self.estimate(node.step) if node.step else None
         if step is None and node.macro == "filter":
-            step = self.locals[node.names[0]]
+            step = self.locals[node.names[0]]  # `filter` puts the item itself in its result
         self.locals = outer
         fixed_cost, item_cost = _MACRO_COSTS[node.macro]
         item_cost += test_cost + (step.cost if step else 0)
@@ -354,7 +362,11 @@ class _Estimator:
         )
 
     def estimate_bind(self, node: Bind) -> NodeEstimate:
-        """Estimate `cel.bind` or `optMap`, which cel-go expands to a loop over an empty list."""
+        """Estimate `cel.bind`, `optMap` or `optFlatMap`.
+
+        cel-go expands each to a loop over an empty list. `node.optional` is set for the last two,
+        and `node.flat` only for `optFlatMap`.
+        """
         value = self.estimate(node.value)
         if node.optional:
             bound = NodeEstimate(DYN, cost=1, element_sizes=value.element_sizes)

@@ -116,10 +116,10 @@ class Callers:
         self._clock = clock
         self._other_token = other_token
         self._tokens: _ReviewCache[bytes, TokenReview] = _ReviewCache(
-            clock, lambda review: 0.0 if review.status.error else KNOWN_S
+            clock, ttl_s=lambda review: 0.0 if review.status.error else KNOWN_S
         )
         self._decisions: _ReviewCache[tuple[User, Access], bool] = _ReviewCache(
-            clock, lambda allowed: ALLOWED_S if allowed else REFUSED_S
+            clock, ttl_s=lambda allowed: ALLOWED_S if allowed else REFUSED_S
         )
 
     async def identify(self, request: Request) -> User:
@@ -131,6 +131,7 @@ class Callers:
         token = token.strip() if scheme.lower() == "bearer" else ""
         token = token or self._other_token(request)
         if not token:
+            # `refusal` says why the client's certificate failed verification, if it did.
             raise Unauthorized(request.peer.refusal or "no credentials")
         key = sha256(token.encode()).digest()
         try:
@@ -139,7 +140,7 @@ class Callers:
             raise Unauthorized(f"TokenReview failed: {error.message}") from error
         if not review.status.authenticated:
             raise Unauthorized(review.status.error or "invalid bearer token")
-        request.peer.authenticated()
+        request.peer.authenticated()  # frees the connection from the limits on anonymous ones
         return _user_of(review.status.user)
 
     async def admit(self, request: Request) -> None:

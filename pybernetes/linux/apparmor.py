@@ -32,11 +32,12 @@ def has_profile(pid: int) -> bool:
 def command_for(script: str) -> str:
     """Return the shell command that writes and loads the profile of a script's real path."""
     file = file_for(script)
-    # Octal escapes mean nothing to AppArmor's globs and variables, or inside the shell's quotes.
+    # Write special characters as octal escapes, so that neither AppArmor (globs, variables) nor the
+    # shell (quotes) interprets them.
     path = re.sub(rb"[^\w./-]", _octal_escape, os.fsencode(script)).decode()
-    # Two profiles for one path cancel each other. So this one is named after the path, and then
-    # replaces the profile of our GitHub Action. A name cannot have escapes, so a path with escapes
-    # gets the file's name instead.
+    # Two profiles for one path cancel each other, and our GitHub Action may have loaded one that is
+    # named after the path. Using the same name, `profile PATH`, replaces it. A name cannot have
+    # escapes, so a path with escapes uses the form `profile NAME PATH` instead.
     head = path if path == script else f"{os.path.basename(file)} {path}"
     profile = f"abi <{ABI}>, profile {head} flags=(unconfined) {{ userns, }}"
     return f"printf '%s\\n' '{profile}' | sudo tee {file} && sudo apparmor_parser -r {file}"

@@ -1,7 +1,8 @@
-"""Finds an image on this machine for `load`: one that we have built, Docker's or Podman's.
+"""Finds an image on this machine for the command `pybernetes load`.
 
-Here an "engine" is Docker or Podman. If several of the three have the name, the image that got it
-last wins.
+The image may come from `pybernetes build` (a `BuiltImage`), or from Docker or Podman, which are
+called "engines" here. If several of them have an image with the name, the most recently tagged one
+wins.
 """
 
 import json
@@ -26,6 +27,7 @@ from pybernetes.linux.temporary import temporary_directory
 ENGINES = ("docker", "podman")
 """The container engines that may have locally built images."""
 BUILDER = "`pybernetes build`"
+"""What messages call the origin of a `BuiltImage`."""
 EPOCH = datetime.fromtimestamp(0, UTC)
 
 
@@ -59,7 +61,7 @@ class EngineImage:
     def named_at(self) -> datetime:
         """Return when the image was last tagged, or else when it was created."""
         details = self._details()
-        # A cached or reproducible build has an old `Created`. Only Docker has the other time.
+        # A cached or reproducible build has an old `Created`. Only Docker has `LastTagTime`.
         times = (details.get("Created"), details.get("Metadata", {}).get("LastTagTime"))
         try:
             return max([EPOCH, *(datetime.fromisoformat(time) for time in times if time)])
@@ -142,14 +144,18 @@ def _offer(image: BuiltImage | EngineImage) -> _Offer:
 
 
 def _find_built(name: str, spec: ClusterSpec | None) -> BuiltImage | None:
-    """Return our last build of a name. Raises ImageError if the user's image is damaged."""
+    """Return the last image that `pybernetes build` made under a name, if any.
+
+    Builds are recorded in two places: "user images" were built without a cluster, and "cluster
+    builds" were built for one. Raises ImageError if the only match is a damaged user image.
+    """
     try:
         full_name = str(references.parse(name))
     except ValueError:  # it may be a path, or an ID of an engine
         return None
     user_images = built.open_user_images()
     stores = [user_images, built.cluster_builds(user_images.layers)] if user_images else []
-    if spec:  # its builds may have used a layer store of its own
+    if spec:  # this cluster may keep its layers, and so its builds, in a private directory
         layer_directory = location.chosen(spec.image_store) or spec.image_store
         stores.append(built.cluster_builds(LayerStore(layer_directory)))
     image = built.find(full_name, stores)
@@ -159,7 +165,7 @@ def _find_built(name: str, spec: ClusterSpec | None) -> BuiltImage | None:
 
 
 def find_in_engines(name: str) -> Iterator[EngineImage]:
-    """Yield the image of each engine that has a name. The engines are asked lazily, in order."""
+    """Yield the image called `name` from each engine that has it, asking them lazily."""
     for engine in ENGINES:
         image = EngineImage(engine, name)
         if image.exists():

@@ -5,6 +5,10 @@ Status is not validated, because components report observed state.
 
 Each type gets one checker, a closure that is built on first use. A type with no rules at any depth
 has none, so its values are not walked.
+
+A `Type` describes an API struct, and a "tree" is its value as JSON. For a `Field`, `json` is its
+key in the tree, `type` is its struct type (None for a scalar), and `single` means that it is
+neither a list (`repeated`) nor a map.
 """
 
 import json
@@ -26,7 +30,9 @@ _MISSING: Final = "Required value"
 
 def validate(type_: Type, tree: Json, path: str = "") -> list[Cause]:
     """Return the structural errors of a normalised tree; `path` is the tree's field path."""
-    if type_.handling is not None:  # a custom resource, whose type the cache would keep alive
+    # Only the types of custom resources have `handling`. They are skipped, because `@cache` below
+    # would keep them alive forever.
+    if type_.handling is not None:
         return []
     causes: list[Cause] = []
     check = _checker(type_)
@@ -91,10 +97,13 @@ def _any_rules(type_: Type, seen: set[Type]) -> bool:
 
 @cache
 def _checker(type_: Type) -> _Checker | None:
-    """Return a type's validator; its tables are filled on the first call, so types may recurse."""
+    """Return a type's checker; None if the type has no rules.
+
+    The checkers of its fields are built only when it first runs, because a type may contain itself.
+    """
     if not _has_rules(type_):
         return None
-    needed = [field.json for field in _checked_fields(type_) if _needs_value(field)]
+    required_keys = [field.json for field in _checked_fields(type_) if _needs_value(field)]
     checks: dict[str, Callable[[Any, str, list[Cause]], None]] = {}
     ready = False
 
@@ -105,7 +114,7 @@ def _checker(type_: Type) -> _Checker | None:
                 if (check := _field_checker(field)) is not None:
                     checks[field.json] = check
             ready = True
-        for key in needed:
+        for key in required_keys:
             if not tree.get(key):
                 causes.append(required(path + key))
         for key, value in tree.items():
@@ -125,7 +134,7 @@ def _checked_fields(type_: Type) -> Iterator[Field]:
 
 def _needs_value(field: Field) -> bool:
     """Whether an absent or empty value is invalid; numbers and booleans are never empty."""
-    is_never_absent = field.value  # Go holds this struct by value
+    is_never_absent = field.value  # a flag: in Go, the field is a struct and not a pointer to one
     if not field.required or field.may_be_empty or is_never_absent:
         return False
     return not field.single or field.scalar in (Scalar.STRING, Scalar.BYTES, Scalar.MESSAGE)

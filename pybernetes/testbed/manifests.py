@@ -1,4 +1,7 @@
-"""Loads the manifests that `pyb.apply` accepts: dicts, Structs, YAML files or YAML text."""
+"""Loads the manifests that a test passes to `pyb.apply`, a method of our pytest fixture.
+
+A "tree" is one parsed document. Its "source" names it in error messages: `app.yaml: line 12`.
+"""
 
 from collections.abc import Iterator, Mapping
 from os import PathLike
@@ -51,8 +54,8 @@ def template_kind(directory: Path) -> str:
 
 def _flatten(source: str, tree: Any) -> Iterator[Json]:
     """Yield a document's object, or the items of a List. Raises ValueError for anything else."""
-    names = [tree.get("kind"), tree.get("apiVersion")] if isinstance(tree, Mapping) else [None]
-    if not all(name and isinstance(name, str) for name in names):
+    type_meta = [tree.get("kind"), tree.get("apiVersion")] if isinstance(tree, Mapping) else [None]
+    if not all(name and isinstance(name, str) for name in type_meta):
         raise ValueError(f"{source}: not an object: apiVersion and kind must be set")
     if tree["kind"].endswith("List") and isinstance(tree.get("items"), list):
         for item in tree["items"]:
@@ -62,15 +65,16 @@ def _flatten(source: str, tree: Any) -> Iterator[Json]:
 
 
 def _is_text(manifest: Manifest) -> bool:
+    """Return whether a manifest is YAML text. A string of only one line is taken as a path."""
     return isinstance(manifest, str) and "\n" in manifest
 
 
 def _load_documents(manifest: Manifest) -> Iterator[tuple[str, Any]]:
-    """Yield each document of a manifest, after the name that error messages give it."""
+    """Yield (source, tree) for each document of a manifest."""
     if isinstance(manifest, msgspec.Struct):
         resource = getattr(type(manifest), "resource", None)
-        names = {"apiVersion": resource.api_version, "kind": resource.kind} if resource else {}
-        yield type(manifest).__name__, names | msgspec.to_builtins(manifest)
+        type_meta = {"apiVersion": resource.api_version, "kind": resource.kind} if resource else {}
+        yield type(manifest).__name__, type_meta | msgspec.to_builtins(manifest)
     elif isinstance(manifest, Mapping):
         yield "a mapping", manifest
     elif _is_text(manifest):
@@ -90,7 +94,10 @@ def _load_documents(manifest: Manifest) -> Iterator[tuple[str, Any]]:
 
 
 def _is_for_a_cluster(tree: Any) -> bool:
-    """Tell an object, such as Flux's Kustomization, from the configuration of a tool."""
+    """Return whether a document is an API object, and not the configuration of Helm or kustomize.
+
+    The file's name does not decide this: a `kustomization.yaml` may hold Flux's Kustomization.
+    """
     has_kind = isinstance(tree, Mapping) and "kind" in tree and "apiVersion" in tree
     return has_kind and not str(tree["apiVersion"]).startswith("kustomize.config.k8s.io/")
 

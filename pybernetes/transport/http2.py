@@ -78,7 +78,11 @@ CLOSED_HANDLER: Final = _ClosedHandler()
 
 
 class ServerStream(Stream):
-    """One request and its response."""
+    """One request and its response.
+
+    `is_complete` is about the request. The inherited `is_ended` says that the response's end has
+    been queued. The inherited `lost` abandons a stream that the client has already reset.
+    """
 
     handler: StreamHandler = CLOSED_HANDLER
     is_complete = False
@@ -92,7 +96,7 @@ class ServerStream(Stream):
         self, connection: "ServerConnection", stream_id: int, headers: tuple[Any, ...]
     ) -> None:
         # This does the work of `Stream.__init__` too, which saves a call per request.
-        self._carrier = self._connection = connection
+        self._carrier = self._connection = connection  # `_carrier` is the base class's name for it
         self.engine = connection.engine
         self.stream_id = stream_id
         self.headers: tuple[tuple[bytes, bytes], ...] = headers
@@ -160,7 +164,11 @@ Accept = Callable[[ServerStream], StreamHandler]
 
 
 class ServerConnection(MultiplexedConnection):
-    """The server side of an HTTP/2 connection."""
+    """The server side of an HTTP/2 connection.
+
+    The base class reads and writes the socket. It passes incoming bytes to `_receive` and the
+    resulting events to `handle`. It calls `flushed` after writing, and `on_tick` periodically.
+    """
 
     role = Role.SERVER
 
@@ -177,6 +185,7 @@ class ServerConnection(MultiplexedConnection):
         self._repair = AuthorityRepair()
         self._receive = self._receive_repaired
         self._anonymous = anonymous or AnonymousConnections()
+        """The listener's unauthenticated connections. At its limit, it aborts the oldest one."""
         self._key = object()
         """This connection's key in `_anonymous`; avoids a reference cycle through `peer`."""
         self._on_opened = on_opened
@@ -184,6 +193,7 @@ class ServerConnection(MultiplexedConnection):
         self._on_closed = on_closed
         self._streams: dict[int, ServerStream] = {}
         self._waiting = {}
+        """The streams that are blocked from sending, by ID. The base class wakes them."""
         self._ending: dict[int, ServerStream] = {}
         """The streams to reset once their early response has been written."""
         self._peer: Peer | None = None
@@ -198,7 +208,8 @@ class ServerConnection(MultiplexedConnection):
     def peer(self) -> Peer:
         """The client of this connection."""
         if self._peer is None:
-            self._peer = peer_of(self._transport, partial(self._anonymous.discard, self._key))
+            on_authenticated = partial(self._anonymous.discard, self._key)
+            self._peer = peer_of(self._transport, on_authenticated)
         return self._peer
 
     @property
@@ -207,9 +218,9 @@ class ServerConnection(MultiplexedConnection):
         return tuple(self._streams.values())
 
     def _receive_repaired(self, data: bytes) -> None:
-        """Receive through the filter that repairs a URL in `:authority`; see `authority`."""
+        """Pass bytes to the engine, repairing any `:authority` header that holds a URL."""
         self.engine.receive_data(self._repair.feed(data))
-        if self._repair.is_over:
+        if self._repair.is_over:  # no more repairs are needed, so bypass this method
             self._receive = self.engine.receive_data
 
     def handle(self, events: list[Event]) -> None:
@@ -231,7 +242,7 @@ class ServerConnection(MultiplexedConnection):
             elif kind is PingAcknowledged and event.opaque_data == DRAIN:
                 self._send_final_goaway()
             else:
-                self.control(event)
+                self.control(event)  # the base class handles all other events
 
     def _on_request(self, event: RequestReceived) -> None:
         stream_id = event.stream_id
@@ -320,6 +331,7 @@ class ServerConnection(MultiplexedConnection):
             self.loop.call_soon(self._finish)
 
     def _finish(self) -> None:
+        """Write what is queued, and close the draining connection if it has no streams left."""
         self.flush()
         if not self._streams:
             self.close()

@@ -3,6 +3,9 @@
 An Ingress depends on its Services, a Service on its pods, and a workload on the objects that it
 owns. A diagnosis walks down to find the objects that may explain a problem, and up to find those
 that a fault affects.
+
+A `Ref` identifies an object, and `inquiry.snapshot` holds the cluster's objects. A `GatewayObject`
+is an object of the Gateway API, such as a Gateway or an HTTPRoute.
 """
 
 from collections.abc import Iterable, Iterator
@@ -50,6 +53,7 @@ def _direct_dependencies(inquiry: Inquiry, obj: Any) -> Iterable[Any]:
         backends = (snapshot.get(Service, *key) for key in gateway_objects.services_of(obj))
         return filter(None, (*map(snapshot.find, gateways), *backends))
     if isinstance(obj, Service):
+        # A Service without pods depends on the workloads that should create them.
         return [*snapshot.pods_behind(obj)] or services.workloads_of(inquiry, obj)
     if isinstance(obj, HorizontalPodAutoscaler):
         target = autoscalers.target_of(obj)
@@ -72,8 +76,10 @@ def dependents_of(inquiry: Inquiry, ref: Ref) -> tuple[Path, frozenset[Ref]]:
 
 
 def _find_dependents(inquiry: Inquiry, obj: Any) -> tuple[Path, frozenset[Ref]]:
-    """Compute the result of `dependents_of`: the frontends lead to the object through its
-    owners.
+    """Compute the result of `dependents_of`.
+
+    The path has the frontends first, and then the owners. For a pod, it may be: Ingress, Service,
+    Deployment, ReplicaSet.
     """
     snapshot = inquiry.snapshot
     meta = obj.metadata
@@ -85,7 +91,8 @@ def _find_dependents(inquiry: Inquiry, obj: Any) -> tuple[Path, frozenset[Ref]]:
             owners = (Ref.of(namespace), *owners)
         return owners, frozenset(owners)
     frontends = [*_frontends(inquiry, obj)]
-    longest = min(frontends, key=lambda path: (-len(path), path), default=())  # ties: the lowest
+    # Of equally long paths, take the one that sorts first.
+    longest = min(frontends, key=lambda path: (-len(path), path), default=())
     return (*longest, *owners), frozenset(owners).union(*frontends)
 
 

@@ -4,6 +4,8 @@ Pybernetes can run several nodes on one machine. The scheduler treats their host
 but they are all that machine's, so the second pod that listens on a port fails.
 
 A `Cause` is one problem; its `chain` leads from the examined object to the one at fault.
+A `Finding` is a problem as the user sees it. The `Inquiry` holds the snapshot of the cluster that
+is being diagnosed, and a `ContainerRun` is a container together with its pod and its status.
 """
 
 import re
@@ -19,7 +21,7 @@ from .inquiry import Cause, Inquiry, clamp_time
 from .probes import ContainerRun
 
 START_MAX: Final = timedelta(seconds=30)
-"""A container that ran for longer than this has not failed to listen."""
+"""A container that ran for longer than this is assumed to have exited for another reason."""
 _OWN_EXIT_CODES: Final = frozenset((*range(1, 126), 255))
 """The exit codes that come from a program, and not from a signal or a shell."""
 _IN_USE: Final = re.compile(r"address (already )?in use|EADDRINUSE", re.IGNORECASE)
@@ -83,6 +85,7 @@ def with_hint(finding: Finding) -> Finding:
 
     This covers the ports that containers do not declare, which `check` cannot see.
     """
+    # `wants_log` is the request with which the lines in `finding.log` were fetched.
     is_on_host = finding.wants_log is not None and finding.wants_log.has_host_network
     if is_on_host and any(map(_IN_USE.search, finding.log)):
         return steps.with_cause(finding, _SHARING, steps.advise(_ADVICE))
@@ -105,7 +108,7 @@ def _holders(
 def _is_given_node_ip(pod: Pod) -> bool:
     """Return whether a pod passes its node's IP on a command line, presumably to listen on it.
 
-    If both pods do, only a log can show a conflict.
+    If two pods both do so, each probably has its own address, so `check` assumes no conflict.
     """
     for container in pod.spec.containers:
         command_line = " ".join((*container.command, *container.args))

@@ -23,6 +23,7 @@ class History:
     """The file's content. Times are RFC 3339, or empty if the event never occurred."""
 
     time: str = ""
+    """When the last backup succeeded, whether it was manual or scheduled."""
     destination: str = ""
     """The archive's path or URL."""
     scheduled_time: str = ""
@@ -38,6 +39,7 @@ def read(spec: ClusterSpec) -> History:
     """Return the history; an empty one if the file is missing or damaged."""
     try:
         content = json.loads((spec.data_dir / FILE).read_bytes())
+        # Keep only the known fields whose values have the right type.
         types: Any = {field.name: type(field.default) for field in fields(History)}
         valid = {name: value for name, value in content.items() if type(value) is types.get(name)}
         history = History(**valid)
@@ -50,6 +52,7 @@ def read(spec: ClusterSpec) -> History:
 
 def update(spec: ClusterSpec, **changes: Any) -> None:
     """Change fields of the history. Raises OSError."""
+    # The cluster's directory for runtime files, `spec.run`, serves as the lock.
     spec.run.mkdir(exist_ok=True, mode=0o700)
     lock = os.open(spec.run, os.O_RDONLY)
     try:

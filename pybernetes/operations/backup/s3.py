@@ -41,6 +41,7 @@ class Bucket:
     """The objects directly under a prefix. Credentials and endpoint come from AWS_* variables."""
 
     def __init__(self, location: str, scratch: Path | None) -> None:
+        """`location` is `s3://BUCKET/PREFIX`. `scratch` is the directory for temporary files."""
         self._bucket, _, prefix = location.removeprefix(S3).partition("/")
         self._prefix = f"{prefix.rstrip('/')}/" if prefix.strip("/") else ""
         self._scratch = scratch or tempfile.gettempdir()
@@ -55,6 +56,7 @@ class Bucket:
     @contextmanager
     def create(self, name: str) -> Iterator[IO[bytes]]:
         """Write to a temporary file, and upload it once it is complete."""
+        # `errors_at` adds the directory's path to an OSError, such as that of a full disk.
         with errors_at(self._scratch), tempfile.TemporaryFile(dir=self._scratch) as file:
             yield file
             file.seek(0)
@@ -72,8 +74,9 @@ class Bucket:
             yield file
 
     def head(self, name: str, size_bytes: int) -> bytes | None:
-        """Return an object's first bytes: b"" if it is missing or empty, None if it is
-        unreadable.
+        """Return an object's first bytes.
+
+        The result is b"" if the object is missing or empty, and None if it is unreadable.
         """
         key = self._prefix + name
         byte_range = f"bytes=0-{size_bytes - 1}"
@@ -102,6 +105,7 @@ class Bucket:
 
     @contextmanager
     def _convert_errors(self, name: str) -> Iterator[None]:
+        """Turn boto3's errors into a ClusterError that starts with the URL of `name`."""
         try:
             yield
         except exceptions.NoCredentialsError:

@@ -53,6 +53,7 @@ _OPTIONS: Final[dict[str, tuple[str, ...]]] = {
 """The fields that each action uses, besides the resource and the namespace."""
 
 _RESOURCE: Final = re.compile(r"\*|[a-z0-9][-a-z0-9.]*(/[a-z]+)?")
+"""Matches `*`, or a resource such as `secrets` or `deployments.apps/status`."""
 _ERRORS: Final = {
     error.http_code: error
     for error in (
@@ -86,7 +87,7 @@ class Fault:
     namespace: str = ""
     """A name or a shell pattern; empty for all."""
     occurrence: int = 1
-    """The first of the selected requests that is hit, counted from when the fault is set."""
+    """Which selected request is the first to be hit: 1 is the first after the fault is set."""
     times: int | None = 1
     """How many requests are hit; None for all until the fault is removed."""
     code: int = 500
@@ -133,7 +134,11 @@ class Fault:
     def at(
         cls, action: Action, request: Request, *, code: int = 500, seconds: float | None = None
     ) -> "Fault":
-        """Return a fault that hits the same request in another run, if set before that begins."""
+        """Return a fault that hits the same request in another run of the test.
+
+        The fault must be set before that run begins. A generated name, such as `web-x7k2p`, becomes
+        the pattern `web-?????`.
+        """
         name = request.stable_name if request.generate_name else _escape_pattern(request.name)
         return cls(
             action,
@@ -177,7 +182,10 @@ def _is_count(value: object) -> bool:
 
 
 def _escape_pattern(name: str) -> str:
-    """Return a pattern that matches only `name`; RBAC objects may have any name."""
+    """Return a shell pattern that matches only `name`: `a*` becomes `a[*]`.
+
+    The names of RBAC objects may contain such characters.
+    """
     return re.sub(r"[*?[]", r"[\g<0>]", name)
 
 
@@ -226,7 +234,7 @@ class SetFault:
     selected: int = 0
     """The number of requests that its selector has matched."""
     picked: int = 0
-    """The number of requests that it was due for; `hits` follows when they have taken effect."""
+    """The number of requests for which `Faults.pick` has chosen this fault."""
     picked_at: float | None = None
     """When it was last picked, by `time.monotonic`."""
     hits: int = 0
@@ -237,7 +245,9 @@ class SetFault:
         """Return an error message that compares the selector with the operator's requests."""
         fault = self.fault
         of_resource = [
-            request for request in requests if matches(request, ANY, fault.resource, "", "")
+            request
+            for request in requests
+            if matches(request, ANY, fault.resource, name="", namespace="")
         ]
         if self.selected:
             reason = f"it selected {self.selected} of the operator's requests"
@@ -293,7 +303,7 @@ class Faults:
             self.notify()
 
     def notify(self) -> None:
-        """Make whatever is held back look at the faults again."""
+        """Call the listeners, so that the proxies recheck what they are delaying."""
         for listener in self.listeners:
             listener()
 
@@ -327,9 +337,10 @@ class Faults:
         return oldest
 
     def event_time(self, watch: Request, arrived_at: float) -> float:
-        """Return when a watch event is due; infinity while a fault holds it back until removed.
+        """Return when to deliver a watch event; infinity if it must wait until a fault is removed.
 
-        After a stale list the watch waits too, or the operator would catch up before it acts.
+        A `stale_list` fault also delays events, counted from the list. Otherwise the watch would
+        correct the operator's cache before the operator acts on the stale data.
         """
         times = [arrived_at]
         for entry in self.selecting(watch, "delay_watch", "stale_list"):

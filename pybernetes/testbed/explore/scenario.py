@@ -22,7 +22,7 @@ TIME_LIMIT_S = 600.0
 QUIET_S = 1.0
 SETTLE_S = 60.0
 REQUEST_S = 60.0
-"""The deadline of a scenario's requests. It outlasts that of a webhook, whose error says more."""
+"""The timeout of a scenario's requests. A webhook times out sooner, with a more useful error."""
 REFERENCES = 3
 REFERENCES_MAX = 16
 JOBS_MAX = 48
@@ -47,7 +47,7 @@ class Target:
     """The administrator's connection, which bypasses the faults."""
     namespace: str
     settle: Callable[[], Awaitable[object]]
-    """Waits for the cluster and the operator within a step."""
+    """Waits until the cluster and the operator are idle. A step may call it between its actions."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,7 +68,7 @@ class Scenario:
     setup: Callable[[Target], Awaitable[None]] | None = None
     """Installs what the operator needs, such as CRDs. Every run starts from its result."""
     code: tuple[str, ...] = ()
-    """The lines that a normal test needs before it starts the operator."""
+    """Python lines for a test that reproduces a finding; they run before the operator starts."""
     notes: tuple[str, ...] = ()
     """What the report must say about the scenario."""
 
@@ -98,7 +98,7 @@ class Options:
     retry_delay_s: float | None = None
     """The longest time that the operator takes to retry. None is 5 s, or 60 s for kopf."""
     quiet_s: float = QUIET_S
-    """The least time without activity that ends a step; longer pauses are learned."""
+    """A step ends after this long without activity, or longer if the operator is seen to pause."""
     settle_s: float = SETTLE_S
     """The longest time that the operator may take to connect, or stay busy after a step."""
     references: int = REFERENCES
@@ -113,7 +113,7 @@ class Options:
     plans: Sequence[str] = ()
     """The names of the plans to run, with `*` as a wildcard. Empty means all."""
     shard: str = "1/1"
-    """Which part of the plans to run, and of how many."""
+    """Which part of the plans to run: `2/4` is the second of four parts."""
 
     def __post_init__(self) -> None:
         for name in ("time_limit_s", "retry_delay_s", "quiet_s", "settle_s"):
@@ -145,9 +145,10 @@ class Options:
     def operator_call_code(
         self, command: Sequence[object], pause_s: float, random_namespace: str
     ) -> str:
-        """Return the source code of the call that starts the operator in a normal test.
+        """Return the source code that starts the operator in a test that reproduces a finding.
 
-        `pause_s` is the operator's longest pause. `random_namespace` becomes `pyb.namespace`.
+        `pyb` is our pytest fixture. `pause_s` is the operator's longest pause. `literal` writes a
+        value as Python code, with `pyb.namespace` wherever the value has `random_namespace`.
         """
         quiet_s = max(self.quiet_s, math.ceil(pause_s))
         values = {

@@ -1,4 +1,8 @@
-"""The robustness test's watch clients: some watch all keys all the time, others a few briefly."""
+"""The watch clients of the robustness test for the etcd-compatible store.
+
+A `Watcher` keeps one watch open all the time. `run_short_watches` opens brief, random ones. Both
+append a `WatchLog` for each watch to the `History`, which is checked afterwards.
+"""
 
 import asyncio
 import time
@@ -20,17 +24,20 @@ PROGRESS_SHARE = 0.05
 """The share of responses after which the watcher requests a progress notification."""
 
 CANCEL_SHARE = 0.02
+"""The chance that a response makes `run_short_watches` cancel one of its watches."""
 ALL_WATCHES = -1
 """The watch ID of a progress notification for all watches of a stream."""
 
 Filter = pb.WatchCreateRequest.FilterType
 EVERYTHING = pb.WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=1)
+"""A watch of all keys, from the first revision on."""
 
 
 class Watcher:
     """Watches a key range, resuming on a new stream after each failure."""
 
     def __init__(self, client: Client, history: History, record: Record | None = None) -> None:
+        """`record`, if given, also gets every response, and collects the events by revision."""
         self._client = client
         self._history = history
         self._record = record
@@ -93,6 +100,7 @@ class Watcher:
         if response.events:
             self.next_revision = response.events[-1].kv.mod_revision + 1
         elif response.created:
+            # A watch from revision 0 means "from now", and the header says when that is.
             self.next_revision = self.next_revision or response.header.revision + 1
         elif bookmarks:
             self.next_revision = max(self.next_revision, response.header.revision + 1)
@@ -160,6 +168,7 @@ async def _watch_together(
                 return
             at_s = time.monotonic()
             for id, log in watches.items():
+                # A watch without any response has not been confirmed by the server yet.
                 is_for_all = response.watch_id == ALL_WATCHES and log.responses
                 if response.watch_id == id or is_for_all:
                     log.responses.append((at_s, response))

@@ -72,6 +72,7 @@ class ImagePolicyWebhook:
             log.warning("image policy webhook call failed", why=str(error))
             if not self._fails_open:
                 raise attributes.forbidden(str(error)) from None
+            # `annotate` adds an annotation to the current request's audit event.
             request_notes.annotate(f"{_ANNOTATION_PREFIX}failed-open", "true")
             return
         for key, text in trees.members(status, "auditAnnotations").items():
@@ -83,7 +84,10 @@ class ImagePolicyWebhook:
             raise attributes.forbidden(detail if reason else default)
 
     def cache_key(self, _: Attributes) -> None:
-        """Not cacheable: the webhook's decision may change."""
+        """Return None, so that the admission chain never caches the verdict, which may change.
+
+        `_status` has a cache of its own, whose entries expire.
+        """
 
     async def close(self) -> None:
         """Close the connections."""

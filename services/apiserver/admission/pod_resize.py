@@ -21,6 +21,7 @@ class ResizePlugin:
     """Base class of the plugins that check a pod's resize against its node."""
 
     def __init__(self, objects: Objects) -> None:
+        """`objects` gives access to the API server's cached objects, such as the nodes."""
         self._objects = objects
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
@@ -28,7 +29,7 @@ class ResizePlugin:
         return target == ("update", "", "pods", "resize")
 
     def cache_key(self, _: Attributes) -> None:
-        """Not cacheable: the node may change."""
+        """Return None, so that the plugin's verdict is never cached: the node may change."""
 
 
 class PodResizeValidator(ResizePlugin):
@@ -37,17 +38,19 @@ class PodResizeValidator(ResizePlugin):
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden if requests exceed the node's allocatable or the node cannot resize."""
         pod = attributes.new
-        name = trees.text(attributes.new, "spec.nodeName")
-        if pod is None or not name:
+        node_name = trees.text(attributes.new, "spec.nodeName")
+        if pod is None or not node_name:
             return
         if trees.at(pod, "metadata.generation") == trees.at(attributes.old, "metadata.generation"):
             return  # the spec is unchanged
-        node = self._objects.of(NODES).get(paths.key(NODES, "", name))
+        node = self._objects.of(NODES).get(paths.key(NODES, "", node_name))
         if node is None:
-            raise _forbidden(attributes, f'node "{name}" not found', "")
+            raise _forbidden(attributes, f'node "{node_name}" not found', "")
         system = node.labels.get(well_known.OS, "linux")
         if system != "linux":
-            detail = f'pod resize is only supported on linux nodes, node "{name}" is "{system}"'
+            detail = (
+                f'pod resize is only supported on linux nodes, node "{node_name}" is "{system}"'
+            )
             raise _forbidden(attributes, detail, "UnsupportedPlatform")
         allocatable = trees.members(node.tree(), "status.allocatable")
         if shortages := "; ".join(_shortages(pod, allocatable)):
@@ -57,6 +60,7 @@ class PodResizeValidator(ResizePlugin):
 
 def _shortages(pod: Json, allocatable: Json) -> Iterator[str]:
     """Yield a description of each request in the pod's spec that exceeds the allocatable."""
+    # Drop the status, or `pod_total` would count the larger of the old and the new size.
     requests = quota.pod_total({**pod, "status": {}}, "requests")
     for name, parse_amount in (("cpu", quantity.milli), ("memory", quantity.value)):
         requested = parse_amount(requests.get(name, "0"))

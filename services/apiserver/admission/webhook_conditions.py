@@ -20,7 +20,7 @@ class Conditions:
     """The compiled matchConditions of one webhook."""
 
     def __init__(self, webhook: Json) -> None:
-        compiler = Compiler(composes=False)
+        compiler = Compiler(composes=False)  # unlike a policy, a webhook has no CEL `variables`
         self._ignores_faults = webhook.get("failurePolicy") == "Ignore"
         self._conditions = {
             condition["name"]: compiler.compile(condition["expression"], (BOOL,))
@@ -40,11 +40,13 @@ class Conditions:
             "oldObject": request["oldObject"],
             "request": trees.without(request, "object", "oldObject"),
             "namespaceObject": None,
-            **checks.variables,
+            **checks.variables,  # `authorizer` and `authorizer.requestResource`
         }
         try:
+            # The evaluation cannot await. If it lacks an input, such as an authorizer's answer,
+            # `run_decision` fetches that input and evaluates again.
             return await run_decision(partial(self._are_met, values))
-        except Fault as error:
+        except Fault as error:  # an expression failed to compile or to evaluate
             raise attributes.forbidden(str(error)) from None
 
     def _are_met(self, values: Json) -> bool:

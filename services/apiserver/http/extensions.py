@@ -77,7 +77,7 @@ class Extensions:
         spec = trees.members(apiservice, "spec")
         service = trees.members(spec, "service")
         if not service:
-            return None
+            return None  # this server serves the group itself
         if not conditions.is_available(apiservice):
             raise errors.Unavailable("the server is currently unable to handle the request")
         namespace = service["namespace"]
@@ -93,14 +93,18 @@ class Extensions:
                 Target(services, namespace, f"https:{name}:{port}")
             )
         host = f"{name}.{namespace}.svc"
-        pair = key_pair(self._tls.cert, self._tls.key).newest() if self._tls else None
+        client_key_pair = key_pair(self._tls.cert, self._tls.key).newest() if self._tls else None
         is_insecure = bool(spec.get("insecureSkipTLSVerify"))
-        tls = _peer_tls(trees.text(spec, "caBundle"), pair, is_insecure)
+        tls = _peer_tls(trees.text(spec, "caBundle"), client_key_pair, is_insecure)
         return Extension(upstream, self._nodes, user, tls, host, is_external=bool(external_name))
 
 
 class Extension(Proxying):
-    """A proxy to one extension API server on behalf of a user."""
+    """A proxy to one extension API server on behalf of a user.
+
+    The base class forwards requests, and calls `split`, `connect`, `identity` and `relay_response`.
+    `host` is the server's TLS name. `is_external` means that its Service is an ExternalName.
+    """
 
     def __init__(
         self,
@@ -188,6 +192,7 @@ def identity_headers(user: User) -> Fields:
     return headers
 
 
+# The cache is limited by size. `hidden_bytes` adds OpenSSL's memory, which it cannot measure.
 @partial(memoized, hidden_bytes=lambda *_: CONTEXT_BYTES)
 def _peer_tls(bundle: str, pair: tuple[bytes, bytes] | None, is_insecure: bool) -> PeerTls:
     """Return the TLS settings for a base64 CA bundle and our key pair. Raises Unavailable."""

@@ -43,9 +43,11 @@ async def _send_log(socket: Socket, log: AsyncGenerator[bytes, None]) -> None:
             continue
         for fragment in channels.pieces(chunk):
             await socket.send(_message(socket.protocol, fragment))
+    # An exec client expects an exit status at the end, so report success.
     if socket.protocol in channels.WEBSOCKET_PROTOCOLS:
         framing = channels.framing(socket.protocol)
-        if outcome := framing.outcome(channels.exit_status((), 0, "")):
+        success = channels.exit_status(command=(), code=0, error="")
+        if outcome := framing.outcome(success):
             await socket.send(framing.encode(OUTCOME, outcome))
 
 

@@ -56,7 +56,10 @@ def flagz(accept: str, config: object) -> Response:
 
 
 def _page(kind: str, accept: str, content: Json, lines: Mapping[str, object]) -> Response:
-    """Return text, or an object if the client names its kind, group and version."""
+    """Return `lines` as plain text, or `content` as an object, as the Accept header asks.
+
+    A client asks for the object like this: `application/json;as=Statusz;g=config.k8s.io;v=v1beta1`.
+    """
     for media_type, parameters in accepted(accept or "*/*"):
         if media_type in ("text/plain", "text/*", "*/*"):
             body = "".join(f"{name}: {value}\n" for name, value in lines.items())

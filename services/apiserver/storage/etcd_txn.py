@@ -9,7 +9,9 @@ from collections.abc import Mapping, Sequence
 
 from pybernetes.schema.wire_parts import varint
 
-# Protobuf tags: a field's number and wire type. Bytes and messages follow with their length first.
+# Protobuf tags, grouped by message. A tag encodes a field's number and wire type. An integer field
+# is written as tag and varint; bytes or a nested message as tag, length and content.
+
 # TxnRequest
 _COMPARE = b"\x0a"
 _SUCCESS = b"\x12"
@@ -34,6 +36,7 @@ def encode(
     """Return a TxnRequest: puts and deletes if every guard holds, else reads of the guarded keys.
 
     A guard is a key and the revision of its last change, 0 for "it must not exist".
+    `lease` is the ID of the lease for all puts, or 0 for none.
     """
     parts: list[bytes] = []
     reads: list[bytes] = []
@@ -49,9 +52,9 @@ def encode(
             varint(revision),
         )
         parts += (_COMPARE, varint(len(compare)), compare)
-        read = b"%b%b%b" % (_KEY, size, key_bytes)
-        read = b"%b%b%b" % (_RANGE, varint(len(read)), read)
-        reads += (_FAILURE, varint(len(read)), read)
+        range_request = b"%b%b%b" % (_KEY, size, key_bytes)
+        operation = b"%b%b%b" % (_RANGE, varint(len(range_request)), range_request)
+        reads += (_FAILURE, varint(len(operation)), operation)
     lease_field = _LEASE + varint(lease) if lease else b""
     for key, value in puts.items():
         key_bytes = key.encode()
@@ -63,7 +66,7 @@ def encode(
         parts += (_SUCCESS, varint(operation_size), _PUT, size, head, value, lease_field)
     for key in deletes:
         key_bytes = key.encode()
-        delete = b"%b%b%b" % (_KEY, varint(len(key_bytes)), key_bytes)
-        delete = b"%b%b%b" % (_DELETE, varint(len(delete)), delete)
-        parts += (_SUCCESS, varint(len(delete)), delete)
+        delete_request = b"%b%b%b" % (_KEY, varint(len(key_bytes)), key_bytes)
+        operation = b"%b%b%b" % (_DELETE, varint(len(delete_request)), delete_request)
+        parts += (_SUCCESS, varint(len(operation)), operation)
     return b"".join([*parts, *reads])

@@ -88,7 +88,10 @@ class Upgrade:
     """A response that takes over the connection, usually with another protocol."""
 
     run: Callable[[Opening], Awaitable[None]]
-    """Accepts the upgrade and runs the session; an earlier ApiError becomes the response."""
+    """Accepts the upgrade through the `Opening`, and runs the session.
+
+    If it raises an ApiError before it has accepted, that error becomes the response.
+    """
 
 
 Answer = Response | Stream | Events | Upgrade
@@ -126,7 +129,7 @@ def warning_headers(texts: Iterable[str]) -> Iterator[tuple[str, str]]:
                 char if char.isprintable() else char.encode("unicode_escape").decode()
                 for char in escaped
             )
-        yield "Warning", f'299 - "{escaped}"'
+        yield "Warning", f'299 - "{escaped}"'  # RFC 7234: a persistent warning, from no named agent
 
 
 def with_warnings(response: Answer, texts: Iterable[str]) -> Answer:

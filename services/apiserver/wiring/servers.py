@@ -52,8 +52,12 @@ def build_servers(
     webhook_metrics: WebhookMetrics,
     crd_controller: Definitions,
 ) -> Servers:
-    """Build both servers. They do not listen yet."""
+    """Build both servers from the settings, clients and caches in `base`.
+
+    They do not listen yet.
+    """
     config = base.config
+    # `Streams` serves the streaming subresources, such as exec.
     streams = Streams(operations, base.nodes, base.rng, base.tls)
     auditor = optional.start_auditor(config, base.clock, base.tasks, base.closing)
     recorder = Recorder(base.served, base.clock.monotonic_s)
@@ -66,6 +70,7 @@ def build_servers(
         clock=base.clock,
         tasks=base.tasks,
     )
+    # The gate runs the request filters for gRPC calls; `Handler` below gets the same ones for REST.
     gate = Gate(identity.callers, identity.authorizers, flow_control, auditor, base.ids, recorder)
     rpc = _build_rpc_server(base, operations, gate, streams)
     metrics = ApiServerMetrics(
@@ -79,6 +84,7 @@ def build_servers(
         callers=identity.callers,
         definitions=crd_controller,
     )
+    # The API server may run as several workers. Tell this one how to render its metrics.
     base.worker.own_metrics = Metrics(metrics.collect).text
     documents = _build_documents(base)
     handler = Handler(
@@ -136,5 +142,5 @@ def _build_rpc_server(
     typed = TypedServices(schemes.load(), strict_objects, streams, base.nodes)
     rpc.server.add_generic_rpc_handlers([typed])
     for name in (objects_pb.DESCRIPTOR.services_by_name["Objects"].full_name, *typed.names):
-        rpc.add(name)
+        rpc.add(name)  # for reflection and health checks
     return rpc

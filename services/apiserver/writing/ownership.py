@@ -3,6 +3,10 @@
 `pybernetes.schema.managed` has the algorithms. This module adds the API server's rules: which
 fields nobody owns, what a client may do to managedFields, and the errors.
 
+`entries.read` parses a managedFields list into "managers": each manager with the fields that it
+owns. `entries.write` converts them back. `served` is the resource that is being written, and
+`served.type` is its schema.
+
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/managedfields and
 staging/src/k8s.io/apiserver/pkg/endpoints/handlers/patch.go.
 """
@@ -45,8 +49,9 @@ class Ownership:
 
     def __init__(self, clock: Clock, release: Release = DEFAULT) -> None:
         self._clock = clock
-        # An older, emulated release ignores other fields than the latest one. Each entry is an
-        # endpoint (`PLURAL` or `PLURAL/SUBRESOURCE`) and a field's path, with a space between.
+        # The server can emulate an older Kubernetes release, which tracks slightly different
+        # fields. `release.without(KEY)` lists the differences. Each is an endpoint and a field's
+        # path, such as "servicecidrs/status spec".
         self._owned = frozenset(release.without("owned"))
         """The fields that get an owner only in the emulated release."""
         self._unowned = [entry.split() for entry in release.without("unowned")]
@@ -58,7 +63,7 @@ class Ownership:
         Entries sent with the object are kept only for fields that this request does not set.
         """
         writer = Manager(manager, UPDATE, served.resource.api_version)
-        ignored = self._ignored_fields(served, "")
+        ignored = self._ignored_fields(served, subresource="")
         try:
             managers = managed.created(served.type, new, writer, self._now(), ignored)
         except ValueError:  # list items without unique keys cannot be attributed
@@ -84,7 +89,7 @@ class Ownership:
                 return []
             managers = entries.read(supplied) or managers
         if not managers:
-            return []
+            return []  # the object's fields are not tracked, and an update does not start that
         writer = Manager(manager, UPDATE, served.resource.api_version, subresource)
         try:
             managers = managed.updated(
@@ -113,8 +118,9 @@ class Ownership:
     ) -> tuple[Json, list[Json]]:
         """Return the result of a server-side apply, and its managedFields.
 
-        Raises Conflict listing the fields of other managers, Unexplained if a list cannot be
-        merged.
+        `live` is the stored object, and `config` is what the client applies. Raises Conflict,
+        which lists the fields of other managers. If a list cannot be merged, raises Unexplained,
+        an API error without a `reason`.
         """
         writer = Manager(manager, APPLY, served.resource.api_version, subresource)
         ignored = self._ignored_fields(served, subresource)
@@ -137,6 +143,7 @@ class Ownership:
             if not managers and live:
                 # The object's fields are not tracked yet, so a placeholder manager gets them all.
                 placeholder = replace(writer, name=managed.BEFORE_APPLY, operation=UPDATE)
+                # Kubernetes also tracks the nulls in its JSON, which our stored objects omit.
                 stored = with_nulls(served.type, live, is_stored=True)
                 managers = managed.created(served.type, stored, placeholder, self._now(), ignored)
             try:
@@ -159,8 +166,8 @@ class Ownership:
     def _ignored_fields(self, served: ResourceType, subresource: str) -> Fields:
         """Return the fields that a write to this resource or subresource cannot change."""
         paths = strategies.of(served).unowned(subresource)
-        if self._owned:
-            is_built_in = served.type.handling is None
+        if self._owned:  # an older release is emulated
+            is_built_in = served.type.handling is None  # only custom resources have `handling`
             plural = served.resource.plural if is_built_in else "customresources"
             endpoint = f"{plural}/{subresource}".rstrip("/")
             paths = [path for path in paths if f"{endpoint} {path}" not in self._owned]
@@ -174,7 +181,7 @@ class Ownership:
 def set_unstored_managers(
     resource: Resource, obj: Json, manager: str, now: datetime, subresource: str = ""
 ) -> None:
-    """Set the managedFields of a review or a TokenRequest, which only its response shows."""
+    """Set the managedFields of an object that is never stored, such as a TokenReview."""
     type_ = scheme.load().kind(resource.group, resource.version, resource.kind)
     assert type_ is not None
     writer = Manager(manager, UPDATE, resource.api_version, subresource)

@@ -1,4 +1,4 @@
-"""Removes stale cgroups of node agents that never restarted; run by the host's next agent.
+"""Removes the cgroups that stopped node agents left behind. The host's next agent does this.
 
 An agent locks its root cgroup's directory, and the kernel releases the lock however the agent
 exits. Containers outlive their agent, so a root with running processes is kept.
@@ -16,7 +16,7 @@ from ..core.resources.groups import PODS, Values
 from .hierarchy import Hierarchy
 
 ROOT: Final = re.compile(r"pybernetes-.+-[0-9a-f]{10}")
-"""The default name of an agent's root cgroup."""
+"""Matches the default name of an agent's root cgroup: `pybernetes-NODE-HASH`."""
 
 
 log = get_logger("cgroups")
@@ -31,11 +31,12 @@ def create_locked_root(hierarchy: Hierarchy, root: str) -> int:
     directory = hierarchy.directory(root)
     lock_fd = None
     while lock_fd is None:  # another agent may remove the directory before it is locked
-        with suppress(FileExistsError):  # exist_ok raises if it is removed at that moment
+        # `exist_ok=True` would still raise if the directory were removed during the call.
+        with suppress(FileExistsError):
             directory.mkdir(parents=True)
         lock_fd = lock(directory, SHARED, wait=True)
     try:
-        hierarchy.make(f"{root}/{PODS}", Values())
+        hierarchy.make(f"{root}/{PODS}", Values())  # the parent of all pods, without limits
     except OSError:
         os.close(lock_fd)
         raise

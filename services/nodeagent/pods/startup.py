@@ -34,7 +34,7 @@ async def wait_until_started(pid: int) -> None:
     pause_s = POLL_MIN_S
     was_idle = False
     while True:
-        state = _state(pid, pid)
+        state = _state(pid, thread=pid)  # the main thread
         is_idle = state == SLEEPING and all(other == SLEEPING for other in _thread_states(pid))
         # require two idle scans: one scan can miss a child that starts or exits
         if is_idle and was_idle:

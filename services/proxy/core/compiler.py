@@ -1,8 +1,11 @@
 """Builds the proxy's routing table from Services, their EndpointSlices and the nodes.
 
-`sync/follower.py` passes in each change, and then commits the table. The table takes requests for
-listening addresses (fronts) from owners, such as Services. If two want the same front, their ranks
-decide.
+`sync/follower.py` passes in each change, and then commits the table.
+
+A *front* is an address, port and protocol to listen on. `table.put(owner, requests)` replaces all
+that one owner, such as a Service, asks for. Each `Request` has a route for a front, and a rank,
+which decides between owners that want the same front. A `Refusal` records why a route cannot be
+served.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -63,7 +66,8 @@ class Compiler:
             route if isinstance(route, Refusal) else Request(rank, route)
             for route in host_ports.routes(claims, machine)
         )
-        self.table.put(rank, requests)  # all host ports have one owner, whose key is their rank
+        owner = rank  # all host ports share one owner, and the rank doubles as its key
+        self.table.put(owner, requests)
 
 
 def by_service(slices: Iterable[EndpointSlice]) -> dict[Key, tuple[EndpointSlice, ...]]:

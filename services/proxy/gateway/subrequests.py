@@ -11,16 +11,24 @@ from .state import Gateway
 
 
 class Subrequest:
-    """Takes the place of the client's connection for such a request, and discards the response."""
+    """Takes the place of the client's connection for such a request, and discards the response.
+
+    An `Exchange` forwards one request to a backend, and passes the response to its client through
+    the methods below.
+    """
 
     def __init__(self) -> None:
         self.exchange: RequestSink | None = None
+        """The running exchange, which sets this attribute itself and clears it when it ends."""
 
     def start(
         self, gateway: Gateway, exchange: Exchange, body: bytes = b"", is_end: bool = True
     ) -> None:
-        """Start an exchange that does not count in the metrics."""
-        gateway.subrequests += 1
+        """Start an exchange that does not count in the metrics.
+
+        `is_end` means `body` is complete.
+        """
+        gateway.subrequests += 1  # the exchange decrements this when it ends
         exchange.is_counted = False
         exchange.start(body, is_end)
 

@@ -10,8 +10,8 @@
 of the new proxy takes it.
 
 If the new proxy dies before DONE, the old one keeps serving, and the next one starts at step 1.
-The two are different releases, so the messages must stay compatible. The old proxy's package has
-been replaced on disk, so its part must import nothing late.
+The two proxies are different releases, so the messages must stay compatible. The old proxy's
+package has been replaced on disk, so the code for its side must not use lazy imports.
 """
 
 import asyncio
@@ -35,7 +35,7 @@ DONE: Final = b"done"
 SOCKETS_MAX: Final = 250
 """Maximum sockets per message; the kernel allows 253.
 
-Each message lists their keys, and an empty list ends the transfer.
+Each message lists the `Key` (protocol and address) of its sockets. An empty list ends the transfer.
 """
 MESSAGE_BYTES_MAX: Final = 64 << 10
 TIMEOUT_S: Final = 10.0
@@ -68,11 +68,12 @@ class Predecessor:
     @classmethod
     def find(cls, bound: Bound) -> "Predecessor | None":
         """Return the proxy that the supervisor has left running, if any. Raises OSError."""
+        # The supervisor passes the connection of step 2 to this process as an inherited socket.
         connection = activation.take(activation.PREDECESSOR)
         return None if connection is None else cls(connection, bound)
 
     async def lasts_until(self, synced: Callable[[], Awaitable[object]]) -> bool:
-        """Wait for `synced`; return False as soon as the old proxy has exited."""
+        """Return True once `synced()` completes, or False if the old proxy exits before that."""
         loop = asyncio.get_running_loop()
 
         async def wait_for_exit() -> None:
@@ -90,7 +91,11 @@ class Predecessor:
         return not sync_task.cancelled()
 
     async def release(self, settled: Callable[[], Awaitable[object]]) -> None:
-        """Release the old proxy once all its sockets are claimed, or else after `settled`."""
+        """Send DONE to the old proxy once all its sockets are claimed.
+
+        If some are still unclaimed after UNCLAIMED_S, await `settled()`, which lets this proxy's
+        caches catch up. Then close the sockets that remain unclaimed, and send DONE anyway.
+        """
         try:
             async with asyncio.timeout(UNCLAIMED_S):
                 await self._bound.is_all_claimed.wait()
@@ -134,9 +139,9 @@ def _send(connection: socket.socket, sockets: list[tuple[Key, socket.socket]]) -
 
 @contextmanager
 def listening(path: Path | None) -> Iterator[socket.socket | None]:
-    """Yield the handover socket for a successor, or None.
+    """Yield the Unix socket of step 1; None if there is no `path` or it cannot be bound.
 
-    The socket file may outlive the socket.
+    The socket's file is not removed afterwards.
     """
     if path is None:
         yield None

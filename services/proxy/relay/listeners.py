@@ -6,6 +6,9 @@ is reported once and retried until it succeeds or leaves the table.
 
 A frontend has one socket for each of its *places*: an address and port in a network namespace. The
 `Engine` relays TCP connections, and `Datagrams` relays UDP.
+
+A frontend (`Front`) also has a `Balancer`, which chooses a backend for each connection. All
+balancers share `Load`, which tracks how busy backends are, and `Outliers`, which tracks failures.
 """
 
 import asyncio
@@ -53,11 +56,16 @@ class Listeners:
         report: Report,
         rules: PortRules | None = None,
     ) -> None:
-        """Without `rules`, only addresses of this machine can be served."""
+        """`rules` intercepts traffic to foreign addresses.
+
+        Without it, only local ones are served.
+        """
         self.routes: dict[Front, Route] = {}
         """The routes being served."""
         self.on_change: Callable[[Iterable[Front]], None] = lambda fronts: None
+        """A hook that `apply` calls with the frontends whose routes have changed."""
         self.on_release: Callable[[Front], None] = lambda front: None
+        """A hook that is called with each frontend that leaves the table."""
         self._loop = asyncio.get_running_loop()
         self._engine = engine
         self._datagrams = Datagrams(load, outliers, engine.network)
@@ -73,6 +81,7 @@ class Listeners:
         self._sockets: dict[Front, dict[Place, Callable[[], None]]] = {}
         """The close function of each socket."""
         self._unbound: dict[Front, str] = {}
+        """The last error of each frontend that could not be bound."""
         self._retry: asyncio.TimerHandle | None = None
 
     @property
@@ -86,6 +95,7 @@ class Listeners:
 
     def connections(self, fronts: Iterable[Front]) -> list[int]:
         """Count the open connections or flows of each given frontend."""
+        # Both relays yield the balancer of each of their open connections or flows.
         counts = Counter(chain(self._engine.choosers(), self._datagrams.balancers()))
         balancers = map(self._balancers.get, fronts)  # a frontend without backends has no balancer
         return [0 if balancer is None else counts[balancer] for balancer in balancers]
@@ -143,9 +153,9 @@ class Listeners:
             self._backends.update(route.backends)
         else:
             self.on_release(front)
-        # Steering is an eBPF program that picks the listener for a Service address. It must refuse
-        # the connections of a route without one, or a server of the host on that port would get
-        # them.
+        # Steering is an eBPF program that picks the listener for a Service address. If a route has
+        # no listener, the program must refuse its connections. Otherwise they would reach any
+        # server of the host that listens on the same port.
         steering = self._engine.network.steering
         if steering is not None and front.protocol != UDP and steering.covers(front.address):
             is_refused = route is not None and not route.needs_listener
@@ -184,7 +194,8 @@ class Listeners:
             sock.close()
             raise
         carrier: Datagrams | Engine | HealthChecks
-        if route.local_endpoints is None:
+        is_health_check = route.local_endpoints is not None  # a Service's healthCheckNodePort
+        if not is_health_check:
             carrier = self._datagrams if front.protocol == UDP else self._engine
             carrier.open(sock, self._balancers[front])
         else:
@@ -198,6 +209,8 @@ class Listeners:
 
     def _intercept(self, route: Route, sock: socket.socket) -> None:
         """If a route's address is not local, redirect its port to the socket. Raises OSError."""
+        # A CLUSTER address belongs to the Service network or a node, so it is or will be local. A
+        # HOST address is one that, according to the user, this machine has.
         if route.origin is Origin.CLUSTER or is_local_address(route.front.address):
             return
         if route.origin is Origin.HOST:

@@ -17,7 +17,7 @@ DEVICES = (ResourceClaim, DeviceClass, ResourceSlice, DeviceTaintRule)
 def follow_devices(
     informers: Informers, devices: Devices, on_claim_changed: Callable[[Pod], None], wake: Wake
 ) -> None:
-    """Keep `devices` in sync with the informers.
+    """Keep `devices`, the scheduler's inventory, in sync with the informers.
 
     `on_claim_changed` is called for each pod of a claim whose status has changed. `wake` retries
     the unschedulable pods that a kind of change may help.
@@ -32,6 +32,7 @@ def follow_devices(
             devices.set_claim(new)
         elif old is not None:
             devices.remove_claim(old)
+        # An "extended" claim is one that the scheduler created for a pod's extended resources.
         is_extended_deleted = (
             new is None
             and old is not None
@@ -67,7 +68,7 @@ def _follow_slices(informers: Informers, devices: Devices, wake: Wake) -> None:
     rules.add_index("pool name", _pools_of)
 
     def update(resource_slice: ResourceSlice) -> None:
-        pools = ("", resource_slice.spec.pool.name)
+        pools = ("", resource_slice.spec.pool.name)  # "" finds the rules for every pool
         pool_rules = [rule for pool in pools for rule in rules.by_index("pool name", pool)]
         devices.set_slice(with_rule_taints(resource_slice, pool_rules))
 
@@ -85,7 +86,7 @@ def _follow_slices(informers: Informers, devices: Devices, wake: Wake) -> None:
             affected = slices.by_index("pool name", pool) if pool else slices.list()
             for resource_slice in affected:
                 update(resource_slice)
-        if old is not None:
+        if old is not None:  # a new rule only adds taints, which helps no waiting pod
             wake(frozenset({Change.DEVICES}))
 
     slices.add_handler(on_slice)

@@ -51,7 +51,7 @@ class KeepRevisions:
             self._next_s = now_s + REVISION_INTERVAL_S
 
     def due(self, now_s: float) -> int:
-        """Return a revision to compact at every five minutes, otherwise 0."""
+        """Every five minutes, return the revision up to which to compact. In between, return 0."""
         if self._next_s is None or now_s < self._next_s:
             return 0
         self._next_s = now_s + REVISION_INTERVAL_S
@@ -61,6 +61,7 @@ class KeepRevisions:
 class KeepTime:
     """Retain the history of the last `keep_s` seconds, plus at most one interval.
 
+    The interval between compactions is `keep_s` or an hour, whichever is shorter.
     Revisions have no timestamps, so nothing is compacted for `keep_s` after a start.
     """
 
@@ -79,7 +80,7 @@ class KeepTime:
             self._samples.append(revision)
 
     def due(self, now_s: float) -> int:
-        """Return a revision to compact at every hour, or every retention period if shorter."""
+        """Once per interval, return the revision up to which to compact. In between, return 0."""
         has_full_history = len(self._samples) == self._samples.maxlen
         if not has_full_history or now_s < self._next_s:
             return 0

@@ -22,6 +22,7 @@ class Ranges:
     """The union of the key ranges of several permissions."""
 
     def __init__(self, permissions: Iterable[Permission]) -> None:
+        # The disjoint ranges in ascending order, as two parallel lists.
         self._starts: list[bytes] = []
         self._ends: list[bytes | None] = []  # None: no end
         spans = [_span(permission.key, permission.end) for permission in permissions]
@@ -33,7 +34,7 @@ class Ranges:
                 self._ends.append(end)
 
     def cover(self, key: bytes, end: bytes) -> bool:
-        """Return whether the union contains the whole range."""
+        """Return whether the union contains a whole range, which is given as in `Permission`."""
         start, stop = _span(key, end)
         index = bisect_right(self._starts, start) - 1
         if index < 0:
@@ -47,11 +48,12 @@ class Ranges:
 def _span(key: bytes, end: bytes) -> tuple[bytes, bytes | None]:
     """Return a range's start and exclusive end; None means unbounded."""
     if not end:
-        return key, key + b"\0"
+        return key, key + b"\0"  # the next possible key
     return key, (None if end == ALL_FROM else end)
 
 
 def _reaches(end: bytes | None, start: bytes) -> bool:
+    """Return whether a range with this `end` touches or overlaps a later one at `start`."""
     return end is None or end >= start
 
 

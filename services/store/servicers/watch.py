@@ -1,4 +1,8 @@
-"""etcd's Watch service (etcdserverpb.Watch): connects each gRPC stream to the watch hub."""
+"""etcd's Watch service (etcdserverpb.Watch).
+
+The `Hub` holds all watches of this store member. Each gRPC call opens a `Stream` on it, passes the
+client's requests to that stream, and sends the responses that it produces.
+"""
 
 from collections.abc import AsyncIterator
 from typing import Any
@@ -45,6 +49,7 @@ class Watch:
 
     async def watch(self, requests: AsyncIterator[pb.WatchRequest], context: Context) -> None:
         """Serve one client until it ends the stream."""
+        # Our own gRPC transport has `write_now`, which lets the hub send without the loop below.
         stream = self._hub.open(getattr(context, "write_now", _no_write_now))
         has_leader = True
         try:
@@ -89,7 +94,7 @@ class Watch:
             return ""
         try:
             auth_info = await self._tokens.identify(context)
-            key = create.key or b"\0"
+            key = create.key or b"\0"  # an empty key stands for the smallest one
             AuthorizedStore(self._hub.store, auth_info).check(Range(key, create.range_end))
         except StoreError as error:
             code = CODES[type(error)].name.title().replace("_", "")  # as Go: PermissionDenied

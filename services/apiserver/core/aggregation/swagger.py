@@ -39,7 +39,7 @@ def merged(local: Json, others: Mapping[str, Json]) -> Json:
 
 
 def _reachable_entries(document: Json, start: Any) -> list[_Entry]:
-    """Return the transitive closure of a tree's references."""
+    """Return the document's entries that the JSON `start` references, directly or indirectly."""
     visited: dict[_Entry, None] = {}
     pending = list(_references(start))
     while pending:
@@ -98,6 +98,7 @@ def _merged_names(result: Json, document: Json, required: Sequence[_Entry]) -> d
 
 
 def _free_name(existing: Mapping[str, Any], name: str) -> str:
+    """Return the first of `NAME`, `NAME_v2`, `NAME_v3` and so on that is not in `existing`."""
     new_name = name
     number = 1
     while new_name in existing:

@@ -110,13 +110,17 @@ class Definition:
             for key, value in (metadata.get("annotations") or {}).items()
             if key == approval.ANNOTATION
         }
+        """Only the annotation `api-approved.kubernetes.io` is kept."""
         self.group: str = spec["group"]
         self.namespaced: bool = spec["scope"] == "Namespaced"
         self.names = Names.of(spec["names"])
         self.accepted = Names.of(status.get("acceptedNames") or {})
         self.conditions: tuple[Json, ...] = tuple(status.get("conditions") or ())
         self.changed_at = revision
-        """Objects written after this revision conform to the current schemas."""
+        """The revision of the last known change of the spec.
+
+        Custom resources that were written after it conform to the current schemas.
+        """
         if before is not None and before.uid == self.uid:
             # Earlier releases bump the generation when they mark a CRD for deletion.
             is_newly_deleted = self.is_deleted and not before.is_deleted
@@ -128,7 +132,7 @@ class Definition:
         self.uses_webhook = (spec.get("conversion") or {}).get("strategy") == "Webhook"
         """Whether the conversion strategy is Webhook."""
         self.converter: WebhookConverter | None = None
-        """The client for the conversion webhook."""
+        """The client for the conversion webhook; `catalogue.py` sets it."""
         self._objects: Versions | None = None
 
     def is_true(self, condition: str) -> bool:
@@ -152,7 +156,7 @@ class Definition:
 
     @property
     def objects(self) -> "Versions":
-        """The compiled schemas and conversion of all versions, built on first use."""
+        """The compiled schemas and the conversion for this CRD's objects, built on first use."""
         if self._objects is None:
             self._objects = Versions(self.tree()["spec"], self.converter)
         return self._objects

@@ -1,5 +1,8 @@
 """Validates a CRD schema: the constructs that are forbidden anywhere in it.
 
+Throughout, `tree` is a schema or subschema as JSON, and `field` is its path in the CRD. The
+validators yield one `Cause` for each error.
+
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/validation.
 """
 
@@ -78,11 +81,12 @@ class _SchemaContext:
 def schema(field: str, tree: Json, *, has_status: bool, bounds_names: bool = False) -> Causes:
     """Validate the schema of a CRD version.
 
-    `has_status` says that the status subresource is enabled, whose schema is extracted from this
-    one. With `bounds_names`, the cost of CEL rules is estimated with the longest valid
-    `metadata.name`.
+    `has_status` says that the status subresource is enabled, which restricts the keywords at the
+    root. With `bounds_names`, the cost estimate of CEL rules assumes that `metadata.name` is no
+    longer than a valid name.
     """
-    # Only the first offending keyword at the root is reported, and these come before `type`.
+    # Only the first offending keyword at the root is reported. `id`, `$schema` and `$ref` come
+    # before `type`, so with any of them the `elif` below reports the error.
     has_earlier_error = not tree.keys().isdisjoint(("id", "$schema", "$ref"))
     if has_status and tree.get("type", "object") != "object" and not has_earlier_error:
         detail = (
@@ -168,7 +172,7 @@ def _subschemas(tree: Json, context: _SchemaContext) -> Iterator[tuple[str, Json
             reason = f"in top-level {name}" if context.is_root else inner.no_defaults_reason
             child_context = _SchemaContext(is_in_metadata=True, no_defaults_reason=reason)
         yield f"properties[{name}]", child, child_context
-    for subpath, child in junctors(tree):
+    for subpath, child in junctors(tree):  # allOf, anyOf, oneOf and not
         yield subpath, child, inner
     for key in ("definitions", "dependencies"):
         for name, child in trees.members(tree, key).items():
@@ -215,33 +219,36 @@ def _validate_map_type(field: str, tree: Json) -> Causes:
 
 
 def _validate_list_type(field: str, tree: Json) -> Causes:
-    kind = tree.get(_LIST_TYPE)
+    list_type = tree.get(_LIST_TYPE)
     keys = trees.items(tree, _LIST_KEYS)
     items = tree.get("items")
     yield from _require_type(field, tree, "array", _LIST_TYPE)
-    if kind == "set" and tree.get("type") == "array" and isinstance(items, dict):
+    if list_type == "set" and tree.get("type") == "array" and isinstance(items, dict):
         detail = f"must be atomic as item of a list with {_LIST_TYPE}=set"
         if items.get("type") == "array" and items.get(_LIST_TYPE, "atomic") != "atomic":
             yield checks.invalid(f"{field}.items.{_LIST_TYPE}", items[_LIST_TYPE], detail)
         if items.get("type") == "object" and items.get(_MAP_TYPE) != "atomic":
             # Kubernetes, too, reports the list type as the invalid value here.
             yield checks.invalid(f"{field}.items.{_MAP_TYPE}", items.get(_LIST_TYPE), detail)
-    if kind is not None:
-        yield from checks.unset_or_one_of(f"{field}.{_LIST_TYPE}", kind, ("atomic", "set", "map"))
-    if keys and kind != "map":
+    if list_type is not None:
+        yield from checks.unset_or_one_of(
+            f"{field}.{_LIST_TYPE}", list_type, ("atomic", "set", "map")
+        )
+    if keys and list_type != "map":
         subpath = f"{field}.{_LIST_TYPE}"
         detail = f"must be map if {_LIST_KEYS} is non-empty"
-        if kind is None:
+        if list_type is None:
             yield checks.required(subpath, detail)
         else:
-            yield checks.invalid(subpath, kind, detail)
-    if kind == "map":
+            yield checks.invalid(subpath, list_type, detail)
+    if list_type == "map":
         yield from _validate_map_list(field, keys, items)
-    if kind in ("set", "map") and isinstance(items, dict):
-        yield from _forbid_nullable(field, kind, keys, items)
+    if list_type in ("set", "map") and isinstance(items, dict):
+        yield from _forbid_nullable(field, list_type, keys, items)
 
 
 def _validate_map_list(field: str, keys: list[Any], items: Any) -> Causes:
+    """Validate a list of type `map`. `keys` are its map keys, and `items` is its items' schema."""
     if not keys:
         detail = f"must not be empty if {_LIST_TYPE} is map"
         yield checks.required(f"{field}.{_LIST_KEYS}", detail)
@@ -268,12 +275,12 @@ def _validate_map_list(field: str, keys: list[Any], items: Any) -> Causes:
             )
 
 
-def _forbid_nullable(field: str, kind: str, keys: list[Any], items: Json) -> Causes:
+def _forbid_nullable(field: str, list_type: str, keys: list[Any], items: Json) -> Causes:
     """Forbid nullable items in a set or map list, and map keys that can be null or missing."""
     if items.get("nullable"):
-        detail = f"cannot be nullable when {_LIST_TYPE} is {kind}"
+        detail = f"cannot be nullable when {_LIST_TYPE} is {list_type}"
         yield checks.forbidden(f"{field}.items.nullable", detail)
-    if kind != "map":
+    if list_type != "map":
         return
     for key in keys:
         key_schema = trees.members(items, "properties").get(key)
@@ -289,6 +296,7 @@ def _forbid_nullable(field: str, kind: str, keys: list[Any], items: Json) -> Cau
 
 
 def _validate_rule(field: str, rule: Json) -> Causes:
+    """Validate one entry of x-kubernetes-validations, without compiling its CEL."""
     text = rule.get("rule") or ""
     message = rule.get("message") or ""
     if not text.strip():

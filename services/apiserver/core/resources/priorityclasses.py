@@ -38,7 +38,7 @@ class PriorityClasses(Strategy):
     )
 
     def desired_state(self, obj: Json) -> Json:
-        """Return nothing, so that the generation never increments."""
+        """Return {}, so that no change increments `metadata.generation`."""
         return {}
 
     def validate_create(self, obj: Json) -> Causes:

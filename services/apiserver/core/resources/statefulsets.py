@@ -1,5 +1,9 @@
 """apps/v1 StatefulSet, DaemonSet and ControllerRevision.
 
+Each class is the `Strategy` of one kind: its defaults, its validation and its columns for
+`kubectl get`. Objects are plain JSON. `trees.members` and `trees.items` read the dict or list at a
+dotted path (empty if it is missing), and `trees.ensure` returns a child dict, adding it if needed.
+
 Source: Kubernetes pkg/registry/apps/{statefulset,daemonset,controllerrevision}.
 """
 
@@ -90,7 +94,8 @@ class StatefulSets(Workloads):
         yield from workloads.validate_pods(
             _with_effective_template(obj), "StatefulSet", invalid_selector_detail=""
         )
-        # `validate_pods` skips this check if the selector is invalid, but it must run then too.
+        # Require restartPolicy Always and no deadline. `validate_pods` checks that only if the
+        # selector is valid, but a StatefulSet needs the check in either case.
         yield from workloads.validate_long_running(trees.members(spec, "template"), "StatefulSet")
 
     def validate_create(self, obj: Json) -> Causes:
@@ -129,7 +134,7 @@ def _validate_stateful_strategy(strategy: Json) -> Causes:
             text = "only allowed for updateStrategy 'RollingUpdate'"
             yield checks.invalid(f"{field}.rollingUpdate", rolling, text)
     elif kind != "RollingUpdate":
-        value = {"Type": kind or "", "RollingUpdate": rolling}
+        value = {"Type": kind or "", "RollingUpdate": rolling}  # with Go's field names
         yield checks.invalid(field, value, "must be 'RollingUpdate' or 'OnDelete'")
     elif rolling is not None:
         path = f"{field}.rollingUpdate.maxUnavailable"
@@ -219,6 +224,7 @@ class DaemonSets(Workloads):
     def validate(self, obj: Json) -> Causes:
         selector = trees.at(obj, "spec.selector")
         yield from checks.label_selector("spec.selector", selector)
+        # `matches` returns None for an invalid selector, which was reported above.
         if workloads.matches(selector, workloads.template_labels(obj)) is False:
             yield workloads.selector_mismatch(obj)
         if selector is not None:
@@ -264,6 +270,7 @@ def _validate_daemon_strategy(strategy: Json) -> Causes:
 
 
 def _controller_cell(obj: Json) -> str:
+    """Return the text of the Controller column, such as `statefulset.apps/web`."""
     owner_ref = owners.controller_of(obj)
     if owner_ref is None:
         return cols.NONE

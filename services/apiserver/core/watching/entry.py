@@ -98,7 +98,10 @@ class Entry:
         return decoded
 
     def form(self, name: str, make: Callable[[bytes], bytes]) -> bytes:
-        """Return the object in another encoding, converted from its JSON once and cached."""
+        """Return the object in another encoding.
+
+        `make` converts its JSON; `name` is the cache key.
+        """
         forms = self._forms
         if forms is None:
             forms = self._forms = {}
@@ -106,7 +109,7 @@ class Entry:
         if encoded is None:
             encoded = make(self.raw)
             if encoded is not self.raw:
-                encoded = trimmed(encoded)
+                encoded = trimmed(encoded)  # a copy without the encoder's spare capacity
             forms[name] = encoded
         return encoded
 
@@ -122,6 +125,8 @@ class Entry:
 
 def value_of(tree: Json) -> bytes:
     """Encode an object for the store: without resourceVersion, and with metadata near the start."""
+    # The first three keys fix the order, so that `with_version` finds the object's own `metadata`
+    # before a nested one, such as a pod template's.
     value = {"kind": tree["kind"], "apiVersion": tree["apiVersion"], "metadata": None, **tree}
     value["metadata"] = dict(tree["metadata"])
     value["metadata"].pop("resourceVersion", None)
@@ -134,7 +139,7 @@ def with_version(value: bytes, revision: int) -> bytes:
     To avoid parsing, it is spliced in as the first member of `metadata`.
     """
     offset = value.find(_METADATA)
-    if offset < 0:
+    if offset < 0:  # the JSON is not compact, or has no metadata
         tree: Json = orjson.loads(value)
         tree["metadata"] = {"resourceVersion": str(revision), **(tree.get("metadata") or {})}
         return orjson.dumps(tree)

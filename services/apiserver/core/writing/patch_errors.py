@@ -15,13 +15,17 @@ _MISMATCH = re.compile(
     r"json: cannot unmarshal (?P<actual>\w+)(?: .*)? into Go struct field .*"
     r" of type (?P<expected>.+)"
 )
-"""The message of Go's JSON decoder for a value of the wrong type."""
+"""Matches the message of Go's JSON decoder for a value of the wrong type.
+
+Example: `json: cannot unmarshal string into Go struct field Spec.replicas of type int32`.
+"""
 _GO_KINDS = {"array": "slice", "object": "map", "number": "int64"}
 
 
 def invalid_patch(value: str, detail: str) -> Invalid:
     """Return the Invalid error for a patch; `value` is the patch or the patched object."""
     cause: Cause = checks.invalid("patch", value, detail)
+    # The usual form is `KIND "NAME" is invalid`; this error has neither a kind nor a name.
     return Invalid(f' "" is invalid: {cause.field}: {cause.message}', [cause])
 
 
@@ -36,7 +40,7 @@ def reword_mismatch(detail: str) -> str:
         return f"cannot restore slice from {actual}"
     if expected.startswith("map["):
         return f"cannot restore map from {actual}"
-    if "." in expected:
+    if "." in expected:  # a type from a package, such as `v1.PodSpec`
         return f"cannot restore struct from: {actual}"
     if actual == "int64" and expected == "string":
         return "cannot convert int64 to string"

@@ -1,6 +1,13 @@
 """The PersistentVolume binder controller: binds PVCs to PVs, provisions and reclaims PVs.
 
 PVCs and PVs share one queue: a PV's key has no namespace, a PVC's always has one.
+
+This module decides which keys a change enqueues. For each key, the `Observer` collects the related
+objects, and `_reconcile` turns them into actions. The observer also defines the indexes used here:
+
+- PVCs by "volume" (their PV's name), by "pending" (the StorageClass of an unbound PVC), and by
+  "source" (`KIND/NAMESPACE/NAME` of an unbound PVC's data source).
+- PVs by "claim" (`NAMESPACE/NAME` of their PVC), and by "node" (the node of a local PV).
 """
 
 from collections.abc import Callable, Iterator
@@ -62,7 +69,7 @@ def binder(context: ControllerContext, _: Config) -> Loop:
             controller.queue.add(key_of(pvc))
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
-        """Enqueue PVs whose recycling waits for this pod, or is done by it."""
+        """When a pod finishes or is deleted, enqueue the PVs that it recycled or used."""
         pod = new or old
         if pod is None or (new is not None and not pods.is_terminal(new)):
             return

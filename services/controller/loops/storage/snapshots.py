@@ -3,6 +3,9 @@
 A VolumeSnapshot is bound to a VolumeSnapshotContent ("content"), whose handle names the PV that
 stores the data. An annotation of that PV lists the snapshots that PVCs can restore from it. All
 three kinds share one queue, and a change of one enqueues the others through `_related_keys`.
+
+For each queued key, `_observe` collects the objects that matter, and `_reconcile` turns them into
+actions. A namespace of "" marks a cluster-scoped object.
 """
 
 from collections.abc import Iterator
@@ -40,7 +43,7 @@ Observation = snapshots.Observed | contents.Observed | contents.ObservedVolume
 
 
 class Snapshots:
-    """Watches each snapshot resource while its CRD exists; without one it has no objects."""
+    """The snapshot controller. It treats a snapshot resource whose CRD is missing as empty."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client
@@ -59,14 +62,15 @@ class Snapshots:
             needs=(self._claims, self._volumes, self._storage_classes),
         )
         self._enqueue = self.controller.queue.add
-        # PVCs by the data source that they wait for, and PVs by the snapshots that they list.
+        # "restore" finds the unbound PVCs by their data source, `KIND/NAMESPACE/NAME`. "listed"
+        # finds the PVs by each snapshot in their annotation, `NAMESPACE/NAME`.
         self._claims.add_index("restore", sources.pending_source)
         self._volumes.add_index("listed", sources.snapshots_in)
         self._claims.add_handler(self._claim_changed)
         self._volumes.add_handler(self._volume_changed)
 
     def watch(self, plural: str, *, exists: bool) -> None:
-        """Start or stop watching a resource of the snapshot API group."""
+        """Start or stop watching a snapshot resource. `exists` says whether its CRD does."""
         kind: Any = next(
             (candidate for candidate in _KINDS if candidate.resource.plural == plural), None
         )
@@ -200,8 +204,8 @@ class Snapshots:
     async def _pending_restores(self, snapshot: VolumeSnapshot) -> tuple[str, ...]:
         """Return the names of the PVCs that still have to be restored from a deleted snapshot.
 
-        They delay its removal. If the cache has none, the API server is asked: it may miss a new
-        one.
+        These PVCs delay the snapshot's removal. If the cache has none, the API server is asked,
+        because the cache may lack a PVC that was just created.
         """
         meta = snapshot.metadata
         key = f"VolumeSnapshot/{snapshot.key}"

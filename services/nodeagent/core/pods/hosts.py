@@ -62,8 +62,9 @@ def kernel_name(pod: Pod, name: Name) -> str:
 def hosts(pod: Pod, name: Name, ip: str, node_hosts: str, *, shares_network: bool) -> str:
     """Return a pod's /etc/hosts; `node_hosts` is the node's file, for hostNetwork pods.
 
-    Differs: pods that share the host's network (`shares_network`) lack cluster DNS, so the file
-    also has the special names of the host, `HOST_NAMES`.
+    `shares_network` means that the runtime puts even ordinary pods in the host's network. They
+    lack cluster DNS, so unlike in Kubernetes the file also has the names for the machine itself
+    (`HOST_NAMES`, such as `host.docker.internal`).
     """
     if pod.spec.host_network:
         text = MANAGED_HOST_NETWORK + node_hosts

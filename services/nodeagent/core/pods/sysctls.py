@@ -33,6 +33,7 @@ NETWORK: Final = ("net.",)
 """Prefixes of the sysctls that belong to a network namespace."""
 PING_GROUPS: Final = "net.ipv4.ping_group_range"
 PING_GROUPS_END: Final = 1 << 31
+"""One more than the highest group ID that the ping range may include."""
 
 
 def network_defaults(gid_map: str) -> dict[str, str]:
@@ -40,6 +41,7 @@ def network_defaults(gid_map: str) -> dict[str, str]:
 
     `gid_map` is the content of /proc/self/gid_map, because the kernel refuses unmapped groups.
     """
+    # Each line has a range's first ID in this namespace, its first ID outside, and its length.
     ends = (int(first) + int(count) for first, _, count in map(str.split, gid_map.splitlines()))
     mapped_end = max(ends, default=PING_GROUPS_END)
     last_gid = min(mapped_end, PING_GROUPS_END) - 1
@@ -63,20 +65,24 @@ def forbidden_reason(pod: Pod, allowed: Iterable[str]) -> str:
     context = pod.spec.security_context
     if context is None:
         return ""
-    shared = {"ipc": pod.spec.host_ipc, "net": pod.spec.host_network}
+    uses_host_namespace = {"ipc": pod.spec.host_ipc, "net": pod.spec.host_network}
     allowed = tuple(allowed)
     for sysctl in context.sysctls:
         name = normalize(sysctl.name)
         if name not in SAFE and not any(_matches(name, pattern) for pattern in allowed):
             return f'forbidden sysctl: "{name}" not allowlisted'
         kind = namespace_of(name)
-        if shared.get(kind):
+        if uses_host_namespace.get(kind):
             return f'forbidden sysctl: "{name}" not allowed with host {kind} enabled'
     return ""
 
 
 def normalize(name: str) -> str:
-    """Normalize a sysctl name to dot separators as sysctl(8) does, swapping dots and slashes."""
+    """Return a sysctl's name with dots as separators, as sysctl(8) does.
+
+    If the first separator is a slash, dots and slashes are swapped:
+    `net/ipv4/conf/eth0.1/rp_filter` becomes `net.ipv4.conf.eth0/1.rp_filter`.
+    """
     first_separator = next((char for char in name if char in "./"), ".")
     return name if first_separator == "." else name.translate({ord("."): "/", ord("/"): "."})
 

@@ -83,7 +83,10 @@ def for_pressure(
     *,
     has_image_fs: bool = False,
 ) -> Eviction | None:
-    """Select the pod to evict for the first due threshold; `stats` is keyed by pod UID.
+    """Select the pod to evict for the first due threshold.
+
+    `availability` is keyed by signal, and `stats` by pod UID. `grace_max_s` caps the pod's grace
+    period if the threshold is soft.
 
     Kubernetes: `rankMemoryPressure`, `rankPIDPressure`, `rankDiskPressureFunc`.
     """
@@ -130,6 +133,7 @@ def for_limits(pod: Pod, usage: PodStats, *, has_image_fs: bool = False) -> Evic
     if is_critical(pod):
         return None
     volumes = {volume.name: volume.used_bytes or 0 for volume in usage.volumes}
+    # The pod's total limit. With `partly`, a container without a limit counts as zero.
     limit = limited(pod.spec, partly=True).get(STORAGE)
     if text := empty_dir_violation(pod, volumes):
         return Eviction(pod, text, "emptydirfs.limit")
@@ -139,10 +143,10 @@ def for_limits(pod: Pod, usage: PodStats, *, has_image_fs: bool = False) -> Evic
             f"Pod ephemeral local storage usage exceeds the total limit of containers {formatted}. "
         )
         return Eviction(pod, text, "ephemeralpodfs.limit")
-    used = {stats.name: stats for stats in usage.containers}
+    stats_by_container = {stats.name: stats for stats in usage.containers}
     for container in (*pod.spec.containers, *filter(is_sidecar, pod.spec.init_containers)):
         container_limit = container.resources.limits.get(STORAGE)
-        used_bytes = _disk_bytes(used.get(container.name), layers=not has_image_fs)
+        used_bytes = _disk_bytes(stats_by_container.get(container.name), layers=not has_image_fs)
         if container_limit is not None and 0 < quantity.value(container_limit) < used_bytes:
             name = container.name
             text = (
@@ -159,6 +163,8 @@ def has_dead_containers(pod: Pod, observed: Observed) -> bool:
     durable record, and without them it would run again.
     """
     is_over = is_terminal(pod) and observed.sandbox is None and not observed.running()
+    # `observed` is what the runtime has of the pod. A run is one start of a container; a "lost" run
+    # is known only from the pod's status, so it takes no space.
     has_runs = any(not run.is_lost for runs in observed.runs.values() for run in runs)
     return is_over and has_runs and not is_static(pod)
 
@@ -257,6 +263,7 @@ def _working_set_bytes(usage: PodStats | ContainerStats) -> int:
 
 
 def _disk_bytes(usage: ContainerStats | None, *, layers: bool = True) -> int:
+    """Return the size of a container's logs, plus that of its writable layer if `layers` is set."""
     if usage is None:
         return 0
     return _used_bytes(usage.logs) + (_used_bytes(usage.rootfs) if layers else 0)
@@ -267,6 +274,7 @@ def _used_bytes(fs: FsStats | None) -> int:
 
 
 def _format_binary(amount: int) -> str:
+    """Format bytes as a quantity with a binary suffix, such as `512Mi`."""
     return quantity.format_like(Decimal(amount), "1Ki")
 
 

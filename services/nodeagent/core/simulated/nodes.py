@@ -27,7 +27,7 @@ from .settings import DEFAULT_CAPACITY, Group, Settings
 LABEL: Final = SIMULATED
 """Marks a Node as simulated, regardless of its creator; the value is its group's name."""
 FAILS: Final = f"{PREFIX}fails"
-"""Annotation that makes a node fail: the NotReady message, or UNREACHABLE."""
+"""The annotation that makes a node fail. Its value is the NotReady message, or UNREACHABLE."""
 UNREACHABLE: Final = "Unreachable"
 """The FAILS value for a node that sends no heartbeats and no pod status."""
 PORT: Final = 10250
@@ -54,6 +54,7 @@ class NodeAddresses(NamedTuple):
     """The addresses of a simulated node."""
 
     cidr: str
+    """The node's podCIDR."""
     ip: str
     agent: str
     """The listen address of this process, shared by all its nodes."""
@@ -99,6 +100,7 @@ def autoscaled_node(group: Group, index: int, release: Release = DEFAULT) -> Jso
     capacity = group.full_capacity
     del tree["spec"]["podCIDR"], tree["spec"]["podCIDRs"]
     status: Json = {"capacity": capacity, "allocatable": capacity}
+    # `streams=False`: a simulated node does not declare exec, attach or port-forward features.
     if features := node_features(release, streams=False):
         status["declaredFeatures"] = [*features]
     return {**tree, "status": status}
@@ -107,11 +109,14 @@ def autoscaled_node(group: Group, index: int, release: Release = DEFAULT) -> Jso
 def is_surplus(node: Node, settings: Settings) -> bool:
     """Return whether this process created the node and the settings no longer include it."""
     name = node.metadata.name
-    prefix, _, index = name.rpartition("-")
+    group_name, _, index = name.rpartition("-")
     if node.spec.provider_id != f"{_PROVIDER}{name}" or not index.isdecimal():
         return False
-    group = settings.group(prefix)
-    return group is None or (group.max is None and int(index) > (group.count or 0))
+    group = settings.group(group_name)
+    if group is None:
+        return True
+    has_fixed_size = group.max is None  # otherwise the autoscaler decides
+    return has_fixed_size and int(index) > (group.count or 0)
 
 
 def repair_patches(
@@ -124,7 +129,8 @@ def repair_patches(
     """Yield (subresource, patch) pairs that bring a Node to its desired state."""
     annotations = _annotations(addresses)
     spec = {} if node.spec.pod_cidr else {"podCIDR": addresses.cidr, "podCIDRs": [addresses.cidr]}
-    if spec or not annotations.items() <= node.metadata.annotations.items():
+    has_annotations = annotations.items() <= node.metadata.annotations.items()
+    if spec or not has_annotations:
         yield "", {"metadata": {"annotations": annotations}, "spec": spec}
     group = settings.group(node.metadata.labels.get(LABEL, ""))
     capacity = node.status.capacity or DEFAULT_CAPACITY
@@ -154,6 +160,7 @@ def _status(
     id = str(uuid5(_UUID_NAMESPACE, name))
     node_status = report.status(
         replace(_MACHINE, machine_id=id, system_uuid=id, boot_id=id),
+        # All capacity is allocatable. Extended resources that the Node already has are kept.
         report.with_extended(NodeCapacity(capacity, capacity), node),
         node_name=name,
         node_ip=addresses.ip,

@@ -18,6 +18,7 @@ DEFAULT_CAPACITY: Final = {
     "pods": "110",
 }
 LEASE_MIN_S: Final = 10
+"""The least value of `Settings.silence`."""
 
 
 class Group(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -79,9 +80,9 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     nodes: tuple[Group, ...] = ()
     pods: tuple[Rule, ...] = ()
     silence: Seconds = Seconds((3600, 3600))
-    """The time without a heartbeat until a node is NotReady; nodes send three in that time.
+    """The time without a heartbeat until a node is NotReady. Nodes send three heartbeats in it.
 
-    `Seconds` is a range, but here both of its ends must be equal.
+    `Seconds` is a range (least, most), but here both of its ends must be equal.
     """
 
     @property
@@ -119,7 +120,10 @@ def _label_text(value: str | bool | int | None) -> str:
 
 
 def _without_empty_fields(tree: Any) -> Any:
-    """Give a field without a value its default. Entries of maps, such as labels, are kept."""
+    """Drop the null fields, so that they get their defaults.
+
+    Nulls in maps, such as labels, stay.
+    """
     if not isinstance(tree, dict):
         return tree
     return {

@@ -22,16 +22,16 @@ from . import pause
 
 # The keys of our labels.
 CLUSTER = "pybernetes.cluster"
-"""Has the name of the cluster's network, because nodes of two clusters may share a name."""
+"""Its value is the name of the cluster's network. Node names alone may repeat across clusters."""
 NODE = "pybernetes.node"
 POD = "pybernetes.pod-uid"
 NAME = "pybernetes.container"
-"""Has the container's name in its pod. A sandbox lacks this label."""
+"""Its value is the container's name in its pod. A sandbox lacks this label."""
 ATTEMPT = "pybernetes.attempt"
 PROPAGATION = {"": "", "HostToContainer": "rslave", "Bidirectional": "rshared"}
 """Mount propagation modes in Docker's terms.
 
-The engine defaults to rprivate, but rejects an explicit rprivate for its own directories.
+Docker defaults to rprivate, but rejects an explicit rprivate for its own directories.
 """
 PAUSE_OOM_SCORE = -998
 """The pause container's OOM score: it is killed last, since a pod dies with its sandbox.
@@ -40,7 +40,7 @@ Source: kubelet, pkg/kubelet/qos/policy.go.
 """
 NANOS_PER_MILLI = 1_000_000
 OPEN_FILES_MAX = 1 << 20
-"""The soft limit is not raised further, since some programs allocate memory for each descriptor."""
+"""The cap on the soft limit of open files: some programs allocate memory for each possible one."""
 NO_SELINUX_LABEL = "label=disable"
 """Volumes are not labelled, so SELinux would deny a confined container its files."""
 
@@ -65,9 +65,10 @@ def sandbox_tree(
 ) -> dict[str, Any]:
     """Return the create request for a pod's pause container.
 
-    It gets an empty network namespace, which the agent connects to the bridge in a millisecond; the
-    engine would start a helper process for that and take longer than the rest of the pod's start.
-    It runs without seccomp, since it makes only two system calls and a filter is slow to load.
+    The container gets an empty network namespace, which the node agent connects to the bridge in a
+    millisecond. Docker would start a helper process for that, and take longer than the rest of the
+    pod's start. The container runs without seccomp, since it makes only two system calls and a
+    filter is slow to load.
     """
     security_options = ["seccomp=unconfined"]
     if has_selinux:
@@ -103,8 +104,12 @@ def container_tree(
     *,
     has_selinux: bool = False,
 ) -> dict[str, Any]:
-    """Return the create request for a container; `seccomp` is a Localhost profile's JSON."""
-    sandbox = f"container:{node.node_name}-{pod.uid}"
+    """Return the create request for a container.
+
+    `image_user` is the image's `USER`. `seccomp` is the profile's JSON, if the container's
+    seccompProfile has the type Localhost.
+    """
+    sandbox = f"container:{node.node_name}-{pod.uid}"  # refers to the pause container by name
     shares_pids = pod.host_pid or pod.share_processes
     tree: dict[str, Any] = {
         "Image": config.image,
@@ -205,6 +210,7 @@ def limits_of(limits: Limits) -> dict[str, int]:
 
 
 def _parse_limits(host_config: Mapping[str, Any]) -> Limits:
+    """Convert HostConfig fields back to limits. The minimum of CPU shares means no CPU request."""
     period_us = host_config["CpuPeriod"] or PERIOD_US
     shares = host_config["CpuShares"]
     quota_milli = host_config["CpuQuota"] * MILLI // period_us

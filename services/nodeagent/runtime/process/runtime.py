@@ -7,6 +7,8 @@ A *run* is one execution of a container, supervised by a process called its *shi
 node, pods share the host's network unless the cluster has a *holder* process with namespaces of its
 own (`network_holder.py`). Where a *restriction* of the host forbids namespaces altogether,
 containers may be *traced*: a system call tracer emulates their image, volumes and address.
+
+The engine's type for a run is `Container`; its directory is `pods/UID/containers/NAME/ATTEMPT`.
 """
 
 import asyncio
@@ -110,6 +112,7 @@ class ProcessRuntime(ContainerRuntime):
         """The high ports that stand in for the privileged ports of traced containers, if any."""
         self.shares_network = not self._privileged and self._holder is None
         self.owners = detect_owner_keeping()
+        """Whether files get their real owners, or only records of them for the tracer."""
         self._images = LocalImages(config, self.owners)
         self._volume_locks: dict[str, dict[str, ExitStack]] = {}
         """The layer locks of image volumes, by pod UID and volume name."""
@@ -133,12 +136,13 @@ class ProcessRuntime(ContainerRuntime):
         if self._images.store.layers.is_shared:
             self.image_folder = self._images.store.layers.path
         if not is_first_start:
+            # Kill the processes of any start that the previous agent left half done.
             await kill_unfinished(self._root, _pause_pids)
         for uid in await self.pods():
             for run in PodFiles(self._root / uid).all_runs():
                 self._exits.watch(uid, run)
             await self._relock_volume_layers(uid)
-        self._images.settle()
+        self._images.settle()  # flushes new images and removes leftovers, in the background
 
     async def _relock_volume_layers(self, uid: str) -> None:
         """Lock the layers of the image volumes that a pod got from an earlier agent.
@@ -185,9 +189,9 @@ class ProcessRuntime(ContainerRuntime):
         if message := unsupported_reason(config, has_namespaces=self._privileged):
             raise StartError("FailedCreatePodSandBox", f"Failed to create pod sandbox: {message}")
         for name in {run.path.parent.name for run in files.all_runs()}:
-            await self.stop_container(config.uid, name, 0)  # their sandbox is gone
+            await self.stop_container(config.uid, name, grace_s=0)  # their sandbox is gone
         files.path.mkdir(exist_ok=True, mode=0o700)
-        self._engine.prepare()  # starts in parallel with the first pod's network setup
+        self._engine.prepare()  # the process that forks shims starts during the network setup
         shared = await self._namespaces.create(files, config)
         texts = (config.resolv_conf, config.hosts, f"{config.hostname}\n")
         shared["etc"] = files.write_etc(dict(zip(ETC, texts, strict=True)), self.owners)
@@ -218,7 +222,8 @@ class ProcessRuntime(ContainerRuntime):
                 await in_thread(remove, old.path)  # its writable layer may be large
             with _convert_engine_errors("CreateContainerError"):
                 path = files.run(config.name, config.attempt).path
-                # A cancellation must wait for this, or the pod's removal would race with it.
+                # `finish` delays a cancellation until the call ends, or the pod's removal would
+                # race with it.
                 run = await finish(self._engine.create(path, spec))
             await finish(self._start(uid, run))
         if text := self._groups.not_enforced(cgroup, config.limits):
@@ -300,7 +305,7 @@ class ProcessRuntime(ContainerRuntime):
         """Return the restriction that forbids namespaces on a rootless node. Raises StartError."""
         try:
             async with asyncio.timeout(START_TIMEOUT_S):
-                # An agent that has set its files up for the tracer keeps to it until it restarts.
+                # Once files are set up for the tracer, the agent keeps tracing until it restarts.
                 traced_because = self.owners.traced_because
                 if traced_because or self._privileged:
                     return traced_because
@@ -345,13 +350,13 @@ class ProcessRuntime(ContainerRuntime):
     async def remove_sandbox(self, uid: str) -> None:
         files = PodFiles(self._root / uid)
         for run in files.all_runs():
-            await self.stop_container(uid, run.path.parent.name, 0)
+            await self.stop_container(uid, run.path.parent.name, grace_s=0)
             self._exits.forget(run)
         await self.release_network(uid)
         for locks in self._volume_locks.pop(uid, {}).values():
             locks.close()
         await in_thread(remove, files.path)
-        self._images.release()
+        self._images.release()  # removes the nameless images that are no longer used
 
     async def storage(self, uid: str) -> Mapping[str, Storage]:
         """Return each container's disk usage; its writable layer may be in memory instead."""
@@ -400,6 +405,7 @@ class ProcessRuntime(ContainerRuntime):
     def exec_pids(self, uids: Collection[str]) -> Collection[int]:
         wanted = set(uids)
         exec_shims = shims(self._root, ENTER)
+        # The path of a run's directory contains its pod's UID.
         return [pid for pid, run_dir in exec_shims if not wanted.isdisjoint(run_dir.parts)]
 
     async def attach(self, uid: str, name: str, *, stdin: bool) -> ProcessAttach:

@@ -1,6 +1,7 @@
-"""Limits the policies of one namespace, so that it cannot exhaust the proxy or the kernel.
+"""Limits the NetworkPolicies of a namespace, so that they cannot exhaust the proxy or the kernel.
 
-Which policies are refused depends only on those that exist, and not on the order of their arrival.
+A policy beyond the limits is refused: it still isolates its pods, but allows no traffic. Which
+policies are refused does not depend on the order of their arrival.
 """
 
 from collections import Counter
@@ -14,10 +15,12 @@ from .index import add_count
 from .model import Key, Policy, PortName, parse, port_names
 
 NAMESPACE_ENTRIES_MAX: Final = 500_000
+"""The limit on entries. An entry is one combination of a peer and a port in a rule."""
 NAMESPACE_GROUPS_MAX: Final = 1_000
-"""The limit on groups, which are the distinct pairs of a podSelector and a named port.
+"""The limit on groups, which are the distinct pairs of a podSelector and a port name.
 
-The kernel's chains need two rules for each group that one pod is in.
+All ports without a name count as one name. The kernel's packet filter needs two rules for each
+group that a pod is in.
 """
 
 
@@ -36,7 +39,7 @@ class Quota:
     def __init__(self) -> None:
         self.sizes: dict[Key, _Size] = {}
         self.refused: dict[Key, str] = {}
-        """The rejected policies with their reasons, as of the last call of `decide`."""
+        """The refused policies with their reasons, as of the last call of `decide`."""
         self._entries = 0
         self._groups: Counter[tuple[Selector, PortName]] = Counter()
 
@@ -51,7 +54,10 @@ class Quota:
             self._count(self.sizes[key], 1)
 
     def decide(self) -> set[Key]:
-        """Admit the smallest policies first; return the policies whose rejection status changed."""
+        """Recompute `refused`, admitting the smallest policies first.
+
+        Return the keys of the policies whose entry in `refused` was added, removed or changed.
+        """
         before = self.refused
         self.refused = {}
         if self._entries > NAMESPACE_ENTRIES_MAX or len(self._groups) > NAMESPACE_GROUPS_MAX:
@@ -71,6 +77,7 @@ class Quota:
         return {key for key, _ in before.items() ^ self.refused.items()}
 
     def _count(self, size: _Size, step: int) -> None:
+        """Add a policy to the totals if `step` is 1, or subtract it if `step` is -1."""
         self._entries += step * size.entries
         for group in size.groups:
             add_count(self._groups, group, step)
@@ -82,7 +89,7 @@ def parse_namespace(specs: Mapping[Key, NetworkPolicySpec]) -> Iterable[Policy]:
     for key, spec in specs.items():
         quota.put(key, parse(key, spec))
     quota.decide()
-    return (parse(key, spec, quota.refused.get(key, "")) for key, spec in specs.items())
+    return (parse(key, spec, error=quota.refused.get(key, "")) for key, spec in specs.items())
 
 
 def _limit_message(limit: int, unit: str) -> str:

@@ -1,7 +1,9 @@
 """Matches, ranks and rewrites the paths of an Ingress as ingress-nginx does.
 
-Differs: `ImplementationSpecific` is a string prefix, and an `Exact` path without access
-restrictions is never a regex.
+`Settings` holds the parsed ingress-nginx annotations of the Ingress.
+
+Unlike in ingress-nginx, `ImplementationSpecific` is a string prefix, and an `Exact` path without
+access restrictions is never a regex.
 """
 
 import re
@@ -42,6 +44,7 @@ class Rank(NamedTuple):
 
 def rank(path: HTTPIngressPath) -> Rank:
     """Return a path's rank: exact paths come first, and longer ones before shorter ones."""
+    # The length is doubled, so that the tie-breaker below never outweighs a character.
     specificity = 2 * len(path.path.rstrip("/"))
     if _literal_match(path).path_type != "string":
         specificity += 1  # of two equally long paths, the one that matches whole segments wins
@@ -75,7 +78,8 @@ def stem(regex: str) -> Match:
     stem_match = _STEM.match(regex)
     literal_start = stem_match[0] if stem_match else ""
     depth = 0
-    # Escapes and character classes are matched only to skip them.
+    # Look for a `|` outside of all parentheses. The tokens are `(`, `)` and `|`, and also escapes
+    # and character classes, so that a `\|` or `[|]` is skipped.
     for token in re.findall(r"\\.|\[[^\]]{0,200}\]|[()|]", regex):
         if token == "(":
             depth += 1
