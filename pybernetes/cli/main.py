@@ -39,7 +39,7 @@ EXAMPLES = (
     "pybernetes up --help       # show a command's flags",
 )
 READ_ONLY = ("status", "why", "doctor", "logs", "console", "env", "kubeconfig", "images")
-"""The commands that may take their cluster from the kubeconfig. All others never guess."""
+"""The commands that may default to kubectl's current cluster, because they change nothing."""
 LINUX_ONLY = (
     "load",
     "images",
@@ -57,7 +57,7 @@ LINUX_ONLY = (
     "install",
     "uninstall",
 )
-"""Elsewhere, these commands work only on a cluster in Docker."""
+"""On other operating systems, these commands work only on a cluster in Docker."""
 ACTIVITIES = {
     **dict.fromkeys(("up", "install", "uninstall"), "starting the cluster"),
     **dict.fromkeys(("save", "backup"), "saving the objects"),
@@ -85,8 +85,8 @@ def main(argv: Sequence[str] | None = None) -> int:
             build_parser(_commands_for(words)).parse_args(words, arguments)
         if "operator" in arguments:  # `explore` takes the words after -- as they are
             arguments.words = words
-        # A command that has the flag --yes asks a question without it. Progress messages would get
-        # in the way.
+        # A command that supports --yes asks for confirmation unless the flag is given. Progress
+        # messages would get in the way of that prompt.
         may_prompt = not getattr(arguments, "yes", True)
         with activity.reporting("" if may_prompt else ACTIVITIES.get(words[0], "")):
             code = _run(words, arguments)
@@ -94,7 +94,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         return code
     except (ClusterError, UnicodeError) as error:
         message = str(error)
-        with suppress(ClusterError):  # the error is an invalid --name
+        # Add this cluster's flag to any commands that the message suggests.
+        with suppress(ClusterError):  # `data_dir` raises it if --name is invalid
             if "data_dir" in arguments:
                 message = hints.for_cluster(message, data_dir(arguments))
         if isinstance(error, NotRunningError):
@@ -104,7 +105,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     except BrokenPipeError:  # as in `pybernetes list | head -1`
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 1
-    except BlockingIOError:
+    except BlockingIOError:  # EAGAIN: the limit on processes is reached
         print(f"pybernetes: {forks.TOO_MANY}", file=sys.stderr)
         return 1
     except OSError as error:  # e.g. a full disk or another user's directory
@@ -163,7 +164,8 @@ def _run(words: Sequence[str], arguments: argparse.Namespace) -> int:
 def _may_follow_kubeconfig(command: str, arguments: argparse.Namespace) -> bool:
     """Return whether a command may use kubectl's current cluster instead of the default one."""
     if command == "doctor":
-        # It must report the broken packages that `follow_kubeconfig` would fail to import.
+        # `follow_kubeconfig` imports third-party packages. If those are broken, it is skipped, so
+        # that `doctor` can report them. In that case, the first check is an error.
         from pybernetes.operations.doctor import checks, packages
 
         return packages.checks()[0].status != checks.ERROR

@@ -1,6 +1,7 @@
 """The dynamic client: the Kubernetes API on plain JSON trees. The typed client builds on it.
 
 Use it for objects whose kind is known only at run time, or to see every field.
+`Calls` makes the gRPC calls, and `ref` builds the message that names an object or a collection.
 """
 
 import copy
@@ -86,9 +87,7 @@ class RawObjects:
         token: Token | None = None,
     ) -> None:
         self.progress = progress or Progress()
-        """The tracker to which this client's informers, queues and recorders report pending
-        work.
-        """
+        """Tracks the pending work of this client's informers, queues and recorders."""
         self._calls = Calls(
             channel,
             timeout_s=timeout_s,
@@ -158,9 +157,7 @@ class RawObjects:
     async def list_raw_at(
         self, resource: Resource, namespace: str = "", *, field_selector: str = ""
     ) -> tuple[Trees, str]:
-        """Return the matching objects as JSON trees, and the resourceVersion to `watch_raw`
-        from.
-        """
+        """Return the matching objects, and the resourceVersion at which to start `watch_raw`."""
         selection = selection_of("", field_selector)
         raw = await self._calls.list(ref(resource, namespace), selection)
         return [_json(item) for item in raw.items], raw.resource_version
@@ -259,7 +256,8 @@ class RawObjects:
     async def request_progress(self) -> str:
         """Request an immediate bookmark on every watch of the server that allows bookmarks.
 
-        Return a revision that all of them reach, as new as any write acknowledged before the call.
+        Return a revision that all these watches will reach. It includes every write that was
+        acknowledged before this call.
         """
         return await self._calls.request_progress()
 
@@ -272,9 +270,9 @@ class RawObjects:
     ) -> Sequence[tuple[Resource, tuple[str, ...]]]:
         """Return every version of every resource that the server offers, with its verbs.
 
-        With `non_empty_in`, the server may omit resources that store no object in that namespace,
-        but keeps APIServices if an aggregated API server is registered. This requires permission
-        to list all resources there.
+        If `non_empty_in` names a namespace, the server may omit resources without objects in it.
+        That requires permission to list all resources in the namespace. The resource `apiservices`
+        is still returned if an aggregated API server is registered.
         """
         return [(entry.resource, entry.verbs) for entry in await self._discover(non_empty_in)]
 

@@ -31,8 +31,8 @@ def parse(text: str | bytes, *, strict: bool = True) -> Any:
     if len(documents) > 1:
         line, _ = documents[1]
         raise ValueError(f"line {line}: expected a single document, but found another")
-    if strict and (repeated := yaml_values.duplicate_keys(raw)):
-        first_line = repeated[0].splitlines()[0]  # the key may have several
+    if strict and (messages := yaml_values.duplicate_keys(raw)):
+        first_line = messages[0].splitlines()[0]  # the quoted key may span several lines
         raise ValueError(first_line.strip())
     if not documents:
         return None

@@ -23,7 +23,11 @@ async def source(cluster: Cluster, ref: Ref) -> Json:
 
 
 async def save(cluster: Cluster, params: Save) -> Json:
-    """Apply the user's changes, optionally as a dry run; return the resulting changes."""
+    """Apply the user's changes, optionally as a dry run; return the diff and any warnings.
+
+    This is a three-way merge: the changes from `original`, which the editor loaded, to `edited` are
+    applied to the `current` object. The status is editable only if it is not a subresource.
+    """
     kind, path = await cluster.locate(params)
     with_status = "status" not in kind.subresources
     edited = await asyncio.to_thread(parse, params.yaml)

@@ -1,7 +1,7 @@
 """The signals that the C library keeps for its threads. Source: nptl(7), sigaction(2).
 
-glibc's posix_spawn, which make uses, leaves them ignored in the child. Its sigaction refuses to
-change them, so that takes the system call itself.
+A process that glibc's posix_spawn has started, for example from `make`, has these signals ignored.
+glibc's sigaction() refuses to change them, so this module makes the system call directly.
 """
 
 import ctypes

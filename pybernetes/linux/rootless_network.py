@@ -3,11 +3,12 @@
 The cluster's own components, such as the proxy, stay on the host's network. A socket keeps the
 namespace in which it was created, so they get their sockets for the pod network from the holder
 (`network_holder.py` of the node agent). Nodes and Services have addresses in 127/8, as they do in a
-cluster without namespaces. Pods have private addresses: only their network prefix differs.
+cluster without namespaces. A pod's address is moved from 127/8 to a private range, by replacing its
+network prefix (`relocate_subnet`).
 
 A request and its response are one JSON message each, on a Unix socket. The holder outlives an
 upgrade of the package, so the messages must stay compatible. Every call blocks, for microseconds
-unless it changes links.
+unless it changes network interfaces.
 """
 
 import errno
@@ -40,7 +41,7 @@ NODE_HOST_NUMBER: Final = 1
 
 
 def port_on_host(port: int) -> int:
-    """Return the port at which the host reaches a port of a cluster IP."""
+    """Return the port at which the host reaches a cluster IP's port: 80 becomes 64080."""
     return port if port >= UNPRIVILEGED_PORT_START else port + OFFSET
 
 
@@ -58,7 +59,10 @@ def failure(directory: Path | None) -> str:
 
 
 def relocate_subnet(subnet: str, network: IPv4Network) -> str:
-    """Return the subnet that is at the same position in `network`. Raises ValueError."""
+    """Return the subnet that is at the same position in `network`. Raises ValueError.
+
+    For example, 127.200.3.0/24 becomes 10.244.3.0/24 in the network 10.244.0.0/16.
+    """
     old = IPv4Network(subnet, strict=False)
     offset = int(old.network_address) & int(network.hostmask)
     return f"{network.network_address + offset}/{old.prefixlen}"
@@ -100,7 +104,7 @@ class RootlessNetwork:
     def sockets(
         self, kind: int, count: int = 1, family: int = socket.AF_INET, protocol: int = 0
     ) -> list[socket.socket]:
-        """Return new non-blocking sockets in the bridge's network namespace. Raises OSError."""
+        """Return new non-blocking sockets in the pod network's namespace. Raises OSError."""
         arguments = {"family": family, "kind": kind, "protocol": protocol, "count": count}
         _, sockets = self.call("sockets", **arguments)
         return sockets

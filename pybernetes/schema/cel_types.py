@@ -34,10 +34,14 @@ _SPECIAL: Final = {
 @cache
 def declare(type_: Type) -> CelType:
     """Return the CEL type of a built-in message; its fields are resolved lazily."""
-    if type_.json:
+    if type_.json:  # the name of the message's custom JSON form, such as "quantity"
         return _SPECIAL.get(type_.json, cel.DYN)
 
     def find(escaped: str) -> cel.Field | None:
+        """Look up a field by its CEL identifier, in which `a-b` is written `a__dash__b`.
+
+        A reserved word is accepted in both forms: `namespace` and `__namespace__`.
+        """
         key = escaped if escaped in RESERVED else unescape(escaped)
         field = type_.fields.get(key) if key is not None else None
         return None if field is None else cel.Field(field.json, _field(field))

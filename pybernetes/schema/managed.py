@@ -16,6 +16,9 @@ set. Suppose that A has applied `replicas` and `paused`:
 A type's *shape* says how its lists and maps merge. Go writes some unset fields as `null`, which
 affects who owns them, so `with_nulls` adds those before a comparison.
 
+`fieldsets.difference(a, b)` removes exactly the fields in `b`, whereas `fieldsets.without` also
+removes everything below them. `capped` merges the oldest Update entries if there are too many.
+
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/managedfields/internal and
 structured-merge-diff merge/update.go.
 """
@@ -91,7 +94,10 @@ def created(type_: Type, new: Json, manager: Manager, now: str, ignored: Fields)
 
 
 def inherited(supplied_managers: Managers, creators: Managers) -> Managers:
-    """Merge the managers sent with a new object; the creator's ownership takes precedence."""
+    """Merge the managedFields that a client sent with a new object into the result of `created`.
+
+    That result is `creators`. If both claim a field, the creator gets it.
+    """
     result = dict(creators)
     for manager, owned in supplied_managers.items():
         fields = owned.fields
@@ -117,7 +123,10 @@ def updated(
     ignored: Fields = LEAF,
     convert: Convert | None = None,
 ) -> Managers:
-    """Return the managers after an update, which owns changed fields and drops removed ones."""
+    """Return the managers after an update: `manager` gets the changed fields.
+
+    Removed fields lose their owners.
+    """
     versions = _Versions(type_, manager.api_version, convert, ignored)
     managers = _reconcile_with_schemas(versions, old, managers)
     comparison = versions.compare(old, new, manager.api_version)
@@ -170,8 +179,9 @@ def applied(
         owners = {**others, manager: Owned(applied_fields, now)}
         merged = _prune(versions, merged, previous_manager.api_version, previous.fields, owners)
 
-    # Take the changed fields from the other managers. No nulls are added for this comparison:
-    # only a conversion adds them, so an atomic value that omits one differs from the stored one.
+    # Take the changed fields from the other managers. No nulls are added to `merged` here, since
+    # Kubernetes adds them only in a conversion. So an applied atomic value that omits a null counts
+    # as different from the stored value, which has it.
     changes = None
     if others:
         changes = versions.compare(live, merged, manager.api_version, adds_nulls=False)
@@ -199,7 +209,7 @@ class _Versions:
     ) -> None:
         self.version = version
         self.are_custom = type_.handling is not None
-        """Whether the schemas may have changed since managedFields were recorded."""
+        """Whether this is a custom resource, whose schema may have changed since the last write."""
         self._type = type_
         self._convert = convert
         self._ignored = ignored
@@ -295,8 +305,9 @@ def _prune(
 ) -> Json:
     """Remove the fields that a manager previously applied and no manager owns any more.
 
-    All its previous fields are removed, then the still-owned ones are added back. Only its previous
-    fields that are still missing are pruned, so fields that were never owned remain.
+    `last_applied` holds the fields of the manager's previous apply, which used the API `version`.
+    `owners` are all managers, including this one with its new fields. A field that nobody has
+    ever owned remains.
     """
     view = versions.in_version(merged, version)
     if view is None:

@@ -1,4 +1,8 @@
-"""SPDY/3.1 over any byte stream, with streams that are read and written independently."""
+"""SPDY/3.1 over any byte stream, with streams that are read and written independently.
+
+`Connection` is the protocol's state machine, and does no I/O: its `send`, `reply` and `reset` only
+queue frames. `SpdySession.flush` writes them to the `Pipe`, which is the underlying byte stream.
+"""
 
 import asyncio
 from collections.abc import AsyncGenerator, Mapping
@@ -42,14 +46,14 @@ class SocketPipe:
 class SpdyStream:
     """A stream that the client opened."""
 
-    def __init__(self, owner: "SpdySession", number: int, headers: Mapping[str, str]) -> None:
+    def __init__(self, session: "SpdySession", number: int, headers: Mapping[str, str]) -> None:
         self.number = number
         self.headers = headers
         self.is_eof = False
         """The client has half-closed or reset the stream."""
         self.broken = asyncio.Event()
         """Set when the client resets the stream or disconnects."""
-        self._owner = owner
+        self._session = session
         self._unread = bytearray()
         self._changed = asyncio.Event()
 
@@ -65,7 +69,7 @@ class SpdyStream:
             await self._changed.wait()
         data = bytes(self._unread)
         self._unread.clear()
-        self._owner.on_consumed()
+        self._session.on_consumed()
         return data
 
     async def write(self, data: bytes) -> None:
@@ -73,21 +77,21 @@ class SpdyStream:
         if self.broken.is_set():
             raise Disconnected("the client reset the stream")
         for start in range(0, len(data), CHUNK_BYTES):
-            self._owner.connection.send(self.number, data[start : start + CHUNK_BYTES])
-            await self._owner.flush()
+            self._session.connection.send(self.number, data[start : start + CHUNK_BYTES])
+            await self._session.flush()
 
     async def end(self) -> None:
         """Half-close the stream. Raises Disconnected."""
-        self._owner.connection.send(self.number, b"", ends=True)
-        self._owner.remove_if_closed(self.number)
-        await self._owner.flush()
+        self._session.connection.send(self.number, b"", ends=True)
+        self._session.remove_if_closed(self.number)
+        await self._session.flush()
 
     async def reset(self, status: int = frames.CANCEL) -> None:
         """Reset the stream. Raises Disconnected."""
-        self._owner.connection.reset(self.number, status)
-        self._owner.remove_if_closed(self.number)
+        self._session.connection.reset(self.number, status)
+        self._session.remove_if_closed(self.number)
         self.abort()
-        await self._owner.flush()
+        await self._session.flush()
 
     def feed(self, data: bytes, *, ends: bool) -> None:
         """Buffer received data."""
@@ -124,13 +128,13 @@ class SpdySession:
                             stream.is_eof = event.ends
                             self._streams[event.stream] = stream
                             self.connection.reply(event.stream)
-                            await self._respond()
+                            await self._flush_if_connected()
                             yield stream
                         case GoAwayReceived():
                             continue
                         case _:
                             self._dispatch(event)
-                await self._respond()
+                await self._flush_if_connected()
                 await self._wait_for_readers()
         except SpdyError as error:
             self.connection.go_away(frames.PROTOCOL_ERROR)
@@ -156,7 +160,7 @@ class SpdySession:
         """Wake the read loop after a stream's data was consumed."""
         self._consumed.set()
 
-    async def _respond(self) -> None:
+    async def _flush_if_connected(self) -> None:
         with suppress(Disconnected):  # what the client sent before it left can still be read
             await self.flush()
 

@@ -44,7 +44,11 @@ def certificate() -> Mapping[str, bytes]:
 
 
 class Redirection:
-    """The webhooks that are sent to one operator."""
+    """Redirects webhooks to one operator, and remembers how to undo that.
+
+    `add` installs webhooks from manifests, whereas `redirect` changes those already in the cluster.
+    Both touch only the clientConfigs that name a Service, which `client_configs` yields.
+    """
 
     def __init__(self, client: ObjectsClient) -> None:
         self.originals: list[tuple[Resource, Json]] = []
@@ -67,7 +71,8 @@ class Redirection:
             for config in client_configs(tree):
                 _point_at_host(config, ports[service_port(config)])
             try:
-                # An object that exists, such as a CRD, is patched; any other is created.
+                # An object that exists, such as a CRD, is patched. For any other, `get_raw` raises
+                # NotFound, which skips the `continue`, and the object is created.
                 with suppress(errors.NotFound):
                     self.originals.append((resource, await self._client.get_raw(resource, name)))
                     await self._write_settings(resource, tree, _webhook_settings(resource, tree))
@@ -106,7 +111,7 @@ class Redirection:
             )
 
     async def suspend(self) -> None:
-        """Let requests pass until `restore`, although the operator no longer responds."""
+        """Set failurePolicy Ignore until `restore`, so that requests pass without the operator."""
         for resource, original in self.originals:
             if resource != CRDS:
                 lenient = [

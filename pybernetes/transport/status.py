@@ -15,6 +15,7 @@ OK: Final = grpc.StatusCode.OK
 NO_CREDENTIALS: Final = "Unauthorized: no valid client certificate or other credentials"
 
 CODES: Final[dict[int, grpc.StatusCode]] = {code.value[0]: code for code in grpc.StatusCode}
+"""The status codes by their number on the wire."""
 
 _BY_HTTP: Final = {
     400: grpc.StatusCode.INTERNAL,
@@ -91,7 +92,7 @@ def encode_details(details: str) -> bytes:
         if is_visible or is_inner_space:
             encoded.append(byte)
         else:
-            encoded += b"%%%02X" % byte
+            encoded += b"%%%02X" % byte  # a newline becomes %0A
     return bytes(encoded)
 
 
@@ -110,7 +111,7 @@ def decode_timeout(text: bytes) -> float | None:
 
 
 def encode_timeout(seconds: float) -> bytes:
-    """Return a `grpc-timeout` header, rounded up in a unit that fits."""
+    """Return a `grpc-timeout` header: at most 8 digits, rounded up, and a unit, as in `250u`."""
     if 1e-3 < seconds < 99:  # the usual case, which fits in microseconds
         return b"%du" % (seconds * 1e6 + 1)
     for unit, per_s in ((b"n", 1e9), (b"u", 1e6), (b"m", 1e3), (b"S", 1.0)):

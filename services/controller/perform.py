@@ -180,7 +180,7 @@ class Performer:
             raise
 
     async def _batch(self, batch: Batch, record_write: RecordWrite) -> None:
-        """Perform a batch; wait for the requests in flight, then raise one failure.
+        """Perform a batch concurrently. On a failure, finish the requests in flight, then raise.
 
         Creates use slow start: one request at first, and one more concurrent request for each
         success. A create that is rejected is thus sent once, not once per object.
@@ -203,7 +203,8 @@ class Performer:
                     failures.append(error)
                 if failures:
                     break
-                if actions is creates and create_workers < CONCURRENCY_MAX:
+                is_create_worker = actions is creates
+                if is_create_worker and create_workers < CONCURRENCY_MAX:
                     create_workers += 1
                     tasks.create_task(work(actions, tasks))
 
@@ -214,7 +215,8 @@ class Performer:
             for _ in others[:CONCURRENCY_MAX]:
                 tasks.create_task(work(shared_others, tasks))
         if failures:
-            # A rejection must not hide from the caller that another write may have been stored.
+            # Prefer an error whose write may have been stored, such as a timeout: the caller must
+            # then wait for its cache.
             raise next(filter(is_outcome_unknown, failures), failures[0])
 
     async def _delete_contents(self, contents: tuple[Resource, ...], namespace: str) -> None:

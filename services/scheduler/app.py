@@ -45,8 +45,8 @@ EVENTS_BATCH_MAX = 32
 
 async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
     """Start the informers, the Event recorder, the status server and the scheduling loop."""
-    settings = read(config.config, config.release)
-    cluster = Cluster(config.release)
+    settings = read(config.config, config.release)  # the KubeSchedulerConfiguration of --config
+    cluster = Cluster(config.release)  # the scheduler's cache of nodes and pods
     profiles = profiles_of(config, settings, cluster)
     extenders = Extenders(settings.extenders)
     resources.push_async_callback(extenders.close)
@@ -55,7 +55,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     ids = SystemIds()
     rng = random.Random()
     channel = await resources.enter_async_context(dial(config.apiserver, tls))
-    progress = Progress()
+    progress = Progress()  # tracks pending work, so that clients can wait until it is done
     client = ObjectsClient(channel, field_manager="kube-scheduler", rng=rng, progress=progress)
     recorder = EventRecorder(
         client,
@@ -95,8 +95,8 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     metrics = SchedulerMetrics(
         scheduler, cluster, client, config.apiserver, elected if config.leader_elect else None
     )
-    admit = Callers(client, SystemClock()).admit
-    status = StatusServer(rpc, tls, admit, metrics.collect, tasks, clock)
+    authorize_request = Callers(client, SystemClock()).admit
+    status = StatusServer(rpc, tls, authorize_request, metrics.collect, tasks, clock)
     serve_progress(progress, rpc)
     serve_explanations(scheduler.explainer, client, rpc)
 

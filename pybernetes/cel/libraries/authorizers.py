@@ -134,6 +134,7 @@ class ResourceCheck:
 
 
 def _service_account(authorizer: Authorizer, namespace: str, name: str) -> Authorizer:
+    # Each validator returns its error messages, so a true result means an invalid name.
     if names.dns1123_subdomain(name):
         raise EvaluationError("Invalid service account name")
     if names.dns1123_label(namespace):
@@ -164,22 +165,29 @@ def _setter(name: str, field: str, **costs: Any) -> Overload:
 
 
 def _selector_cost(length: int) -> int:
+    """Return the CEL cost of parsing a selector of `length` characters.
+
+    `scaled` multiplies and rounds up, `TRAVERSAL` is the cost of reading one character, and
+    `bounded` caps the sum at the highest possible cost.
+    """
     requirements = scaled(length, 1 / _REQUIREMENT_LENGTH)
     return bounded(_LIST_COST + scaled(length, TRAVERSAL) + requirements * _REQUIREMENT_COST)
 
 
 def _selector_call_cost(_result: Any, _check: ResourceCheck, selector: str) -> int:
+    """Return the actual cost of a call, which is charged during evaluation."""
     return _selector_cost(len(selector))
 
 
 def _selector_estimate(_check: Argument, selector: Argument) -> Estimate:
+    """Return the worst-case cost before evaluation, from the selector's maximum length."""
     return Estimate(_selector_cost(selector.size.most))
 
 
 def _member(
     name: str, result: CelType, function: Callable[..., Any], *types: CelType, cost: int = 1
 ) -> Overload:
-    """Declare a member function. `types` are those of its receiver, and then of its arguments."""
+    """Declare a CEL method. `types` lists the receiver's type, and then the arguments' types."""
     return Overload(name, types, result, function, member=True, cost=cost)
 
 

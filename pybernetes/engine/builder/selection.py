@@ -41,7 +41,10 @@ def glob(tree: FileTree, source: str) -> list[str]:
 
 
 def without(tree: FileTree, rules: IgnoreRules, *, below: str = "") -> FileTree:
-    """Return the tree without the files that rules exclude, relative to a directory."""
+    """Return a view of the tree without the files that `rules` exclude.
+
+    The rules match paths relative to the directory `below`. Files outside it are all kept.
+    """
 
     def is_kept(path: str, node: TreeNode) -> bool:
         if not path.startswith(f"{below}/"):
@@ -49,7 +52,7 @@ def without(tree: FileTree, rules: IgnoreRules, *, below: str = "") -> FileTree:
         relative_path = path.removeprefix(f"{below}/")
         if not rules.excludes(relative_path):
             return True
-        # An excluded directory stays if an exception keeps one of its files.
+        # An excluded directory stays if an exception (a `!pattern` rule) keeps one of its files.
         may_have_exception = node.is_directory and rules.may_include_below(relative_path)
         return may_have_exception and any(kept_children(path, node))
 

@@ -1,24 +1,27 @@
 """Gets images, and stores them as unpacked layers.
 
-Where images come from. Both ways end in `add`:
+The names below are the modules of this package.
 
-- `pull`: from a `registry` (with `registry_auth`, `registry_responses` and `docker_login`)
-- `load`: from `archives` (with `archive_files`)
+An image arrives in one of two ways, and `add` then puts it into the store:
 
-Where they are kept:
+- `pull` downloads it. The registry client is in `registry`, `registry_auth`, `registry_responses`
+  and `docker_login`.
+- `load` reads it from an archive, using `archives` and `archive_files`.
 
-- `store`: the names and configs of one cluster's images
-- `built`: those of the images that builds have named, which `load` can give to any cluster
-- `layer_store`: the layers, which clusters share at a `location`, and whose `seals` reveal damage
-- `file_trees` reads the files of stored layers, without mounting them
+These modules keep images:
 
-How a tar archive (`tar_format`) becomes a layer:
+- `store` holds the names and configs of one cluster's images.
+- `built` records locally built images, so that they can be loaded into any cluster.
+- `layer_store` holds the layers, which clusters share. `location` chooses its directory, and
+  `seals` detects damaged layers.
+- `file_trees` reads the files of stored layers, without mounting them.
 
-- `layers` makes each layer once, with `unpack_client` and `implied_directories`
-- `unpack` is the confined program that does the work, with `layer_reader`, `extraction`,
-  `symlinks` and `whiteouts`
+These modules turn a tar archive (see `tar_format`) into a layer:
 
-The way back: `pack` turns a layer into a tar archive, and `export` an image, also for `save`.
+- `layers` makes each layer once, using `unpack_client` and `implied_directories`.
+- `unpack` is the confined program that extracts the files, using `layer_reader`, `extraction`,
+  `symlinks` and `whiteouts`.
 
-`programs` runs `load` and `save` as child processes.
+In the other direction, `pack` writes one layer as a tar archive, and `export` writes a whole image.
+`save` exports an image from the store. `programs` runs `load` and `save` as child processes.
 """

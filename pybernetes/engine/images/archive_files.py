@@ -34,7 +34,9 @@ def open_files(path: Path) -> Iterator[OpenFile]:
     with ExitStack() as stack:
         source = stack.enter_context(path.open("rb"))
         file = decompress(source, source.peek(MAGIC_BYTES))
-        if file is not source or not source.seekable():  # members are read in any order
+        is_compressed = file is not source
+        # Members are read in any order, which needs an uncompressed file that can seek.
+        if is_compressed or not source.seekable():
             copy = stack.enter_context(TemporaryFile())
             _copy_stream(file, copy)
             file = copy
@@ -56,7 +58,7 @@ def _reporting_damage() -> Iterator[None]:
 
 
 def _copy_stream(stream: IO[bytes], copy: IO[bytes]) -> None:
-    """Fill and rewind `copy`. A failure to write it is no damage, and stays an OSError."""
+    """Fill and rewind `copy`. A failed read raises DamagedArchive, and a failed write OSError."""
     while True:
         with _reporting_damage():
             chunk = stream.read(CHUNK_BYTES)

@@ -28,7 +28,8 @@ ARCHIVE = f"survivor{SUFFIX}"
 
 def recover(spec: ClusterSpec, *, is_confirmed: bool) -> ClusterSpec:
     """Replace the store; return the cluster, whose services are stopped. Raises ClusterError."""
-    # A machine that is fenced, because the cluster was restored elsewhere, may recover too.
+    # A machine is fenced (shut out) once its cluster has been restored on another machine, which
+    # `fenced_by` names. It may still recover, so the membership check ignores that.
     local.require_member(replace(spec, fenced_by=""))
     if spec.etcd_servers:
         raise ClusterError(
@@ -40,18 +41,19 @@ def recover(spec: ClusterSpec, *, is_confirmed: bool) -> ClusterSpec:
         if marker is None or not marker.is_recovery:
             progress.refuse_half_restored(spec.data_dir)
             marker = _begin(spec, is_confirmed=is_confirmed)
-        backup = restoring.read(marker.archive, None)
+        backup = restoring.read(marker.archive, spec=None)
+        # The old store's data is moved next to the archive, and kept there.
         replaced_dir = Path(marker.archive).parent
         if any(replaced_dir.glob("store-*")):  # left by an interrupted run
             replaced_dir = replacing.new_directory(spec.data_dir)
         shutil.copy(spec.data_dir / "cluster.json", replaced_dir)
         replacing.set_aside(spec.data_dir, replaced_dir)
-        # A new epoch keeps the members of the old store apart from the new one.
+        # The epoch numbers the store's incarnations. A new one keeps the old store's members out.
         spec = takeover.new_epoch(spec, (spec,), SystemClock().now().timestamp())
         save(spec)
         keys = takeover.restored_keys(backup.keys, spec, is_drill=False)
         replacing.write_store(spec, replace(backup, keys=keys))
-        replacing.finish(spec)
+        replacing.finish(spec)  # removes the marker file
     print(f"Recovered. The previous store data is kept in {replaced_dir}")
     if others := _other_servers(spec):
         print(replacing.rejoin_advice(spec, peers.describe(others)))
@@ -66,7 +68,8 @@ def _begin(spec: ClusterSpec, *, is_confirmed: bool) -> Progress:
         _confirm()
         _refuse_quorum(spec)
     replacing.stop_control_plane(spec)
-    systemd.stop(spec.data_dir)  # it has no supervisor now, so the pods keep running
+    # The supervisor has just ended, so stopping its systemd service leaves the pods running.
+    systemd.stop(spec.data_dir)
     target = Directory(replacing.new_directory(spec.data_dir))
     saving.save(spec, target, ARCHIVE, saving.read_offline(spec, warns=False).state)
     marker = Progress(
@@ -90,6 +93,7 @@ def _refuse_quorum(spec: ClusterSpec) -> None:
 
 
 def _other_servers(spec: ClusterSpec) -> dict[str, str]:
+    """Return the names of the other control-plane machines, by address."""
     return peers.servers(spec, roster.saved_copy(spec))
 
 

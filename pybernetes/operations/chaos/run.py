@@ -31,7 +31,11 @@ def run(
     targets: Sequence[str],
     url: str,
 ) -> int:
-    """Run and report; return 0 if all processes recovered and none crashed. Raises ClusterError."""
+    """Inject faults for `seconds`, and print a report. Raises ClusterError.
+
+    `kinds` are the kinds of fault, and `targets` the processes to hit; empty `targets` means all.
+    `url`, if given, is requested throughout. Returns 0 if all processes recovered and none crashed.
+    """
     if not 0 < seconds <= SECONDS_MAX:
         raise ClusterError(f"--seconds: Invalid value: {seconds}: must be in (0, {SECONDS_MAX}]")
     for kind in kinds:
@@ -44,12 +48,13 @@ def run(
         faults.check_target(spec, target)
     if DISK in kinds:
         faults.check_disk(spec.data_dir)
+    # A running supervisor holds the lock of the cluster's run directory.
     if run_dir.locked_by(spec.run) is None:
         raise ClusterError(f"{spec.data_dir}: the supervisor is dead; run `pybernetes up` first")
     planned = schedule(seed, seconds, targets or faults.targets(spec), kinds)
-    with crashes.collecting(spec.run / crashes.LINK) as reports:
+    with crashes.collecting(spec.run / crashes.LINK) as crash_reports:
         code = asyncio.run(_run(spec, seed, planned, url))
-        for report in reports():
+        for report in crash_reports():
             print(f"\n{report}", end="")
             code = 1
     return code
@@ -68,6 +73,7 @@ async def _run(spec: ClusterSpec, seed: int, planned: Sequence[Fault], url: str)
             await _check_url(session, url)
         print(f"Seed {seed}: {len(planned)} faults. --seed {seed} repeats them.", flush=True)
         async with TaskGroup() as tasks:
+            # Each task repeats a request until it is cancelled, and adds the results to its list.
             loads = [
                 tasks.create_task(
                     load.repeat(lambda: client.get(Namespace, "default"), api_requests)

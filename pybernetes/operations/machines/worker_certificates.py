@@ -5,7 +5,8 @@ certificates or public keys, the CA bundle, and the state of the latest key rota
 has the files that it must replace.
 
 A key rotation replaces the CA in several phases, which the machines install one after the other.
-Its state names the current phase, and has a serial number that grows with each.
+The rotation's state is a file (`plan.ROTATION`) that names the current phase. Its serial number
+grows with each phase, and is 0 before the first rotation. `CA` is the CA bundle's file name.
 """
 
 from collections.abc import Mapping
@@ -22,8 +23,9 @@ from .client import CA
 def renew(worker: ClusterSpec, id: str, files: Mapping[str, bytes]) -> dict[str, bytes]:
     """Return replacements for those of a worker's `files` that need one. Raises BadRequest.
 
-    `worker` is this machine's spec with the worker's name and subnet, and `id` identifies the
-    worker. An empty replacement asks the worker for a new key.
+    `files` and the result map file names to contents. An empty replacement asks the worker for a
+    new key. `worker` is this machine's spec with the worker's name and subnet, so `worker.pki` is
+    this machine's own certificate directory. `id` identifies the worker.
     """
     # The state is read first, so that the CA's files may be newer than it, but never older.
     state = rotation_state.load(worker)
@@ -35,12 +37,12 @@ def renew(worker: ClusterSpec, id: str, files: Mapping[str, bytes]) -> dict[str,
     bundle = (worker.pki / CA).read_bytes()
     replacements = {} if files.get(CA) == bundle else {CA: bundle}
     replacements |= _renew_certificates(worker, id, files)
-    phase = rotation_state.encode(state) if state.serial else b""
+    encoded_state = rotation_state.encode(state) if state.serial else b""
     # The worker gets the new phase last, once it has all the keys and certificates for it.
     needs_new_key = not all(replacements.values())
-    has_other_phase = files.get(plan.ROTATION, phase) != phase
+    has_other_phase = files.get(plan.ROTATION, encoded_state) != encoded_state
     if has_other_phase and not needs_new_key and not is_installing_phase:
-        replacements[plan.ROTATION] = phase
+        replacements[plan.ROTATION] = encoded_state
     return replacements
 
 

@@ -24,8 +24,9 @@ class ReservedNames:
     name = "ReservedNames"
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Match writes of webhook configurations, policies and bindings, which `is_exempt`
-        lists.
+        """Match creates and updates of webhook configurations, policies and bindings.
+
+        `is_exempt` is true for exactly these resources, because webhooks do not apply to them.
         """
         return is_exempt(resource) and verb in ("create", "update") and not subresource
 

@@ -1,6 +1,11 @@
 """Calls admission webhooks: matches selectors, sends the review and handles the response.
 
-Loaded when the first webhook is configured.
+An `Invocation` pairs a webhook (`hook`) whose rules match the request with the version of the
+resource that the webhook wants to receive. `Views` converts objects to that version.
+`request_notes` collects the audit annotations and the warnings of the current request.
+
+This module is imported only when the first webhook is configured.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/webhook.
 """
 
@@ -54,6 +59,7 @@ class WebhookCalls:
         self._settings = settings
         self._stage = stage
         self._conditions: dict[str, tuple[Hook, Conditions]] = {}
+        """By webhook ID: the `Hook` that its matchConditions were compiled from, and the result."""
 
     def forget(self) -> None:
         """Drop the compiled match conditions after a configuration changed."""
@@ -63,11 +69,12 @@ class WebhookCalls:
         """Return whether the selectors and matchConditions match. Raises NotFound, Forbidden."""
         hook = invocation.hook
         target = target_of(attributes)
+        # The namespaceSelector applies only to namespaced objects and to Namespaces.
         if not hook.matcher.namespaces.is_everything and in_namespace(target):
             ns_labels = namespace_labels(target, attributes.new, await self._namespace(attributes))
             if not hook.matcher.namespaces.matches(ns_labels):
                 return False
-        if not hook.matcher.selects(attributes.new, attributes.old):
+        if not hook.matcher.selects(attributes.new, attributes.old):  # the objectSelector
             return False
         if not hook.config.get("matchConditions"):
             return True
@@ -121,14 +128,14 @@ class WebhookCalls:
             code = failure.code
             text = f'failed calling webhook "{hook.name}": {failure}'
             self._record(hook, attributes, str(failure))
-            is_rejected = not hook.may_fail
+            is_rejected = not hook.may_fail  # `may_fail` means failurePolicy: Ignore
             if is_rejected:
                 metrics.count_rejection(labels, "calling_webhook_error", code)
                 raise internal_error(text) from None
             log.warning("webhook call failed", why=text)
             metrics.count_fail_open(hook.name, self._stage)
             kind = "mutation" if self._stage == ADMIT else "validating"
-            round_ = int(attributes.rounds.is_second)
+            round_ = int(attributes.rounds.is_second)  # 1 for a reinvocation
             key = f"failed-open.{kind}.webhook.admission.k8s.io/round_{round_}_index_{index}"
             request_notes.annotate(key, hook.name)
             return None
@@ -178,6 +185,8 @@ class WebhookCalls:
         self, obj: Json | None, attributes: Attributes, source: Resource, target: Resource
     ) -> Json | None:
         """Convert a request's object to another version, which may call a conversion webhook."""
+        # `convert` cannot await. If it needs a webhook's response, `run_decision` fetches that and
+        # calls it again.
         return await run_decision(
             partial(self.views.convert, obj, attributes.subresource, source, target)
         )
@@ -199,11 +208,12 @@ class WebhookCalls:
                 attributes.resource,
                 kind_of(attributes.resource, subresource),
                 subresource,
-                "request",
+                prefix="request",  # requestKind and so on: what the client has sent
             ),
             **{key: value for key, value in identity.items() if value},
             "operation": attributes.verb.upper(),
             "userInfo": reviews.user_info(attributes.user),
+            # Go writes some unset fields as null, so webhooks get those nulls here too.
             "object": self.views.with_nulls(new, subresource, target),
             "oldObject": self.views.with_nulls(old, subresource, target, is_old=True),
             "dryRun": attributes.dry_run,

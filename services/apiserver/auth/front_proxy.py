@@ -28,6 +28,7 @@ class FrontProxy:
         self._ca = self._bundle.newest()
         self._verifier = ClientCertVerifier(self._ca, self._pair)
         self._allowed_names = frozenset(options.requestheader_allowed_names)
+        # `distinct` returns the set of certificates in a PEM bundle.
         if not self._allowed_names and distinct(self._ca) & distinct(tls.ca.read_bytes()):
             raise ValueError(
                 "--requestheader-client-ca-file and --tls-ca share a certificate, so any client "
@@ -43,10 +44,12 @@ class FrontProxy:
         name = _first_value(headers, self._username_headers)
         if not name or certificate is None:
             return None
+        # `newest` reads the CA file again if it has changed.
         if (ca := self._bundle.newest()) != self._ca:
             self._verifier = ClientCertVerifier(ca, self._pair)
             self._ca = ca
-        if self._verifier.refusal([certificate]):
+        verification_error = self._verifier.refusal([certificate])
+        if verification_error:
             return None
         if self._allowed_names and names_of(certificate).common_name not in self._allowed_names:
             return None
@@ -56,9 +59,11 @@ class FrontProxy:
         for key, values in self._extra(headers):
             extra.setdefault(key, []).extend(values)
         extra_pairs = tuple((key, tuple(values)) for key, values in extra.items())
+        # The implied group is system:authenticated.
         return with_implied_group(User(name, tuple(groups), uid, extra_pairs))
 
     def _extra(self, headers: Headers) -> Iterator[tuple[str, list[str]]]:
+        """Yield the user's extra fields: a header `X-Remote-Extra-Scopes` has the key "scopes"."""
         for prefix in self._extra_prefixes:
             for name in headers:
                 if name.startswith(prefix):

@@ -7,6 +7,10 @@ and Fairness (APF). `_dispatch` then authorizes the request, and passes it to on
 - an extension API server, for an aggregated API group;
 - `Streams`, for logs, exec, attach, port-forward and proxy;
 - the method for its verb, which calls `Operations` and renders the result.
+
+An `Access` holds the attributes that authorizers judge. A `Target` is the resource and object that
+the request addresses. An `Answer` is a complete `Response`, the `Events` of a watch, or an
+`Upgrade`, whose function takes over the exchange. `PARTIAL` is the kind PartialObjectMetadata.
 """
 
 from collections.abc import Awaitable, Callable, Mapping
@@ -71,7 +75,7 @@ _TRUE = ("1", "t", "T", "TRUE", "true", "True")
 """The texts that Go parses as true."""
 _INTERACTIVE_AGENTS = ("curl", "Wget", "Mozilla/5.0")
 REPLACEABLE_GROUPS = frozenset({RESOURCE_METRICS_GROUP})
-"""Groups served built-in only while no available APIService is registered for them."""
+"""Groups that this server serves itself, unless an available APIService replaces them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,6 +115,7 @@ class Handler:
         self._authorizers = authorizers
         self._filters = Filters(authorizers, auditor)
         self._routes: BoundedCache[tuple[str, str], _Route] = BoundedCache()
+        # A change of CRDs outdates the cached routes.
         operations.resources.custom.listeners.append(lambda before, after: self._routes.clear())
         self._verbs: Mapping[str, Callable[[Target, Request], Awaitable[Answer]]] = {
             "get": self._get,
@@ -174,18 +179,19 @@ class Handler:
             extension = await self._proxy_to_extension(path.group, path.version, user)
             if extension is not None:
                 return extension
-            # Another API server may have just created the CRD. This waits for our caches to catch
-            # up.
+            # Another API server may have just created the CRD. `find` is called only because it
+            # waits for this server's caches to catch up.
             await self._operations.find(path.group, path.version, path.resource)
             route = self._resolve_route(verb, request.path, path)
             if route.served is None:
                 raise NotFound(NOT_FOUND_TEXT)
         target = Target(route.served, path.namespace, path.name, path.subresource, user)
         if path.subresource in STREAMED and target.subresource in target.served.subresources:
-            if request.upgrade and path.subresource in NEEDS_CREATE:  # a websocket has to be a GET
+            # A websocket has to be a GET, but exec, for example, needs the permission to create.
+            if request.upgrade and path.subresource in NEEDS_CREATE:
                 await self._authorizers.check(user, replace(route.access, verb="create"))
             return await self._streams.respond(target, request)
-        if not verb:
+        if not verb:  # OPTIONS for a resource that has no proxy subresource
             raise NotFound(NOT_FOUND_TEXT)
         if route.warning:
             request.response_headers += warning_headers([route.warning])
@@ -269,6 +275,7 @@ class Handler:
     async def _get(self, target: Target, request: Request) -> Response:
         renderer = self._renderer(target, request, TABLE, PARTIAL)
         version = request.query.text("resourceVersion")
+        # An entry is the stored object with its cached encodings, which saves encoding it again.
         if renderer.sends_entries and target.subresource != "scale":
             return _no_cache(renderer.entry(await self._operations.entry(target, version)))
         return _no_cache(renderer.one(await self._operations.get(target, version)))

@@ -3,6 +3,9 @@
 The watch cache holds each object (an `Entry`) in its stored version, but a selector names fields of
 the requested version. `split_selection` therefore takes the field selector away from the cache, and
 `ConvertedFields` applies it afterwards.
+
+`served` is the resource in the requested version, and `fields_of` extracts an object's selectable
+fields. A `Delivery` is a watch event; its `previous` is the object before a modification.
 """
 
 from dataclasses import replace
@@ -51,8 +54,8 @@ class ConvertedFields:
         """Return the DELETED event for an object that no longer matches the selector."""
         tree = orjson.loads(versions.json_of(previous, self._served))
         tree["metadata"]["resourceVersion"] = str(revision)
-        entry = previous.at(revision)
-        # Cache the converted JSON, so that the new entry needs no webhook call.
+        entry = previous.at(revision)  # a copy with the event's resourceVersion
+        # `form` caches the converted JSON in the entry, which then needs no webhook call.
         entry.form(self._served.form, lambda _: orjson.dumps(tree))
         return Delivery("DELETED", entry)
 

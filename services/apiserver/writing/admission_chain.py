@@ -3,8 +3,9 @@
 This module defines what a plugin is, and `admission/` has the plugins. A write that no plugin
 handles costs one dictionary lookup.
 
-A plugin's `cache_key` covers everything but the object that its result depends on. While all keys
-stay equal, `template_cache` skips admission for a repeated create.
+Controllers create many equal objects, such as the pods of a ReplicaSet, and `template_cache.py`
+skips admission for such repeats. To make that safe, each plugin has a `cache_key`, which stands for
+all of the plugin's inputs except the object itself. Admission runs again when any key changes.
 """
 
 from collections.abc import Hashable, Iterable, Sequence
@@ -118,6 +119,7 @@ class Stages:
         Raises the first rejection.
         """
         rounds = attributes.rounds
+        # `begin` resets the flags. A plugin may then set `needs_reinvocation` as it runs.
         rounds.begin()
         for plugin in self.mutating:
             await plugin.admit(attributes)

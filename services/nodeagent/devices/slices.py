@@ -1,4 +1,4 @@
-"""Deletes this node's ResourceSlices of deregistered DRA drivers, to prevent their allocation.
+"""Deletes the ResourceSlices of DRA drivers that left this node, so no pod gets their devices.
 
 Source: kubelet, pkg/kubelet/cm/dra/plugin/dra_plugin_manager.go.
 """
@@ -39,6 +39,7 @@ class PublishedSlices:
     async def run(self) -> None:
         """Delete the slices of unregistered drivers until cancelled."""
         while True:
+            # `Drivers` sets this event whenever a driver deregisters.
             self._drivers.deregistered.clear()
             await asyncio.sleep(self._delay_s)
             try:

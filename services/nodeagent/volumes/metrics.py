@@ -1,5 +1,8 @@
 """Metrics of the volume manager: how long mounts take, and how many volumes are set up.
 
+A volume is *resolved* once the agent has looked up its `Content`, such as a ConfigMap's data or a
+PVC's PV. Its *plugin* is a label such as `kubernetes.io/configmap` or `kubernetes.io/csi:DRIVER`.
+
 Source: kubelet, pkg/volume/util/metrics.go and pkg/kubelet/volumemanager/metrics.
 """
 
@@ -64,7 +67,7 @@ class VolumeMetrics:
             )
 
     def record_unresolved(self, pod: Pod, index: int) -> None:
-        """Count a mount that fails at once, such as that of a missing ConfigMap."""
+        """Count a failed mount for the pod's used volume at `index`, which cannot be resolved."""
         if plugin := plugin_of(used_volumes(pod)[index]):
             self._count(plugin, FAILURE, 0.0)
 

@@ -57,6 +57,7 @@ class NodePaths:
                     raise OSError(errno.ENOENT, "not found in a read-only mount", content.path)
                 read_only = content.read_only or mount.read_only
                 return replace(content, path=str(mount.host_path), read_only=read_only)
+            # The agent creates the directory of a provisioned PV itself, at its first mount.
             is_provisioned = isinstance(content, Local) and content.may_create
             if not is_provisioned and (self._is_private(path) or self._needs_root(content)):
                 return replace(content, path=str(self._create_private(path)))
@@ -65,8 +66,8 @@ class NodePaths:
         return content
 
     def forbidden_paths(self, contents: Iterable[Content]) -> list[str]:
-        """Return the paths that become private only because this user may not look them up."""
-        if self._has_private:  # every path is then the node's own, unless the host shows it
+        """Return the paths that become private only because the agent's user may not stat them."""
+        if self._has_private:  # such paths are then private by configuration
             return []
         return [
             content.path
@@ -123,8 +124,9 @@ class NodePaths:
 
     def _is_absent(self, path: Path) -> bool:
         """Whether the host lacks a path, and the node has no other place for it."""
-        is_shared = os.path.lexists(path) or paths.redirect(path, self._data_dir) != path
-        return not is_shared and not path.is_relative_to(self._data_dir)
+        # `redirect` moves /var/lib/kubelet and /var/log into the node's data directory.
+        has_place = os.path.lexists(path) or paths.redirect(path, self._data_dir) != path
+        return not has_place and not path.is_relative_to(self._data_dir)
 
     def _private_path(self, path: Path) -> Path:
         return self._data_dir / PRIVATE / path.relative_to(path.anchor)

@@ -3,6 +3,10 @@
 `routes/publisher.py` calls `apply` with the ports of each *owner*, which is a Gateway or the
 Ingress controller. Each address of a port becomes a `Site`. One task checks the timeouts of all
 connections, and retries the addresses that could not be bound.
+
+The class `Gateway` is not the API object: it holds the state that all connections share. A client
+connection is first in `_accepted`, and then counted in `_handshakes`. Once established, it adds
+itself to `Gateway.clients` and, if it speaks HTTP, to its site's `connections`.
 """
 
 import asyncio
@@ -47,10 +51,10 @@ ACCEPTS_MAX: Final = 64
 ACCEPT_PAUSE_S: Final = 0.1
 """The pause when out of file descriptors or memory; clients wait in the backlog."""
 DESCRIPTOR_SHARE: Final = 4
-"""Clients may use one in this many of the process's file descriptors, and so may backends."""
+"""Client connections may use a quarter of the file descriptors, and so may those to backends."""
 DRAIN_POLL_S: Final = 0.02
 PRUNE_MIN: Final = 16
-"""Metrics and SSL contexts of deleted routes are dropped when there may be this many."""
+"""The number of route metrics and SSL contexts at which unused ones are first dropped."""
 
 _EXHAUSTED: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
 
@@ -78,6 +82,7 @@ class GatewayServer:
         self._dialer = Dialer(network, limits, self._spawn, self._connections_max)
         endpoints = Endpoints(network, slices, load, outliers, rng, self._dialer)
         self._gateway = Gateway(endpoints, limits, rng)
+        # The dialer opens backend connections. It must not connect back to this server.
         self._dialer.own_addresses = self._gateway.sites
         self._loop = asyncio.get_running_loop()
         self._network = network
@@ -96,7 +101,10 @@ class GatewayServer:
         tasks.create_task(self._run(), name="gateway")
 
     def on_forbidden(self, report: Callable[[str, str], None]) -> None:
-        """Call `report` with a rule's owner and a message when its external name is refused."""
+        """Register a callback for when a route's ExternalName backend is refused.
+
+        The callback gets the object that has defined the routing rule, and a message.
+        """
         self._gateway.on_forbidden = report
 
     def apply(self, owner: str, ports: Sequence[Port]) -> None:
@@ -157,6 +165,7 @@ class GatewayServer:
         )
         hosts = (host for listener in listeners for host in listener.hosts)
         self._gateway.metrics.retain({rule.owner for host in hosts for rule in host.rules})
+        # Prune again when the number has doubled, which keeps the average cost low.
         self._prune_at = 2 * (len(self._contexts) + len(self._gateway.metrics)) + PRUNE_MIN
 
     # --- listening ---
@@ -167,6 +176,8 @@ class GatewayServer:
         previous_error = site.error
         site.error = None
         try:
+            # An address may need several sockets (places): for example, one in the pods' network
+            # namespace and one on the host.
             places = self._network.places(Front(*address))
             if site.router.port.is_for_pods:
                 places = places[:1]  # the one that pods connect to
@@ -293,10 +304,11 @@ class GatewayServer:
     async def _run(self) -> None:
         """Sweep periodically while there is anything to check; close everything when cancelled."""
         gateway = self._gateway
-        groups = (gateway.exchanges, gateway.clients, self._dialer.connections)
+        # These collections change in place. An exchange is one request with its response.
+        in_flight = (gateway.exchanges, gateway.clients, self._dialer.connections)
         try:
             while True:
-                if not (any(groups) or self._unbound or self._accepted or self._handshakes):
+                if not (any(in_flight) or self._unbound or self._accepted or self._handshakes):
                     self._has_work.clear()
                     await self._has_work.wait()
                 await asyncio.sleep(gateway.limits.sweep_s)

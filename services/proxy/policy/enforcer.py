@@ -6,6 +6,10 @@ proxy relays itself, it also installs `State.allows` as the check in `Network`.
 
 The kernel's table outlives this process, and `State` is saved to a file, so policies stay in force
 during a restart. While there are policies, a pod's address is blocked until `State` knows the pod.
+
+A *front* is an address and port that clients connect to, such as a Service's cluster IP. Its
+*route* lists the backends behind it. The *gateway* is the proxy's HTTP server for Ingresses and
+Gateways.
 """
 
 import asyncio
@@ -52,7 +56,10 @@ log = get_logger("policy")
 
 
 class _Watched(Generic[T, V]):
-    """A collection, and the keys of the objects whose relevant part has changed."""
+    """An informer, and the keys of the objects whose relevant part has changed (`stale`).
+
+    `part` extracts from an object what matters for policies, such as a namespace's labels.
+    """
 
     def __init__(
         self, informer: Informer[T], part: Callable[[T], V | None], changed: Callable[[], None]
@@ -114,7 +121,9 @@ class Enforcer:
         self._namespaces = _Watched(
             informers.of(Namespace), lambda obj: obj.metadata.labels, on_change
         )
+        # `member` reduces a pod to what policies need; it is None without an IP of its own.
         self._pods = _Watched(informers.of(Pod), member, on_change)
+        # The selector `MACHINES` leaves out simulated nodes.
         self._nodes = _Watched(
             informers.of(Node, label_selector=MACHINES), node_addresses, on_change
         )
@@ -147,7 +156,7 @@ class Enforcer:
                     await asyncio.sleep(RETRY_S)
                     self._changed.set()
                 self._is_busy = False
-                self._client.progress.moved()
+                self._client.progress.moved()  # wakes those who wait for `left` to be empty
 
     def _restore(self) -> None:
         """Load the saved state.
@@ -212,6 +221,7 @@ class Enforcer:
         namespaces = self._namespaces.take()
         update = Update(policies, namespaces, pods, self._nodes.take(), self._gateways.take())
         pause_at = time.monotonic() + WORK_S
+        # Each step of this iterator applies one object to the state.
         for key, error in state.steps(update):
             if error:
                 self._report(key, error)
@@ -227,7 +237,7 @@ class Enforcer:
     async def _catch_up(self) -> bool:
         """Wait until all existing policies are in the cache; return False if that fails.
 
-        Each watch has its own lag.
+        Each watch has its own lag, so a pod may arrive before a policy that was created earlier.
         """
         try:
             async with asyncio.timeout(CATCH_UP_S):
@@ -246,6 +256,7 @@ class Enforcer:
 
     async def _write_table(self) -> bool:
         """Update the kernel's table; return False if a retry is needed."""
+        # The compiler turns the state into the table's content. Pass it the changed routes first.
         self._state.compile_fronts()
         compiler = self._state.compiler
         try:

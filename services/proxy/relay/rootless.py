@@ -1,9 +1,9 @@
 """The proxy of a rootless cluster whose pods have their own network namespaces.
 
-It listens on cluster IPs twice, on the host and in the bridge's namespace, and connects to a
-backend from the namespace that has it. Nothing routes between the two. Instead, DNAT sends the TCP
-connections that pods open to nodes and other machines to the proxy, which reopens them from the
-host.
+There are two networks: the host's, and the pod network, whose bridge is in a namespace of its own.
+The proxy listens on each cluster IP in both, and connects to a backend from the network that the
+backend is in. Nothing routes between the two. So when a pod opens a TCP connection to a node or to
+another machine, DNAT sends it to the proxy's *egress relay*, which reopens it from the host.
 """
 
 import socket
@@ -46,11 +46,12 @@ class BothNetworks(Network):
 
     def __init__(self, rootless: RootlessNetwork, bound: Bound) -> None:
         super().__init__(
-            ClientAddresses(rootless.pods, lambda ip: not _is_pod(rootless, ip)), bound
+            ClientAddresses(rootless.pods, is_host=lambda ip: not _is_pod(rootless, ip)), bound
         )
         self.nftables: Nftables = Nftables(self._netfilter_socket)
         self._rootless = rootless
         self._spare: dict[int, list[socket.socket]] = {}
+        """Unused sockets of the pod network, by socket type."""
 
     def socket_for(self, address: str, kind: int) -> socket.socket:
         """Return a non-blocking socket in the namespace that has `address`. Raises OSError."""
@@ -59,7 +60,7 @@ class BothNetworks(Network):
         return super().socket_for(address, kind)
 
     def places(self, front: Front) -> list[Place]:
-        """Return the addresses to listen on for a frontend."""
+        """Return where to listen for a frontend: in both networks if it is a cluster IP."""
         if IPv4Address(front.address) not in self._rootless.services:
             return super().places(front)
         on_host = super().places(front._replace(port=port_on_host(front.port)))
@@ -69,7 +70,7 @@ class BothNetworks(Network):
         return self._rootless.sockets(socket.SOCK_RAW, 1, socket.AF_NETLINK, NETLINK_NETFILTER)[0]
 
     def _pod_network_socket(self, kind: int) -> socket.socket:
-        # one request to the namespace holder fetches sockets for many connections
+        # Another process holds the namespace and creates its sockets, so fetch many at once.
         if not self._spare.get(kind):
             self._spare[kind] = self._rootless.sockets(kind, SOCKETS_MAX)
         return self._spare[kind].pop()
@@ -83,6 +84,7 @@ class BothNetworks(Network):
             listener = self.listen(Place(LOOPBACK, EGRESS_PORT, self._pod_network_socket))
             engine.open_transparent(listener, partial(_OriginalDestination, outliers))
             self.nftables.commit(_table(self._rootless, dns))
+            # With br_netfilter, a NAT rule can give relayed connections their client's source IP.
             if is_bridge_filtered():
                 self.nftables.commit(firewall.nat(self._rootless.pods, (), keeps_clients=True))
         except OSError as error:
@@ -107,7 +109,8 @@ class _OriginalDestination:
     def pick(self, client_ip: str, now_s: float, tried: Collection[Backend] = ()) -> Backend | None:
         """Return the original destination on the first attempt, and None on a retry."""
         if tried:
-            # The engine has recorded a failure. Drop that: a pod may try any number of addresses.
+            # The relay engine has recorded the address in `Outliers`, the list of failing backends.
+            # Remove it again, or a pod could grow that list without limit.
             self._outliers.record_success(*tried)
             return None
         try:
@@ -120,8 +123,10 @@ class _OriginalDestination:
 
 def _table(rootless: RootlessNetwork, dns: Backend | None) -> list[nft.Message]:
     """Return the DNAT table. Queries to other DNS servers go to ours, which forwards them."""
+    # A rule is a sequence of nftables expressions, joined with `+`: its matches, then its action.
     to_proxy = nft.protocol(socket.IPPROTO_TCP) + nft.dnat(IPv4Address(LOOPBACK), EGRESS_PORT)
     # Nodes have the same host number in each /24 of the pod network, so one mask matches them all.
+    # For 10.244.0.0/16 it is 255.255.0.255, which matches 10.244.*.1.
     node_mask = rootless.pods.netmask + int(IPv4Network("0.0.0.0/24").hostmask)
     first_node = rootless.pods.network_address + NODE_HOST_NUMBER
     is_for_node = nft.destination() + nft.masked(node_mask.packed) + nft.compare(first_node.packed)

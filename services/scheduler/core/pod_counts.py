@@ -3,9 +3,12 @@
 InterPodAffinity and PodTopologySpread ask how many matching pods each domain (a zone, say) has.
 Such a question is a `CountQuery`, and its result is a `Tally`.
 
-Pods with the same namespace and labels (an equal `pod.alike`) form a group, and a query is matched
-against one example per group. A query is counted in full once, and then updated as pods are added,
-changed or removed. The affinity terms of assigned pods are stored once for all pods with that term.
+Pods with the same namespace and labels form a group, whose key is `pod.alike`, a `Likeness`. A
+query is matched against one example per group. It is counted in full once, and then updated as pods
+are added, changed or removed.
+
+`_PlacedTerms` answers the reverse question: which affinity terms of assigned pods match a new pod?
+A `Term` is a pod selector with its namespaces and its topology key.
 """
 
 from collections import Counter, OrderedDict
@@ -55,7 +58,11 @@ class CountQuery:
 
 
 class Tally(Counter[str]):
-    """The number of pods by topology domain; empty domains are omitted."""
+    """The number of pods by topology domain, such as `{"zone-a": 2}`; empty domains are omitted.
+
+    `columns/counts.py` may mirror a tally in an array, to evaluate many nodes at once. It sets the
+    two attributes below.
+    """
 
     touched: set[str] | None = None
     """The domains changed since the array copy was last synced; None if there is no copy."""
@@ -99,7 +106,7 @@ class _PodGroup:
     nodes: Counter[str] = field(default_factory=Counter)
     """The number of these pods by node."""
     counted: dict[CountQuery, TalliesByKey] = field(default_factory=dict)
-    """The queries that match these pods."""
+    """The queries that match these pods, each with the same tallies that `PodCounts` caches."""
 
 
 class _PlacedTerms(Generic[K]):
@@ -152,11 +159,11 @@ class PodCounts:
     def __init__(self) -> None:
         self.revision = 0
         """Incremented on every change of pods, nodes or namespaces."""
-        self._labels: dict[str, Mapping[str, str]] = {}  # labels by namespace
-        self._pods: dict[str, dict[Likeness, _PodGroup]] = {}  # by namespace
+        self._namespace_labels: dict[str, Mapping[str, str]] = {}  # labels by namespace
+        self._groups: dict[str, dict[Likeness, _PodGroup]] = {}  # by namespace
         self._nodes: dict[str, NodeInfo] = {}
-        self._values: dict[str, Counter[str]] = {}  # number of nodes by label and value
-        # by namespace, or `ANY_NAMESPACE`
+        self._node_counts: dict[str, Counter[str]] = {}  # number of nodes by label and value
+        # The cached queries with their results, by namespace or under `ANY_NAMESPACE`.
         self._queries: dict[str, dict[CountQuery, TalliesByKey]] = {}
         self._anti_affinity: _PlacedTerms[Term] = _PlacedTerms(lambda term: term)
         self._scoring_terms: _PlacedTerms[Preference] = _PlacedTerms(
@@ -165,13 +172,13 @@ class PodCounts:
 
     def labels_of(self, namespace: str) -> Mapping[str, str]:
         """Return the labels of a namespace."""
-        return self._labels.get(namespace, {})
+        return self._namespace_labels.get(namespace, {})
 
     def set_namespace(self, name: str, labels: Mapping[str, str]) -> bool:
         """Update a namespace's labels; return whether they changed."""
         if self.labels_of(name) == labels:
             return False
-        self._labels[name] = labels
+        self._namespace_labels[name] = labels
         for query in list(self._queries.get(ANY_NAMESPACE, ())):
             self._evict_query(query)
         self._anti_affinity.forget_namespaces()
@@ -181,14 +188,14 @@ class PodCounts:
 
     def remove_namespace(self, name: str) -> None:
         """Forget a namespace's labels and queries."""
-        self._labels.pop(name, None)
+        self._namespace_labels.pop(name, None)
         for query in list(self._queries.get(name, ())):
             self._evict_query(query)
         self._queries.pop(name, None)
 
     def domains(self, topology_key: str) -> Collection[str]:
         """Return the values that nodes have for a label."""
-        return self._values.get(topology_key, ())
+        return self._node_counts.get(topology_key, ())
 
     def add_node(self, node: NodeInfo) -> None:
         """Add a node, and count its pods."""
@@ -244,7 +251,7 @@ class PodCounts:
     def _count_node(self, node: NodeInfo, delta: int) -> None:
         self.revision += 1
         for key, value in node.labels.items():
-            values = self._values.setdefault(key, Counter())
+            values = self._node_counts.setdefault(key, Counter())
             values[value] += delta
             if not values[value]:
                 del values[value]
@@ -259,10 +266,10 @@ class PodCounts:
         for tallies in group.counted.values():
             _shift(tallies, node, delta)
         if not group.nodes:
-            groups = self._pods[pod.alike.namespace]
+            groups = self._groups[pod.alike.namespace]
             del groups[pod.alike]
             if not groups:
-                del self._pods[pod.alike.namespace]
+                del self._groups[pod.alike.namespace]
         for term in pod.terms.anti_affinity:
             self._anti_affinity.count(term, node, delta)
         for preference in pod.terms.scoring_terms:
@@ -271,7 +278,7 @@ class PodCounts:
     def _group_of(self, pod: PodInfo) -> _PodGroup:
         """Return a pod's group; a new group is matched against all cached queries."""
         namespace = pod.alike.namespace
-        groups = self._pods.setdefault(namespace, {})
+        groups = self._groups.setdefault(namespace, {})
         group = groups.get(pod.alike)
         if group is None:
             group = groups[pod.alike] = _PodGroup(pod.pod)
@@ -299,9 +306,9 @@ class PodCounts:
     def _groups_for(self, query: CountQuery) -> Iterator[tuple[str, _PodGroup]]:
         """Yield the pod groups that a query may match, with their namespaces."""
         only = query.only_namespace
-        namespaces = self._pods if only == ANY_NAMESPACE else (only,)
+        namespaces = self._groups if only == ANY_NAMESPACE else (only,)
         for namespace in namespaces:
-            for group in self._pods.get(namespace, {}).values():
+            for group in self._groups.get(namespace, {}).values():
                 yield namespace, group
 
 

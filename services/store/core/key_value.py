@@ -1,7 +1,8 @@
 """One version of one key, encoded once: clients are sent the stored bytes. Pure.
 
-Range, watch and transaction responses all contain the same bytes for a key-value pair. A record
-therefore stores these bytes, framed as those messages need them, and the value is a slice of them.
+In etcd's API, range, watch and transaction responses all contain the same bytes for a key-value
+pair. A record (`KeyValue`) therefore stores these bytes, ready to be sent. The value is not stored
+a second time, but sliced out of them.
 
 The encoding is protobuf's. In mvccpb.KeyValue, a field is left out if it is 0 or empty, and
 otherwise starts with its tag byte: 0x0a (a newline) for key, 0x10 for create_revision, 0x18 for
@@ -93,7 +94,7 @@ def _value_bounds(record: KeyValue) -> tuple[int, int]:
     for number in (record.create_revision, record.mod_revision, record.version):
         if number:
             offset += 1 + len(varint(number))
-    if offset == end:
+    if offset == end:  # an empty value is not encoded
         return end, end
     # Skip the value's own tag and length.
     offset += 1

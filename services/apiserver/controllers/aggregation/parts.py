@@ -20,6 +20,7 @@ class Parts:
     """The dependencies of the APIService controllers."""
 
     local: LocalServices
+    """Maintains the APIServices of the groups that this server serves itself."""
     resources: ServedResources
     registry: Registry
     caches: Caches

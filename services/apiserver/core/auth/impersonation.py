@@ -4,6 +4,8 @@ A request is allowed if it meets all requirements of one mode. The constrained m
 permission for the identity, and one for the request, such as `impersonate-on:user-info:list`. The
 legacy mode needs only the verb `impersonate`, which applies to all requests.
 
+An `Access` is one question for the authorizer: a verb on a resource. `ALL` is the wildcard `*`.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/filters/impersonation/mode.go.
 """
 
@@ -25,7 +27,7 @@ MASTERS = "system:masters"
 NODE_NAME: Final = "authentication.kubernetes.io/node-name"
 """The user extra key with the node name of a pod-bound token."""
 WILDCARD_CHECK_MIN: Final = 4
-"""With this many names or more, a wildcard permission is checked first."""
+"""From this many groups or extra values on, one wildcard check is tried before single ones."""
 
 Extra = Sequence[tuple[str, Sequence[str]]]
 
@@ -69,10 +71,14 @@ class Mode:
 def modes(
     requester: str, requester_extra: Extra, requested: ImpersonatedUser, access: Access
 ) -> Iterator[Mode]:
-    """Yield the impersonation modes that could allow a request, in the order to try them."""
+    """Yield the impersonation modes that could allow a request, in the order to try them.
+
+    `requester` is the authenticated user, who wants to perform `access` as the user `requested`.
+    """
     node = node_of(requested.name)
-    account = account_of(requested.name)
+    account = account_of(requested.name)  # a service account's namespace and name, or None
     if requested.is_name_only and node:
+        # The requester's token must name exactly this node. The values may be a tuple or a list.
         is_own_node = dict(requester_extra).get(NODE_NAME) in ((node,), [node])
         if account_of(requester) and is_own_node:
             yield _constrained_mode("associated-node", requested, access, node=ALL)

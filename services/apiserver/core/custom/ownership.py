@@ -4,6 +4,9 @@
 which are granular, with an owner for each field or item. `faults` checks that an apply
 configuration has the types that merging needs.
 
+`PRESERVE` and `EMBEDDED` are the schema keys `x-kubernetes-preserve-unknown-fields` and
+`x-kubernetes-embedded-resource`. The `golang` functions print values as Kubernetes' errors do.
+
 Source: kube-openapi pkg/schemaconv/openapi.go.
 """
 
@@ -29,9 +32,11 @@ class _Object(Shape):
     others: Shape = ATOMIC
 
     def at(self, name: str) -> Shape:
+        """Return the shape of the member `name`."""
         return self.named.get(name, self.others)
 
     def names(self, name: str) -> bool:
+        """Return whether `name` is a declared property, as opposed to a map key."""
         return name in self.named
 
 
@@ -47,6 +52,7 @@ class _Anything(Shape):
         return False
 
 
+# `is_open` marks a value without a type: it is granular if it is an object, and otherwise atomic.
 _ANYTHING: Final = _Anything(is_open=True)
 
 
@@ -87,6 +93,7 @@ def shape(schema: Json, *, preserves_unknown: bool = False, is_root: bool = True
 
 
 def _list_shape(schema: Json, items: Json, *, preserves_unknown: bool) -> Shape:
+    """Return a list's shape. Its `step` is the function that computes an item's identity."""
     match schema.get("x-kubernetes-list-type"):
         case "set":
             return Shape(items=ATOMIC, step=by_value)

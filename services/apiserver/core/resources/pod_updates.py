@@ -41,6 +41,7 @@ def validate_pod_update(new: Json, old: Json) -> Causes:
     new_spec = _immutable_part(after)
     old_spec = _immutable_part(before)
     if before.get("schedulingGates"):
+        # This also removes nodeSelector and a changed nodeAffinity from both specs.
         yield from _validate_node_selection(new_spec, old_spec)
     if new_spec != old_spec:
         yield checks.forbidden("spec", f"{_IMMUTABLE_SPEC}\n{diffs.unified(old_spec, new_spec)}")

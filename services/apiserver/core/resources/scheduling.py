@@ -1,5 +1,9 @@
 """Validation of pod affinity, topology spread constraints, tolerations and scheduling gates.
 
+Each validator yields its field errors (`Causes`). `field` is the path of the validated value, for
+messages. `trees.members` and `trees.items` return a nested object or list, which is empty if it is
+missing. `trees.indexed` returns a list's items with their paths, such as `spec.tolerations[0]`.
+
 Source: Kubernetes pkg/apis/core/validation/validation.go (validateAffinity,
 validateTopologySpreadConstraints, ValidateTolerations) and pkg/registry/core/pod/strategy.go
 (mutatePodAffinity, mutateTopologySpreadConstraints).
@@ -99,7 +103,11 @@ def validate_tolerations(spec: Json, field: str) -> Causes:
 
 
 def annotated_list(text: str, spec_type: str, key: str) -> list[Json]:
-    """Parse an obsolete annotation that holds the list `key` of a spec. Raises ValueError."""
+    """Parse an obsolete annotation whose JSON text stands for a list field of a spec.
+
+    For example, `spec_type` is "core.v1.PodSpec" and `key` is "tolerations". Unknown fields are
+    tolerated; any other mismatch with the schema raises ValueError.
+    """
     spec = {key: orjson.loads(text)} if text else {}
     for problem in normalise(scheme.load().types[spec_type], spec):
         if problem.code != "unknown":

@@ -17,7 +17,7 @@ def choose(pod: Json, requested: str) -> str:
 
     Raises BadRequest if invalid or ambiguous.
     """
-    name = trees.name_of(pod)
+    pod_name = trees.name_of(pod)
     regular = names(pod, "containers")
     init = names(pod, "initContainers")
     ephemeral = names(pod, "ephemeralContainers")
@@ -28,7 +28,7 @@ def choose(pod: Json, requested: str) -> str:
     if not requested:
         if len(regular) == 1:
             return regular[0]
-        text = f"a container name must be specified for pod {name}, choose one of: "
+        text = f"a container name must be specified for pod {pod_name}, choose one of: "
         text += f"[{' '.join(regular)}]"
         if init:
             text += f" or one of the init containers: [{' '.join(init)}]"
@@ -36,7 +36,7 @@ def choose(pod: Json, requested: str) -> str:
             text += f" or one of the ephemeral containers: [{' '.join(ephemeral)}]"
         raise BadRequest(text)
     if requested not in (*regular, *init, *ephemeral):
-        raise BadRequest(f"container {requested} is not valid for pod {name}")
+        raise BadRequest(f"container {requested} is not valid for pod {pod_name}")
     return requested
 
 

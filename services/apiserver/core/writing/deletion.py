@@ -7,6 +7,10 @@ policy becomes a finalizer, on which the garbage collector acts.
 For example, a ConfigMap without finalizers gives `Remove`. A running pod gives `Mark`, and the same
 request again gives `Keep`.
 
+A `Strategy` holds the rules of one kind. Its `graceful_delete` returns the grace period in seconds,
+`mark_deleted` makes the kind's own changes to a newly marked object, and `blocks_removal` tells
+whether something other than `metadata.finalizers` still holds the object.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/registry/rest/delete.go and
 generic/registry/store.go.
 """
@@ -28,7 +32,7 @@ from ..watching.unreadable import UNSAFE_DELETE_OPTION
 FINALIZER_FOREGROUND = "foregroundDeletion"
 FINALIZER_ORPHAN = "orphan"
 GRACE_MAX_S = 1 << 33
-"""About 270 years. Differs: longer periods are cut, so that the deadline is a valid date."""
+"""About 270 years. Unlike in Kubernetes, longer periods are cut, to keep the date valid."""
 _OPTIONS = Resource("meta.k8s.io", "v1", "DeleteOptions", "deleteoptions", namespaced=False)
 _POLICIES = ("Foreground", "Background", "Orphan")
 _FINALIZER_BY_POLICY = {"Orphan": FINALIZER_ORPHAN, "Foreground": FINALIZER_FOREGROUND}
@@ -65,7 +69,7 @@ class Remove:
 class Mark:
     """Store `obj` with its deletionTimestamp; finalizers or the grace period delay the removal.
 
-    A pod is marked even if nothing does, and then removed by a second write.
+    A pod is marked even if nothing delays its removal. A second write then removes it.
     """
 
     obj: Json
@@ -101,7 +105,8 @@ def decide(
         return Keep()  # the request does not shorten the running grace period
 
     # The first DELETE of a CRD or a namespace only marks it, for its controller to empty it.
-    if resource == DEFINITIONS and not is_terminating:
+    is_crd = resource == DEFINITIONS
+    if is_crd and not is_terminating:
         return _mark_for_controller(marked, strategy, now)  # whatever the options say
     is_first_of_namespace = (resource.group, resource.plural) == _NAMESPACES and not is_terminating
     if is_first_of_namespace and options.get("orphanDependents") is False:
@@ -110,7 +115,7 @@ def decide(
     if is_first_of_namespace:
         return _mark_for_controller(marked, strategy, now)
 
-    # A repeated DELETE that gets here shortens the running grace period, or finds none.
+    # If a grace period is running, the check above has ensured that the options name a shorter one.
     if is_terminating:
         grace_s = options["gracePeriodSeconds"] if stored_grace_s else 0
     _set_deadline(metadata, grace_s, now)
@@ -142,7 +147,8 @@ def _mark_for_controller(obj: Json, strategy: Strategy, now: datetime) -> Mark:
 def _check_preconditions(preconditions: Json, obj: Json, resource: Resource) -> None:
     """Raise Conflict unless the object has the UID and resourceVersion that are required."""
     if resource != DEFINITIONS and (resource.group, resource.plural) != _NAMESPACES:
-        # Kubernetes' message names the kind instead of the resource, and Events' core group.
+        # Except for CRDs and namespaces, Kubernetes' message names the kind ("Pod") instead of the
+        # resource ("pods"). For an Event, it always names the core group.
         group = "" if resource.group == "events.k8s.io" else resource.group
         resource = replace(resource, group=group, plural=resource.kind)
     for key, (name, likely_cause) in _PRECONDITIONS.items():
@@ -249,7 +255,9 @@ def warnings(options: Json, resource: Resource) -> list[str]:
 def is_unsafe(options: Json, *, refuse_dry_run: bool = False, is_collection: bool = False) -> bool:
     """Return whether the options request the unsafe deletion of an unreadable object.
 
-    Raises Invalid.
+    The option is `ignoreStoreReadErrorWithClusterBreakingPotential`. Raises Invalid if it is
+    combined with something that it excludes. The caller sets `refuse_dry_run` if the request is a
+    dry run, and the emulated release does not allow that combination.
     """
     if not options.get(UNSAFE_DELETE_OPTION):
         return False

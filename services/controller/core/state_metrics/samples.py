@@ -42,7 +42,7 @@ class Condition(Protocol):
 
 
 def number(name: str, help: str, read: Callable[[T], int | None]) -> Family[T]:
-    """Return a family with one series per object, or none if the field is unset."""
+    """Return a metric whose value is `read(obj)`. An object has no series if that is None."""
 
     def samples_of(obj: T) -> Samples:
         value = read(obj)
@@ -57,7 +57,10 @@ def phase(current: str, phases: Iterable[str]) -> Samples:
 
 
 def statuses(condition: Condition, *labels: str) -> Samples:
-    """Return 1 for the condition's status and 0 for the other two, each after `labels`."""
+    """Return 1 for the condition's status and 0 for the other two.
+
+    Each key starts with `labels`, as in `{("Ready", "true"): 1, ("Ready", "false"): 0, ...}`.
+    """
     return {(*labels, label): int(condition.status == status) for label, status in _STATUSES}
 
 

@@ -45,7 +45,8 @@ class Edits:
 def edits(names: Iterable[str], files: Iterable[Json], merged: Edits | None = None) -> Edits:
     """Resolve CDI device names (`vendor.com/class=name`) to edits. Raises ConfigError.
 
-    The edits are added to `merged`. If two spec files define a device, the later one wins.
+    `files` are the parsed spec files; if two define a device, the later one wins. If `merged` is
+    given, the edits are added to it in place, and it is returned.
     """
     devices = {
         f"{file.get('kind')}={device.get('name')}": (file, device)

@@ -4,6 +4,9 @@
 regular containers. A "run" is one start of a container. An "ending" is the agent's own reason to
 fail a pod, such as an eviction.
 
+A `Report` has all that the status is computed from: `inputs` holds the pod and what the runtime
+shows of it (`observed`), and `plan` holds what the agent has decided to do next.
+
 Source: kubelet, pkg/kubelet/status/generate.go.
 """
 
@@ -24,6 +27,7 @@ from .plan import Inputs
 from .restarts import reset_of
 
 BY_KUBELET = "TerminationByKubelet"
+"""The reason of a DisruptionTarget condition that this agent, and no controller, has set."""
 OWNED = (
     "PodReadyToStartContainers",
     "Initialized",
@@ -70,11 +74,9 @@ def conditions(
     }
     if can_restart_all(pod.spec):
         states["AllContainersRestarting"] = _all_containers_restarting(report.inputs, phase)
-    failure = report.plan.ending
-    if failure is not None and failure.is_disruption:
-        states["DisruptionTarget"] = _State(
-            is_true=True, reason=BY_KUBELET, message=failure.message
-        )
+    ending = report.plan.ending
+    if ending is not None and ending.is_disruption:
+        states["DisruptionTarget"] = _State(is_true=True, reason=BY_KUBELET, message=ending.message)
     states.update(_resize_states(report))
 
     computed = [_condition(pod, now, name, state) for name, state in states.items()]
@@ -111,8 +113,9 @@ def _sandbox_ready(inputs: Inputs, phase: str) -> _State:
     Kubernetes: `GeneratePodReadyToStartContainersCondition`.
     """
     is_over = phase in ("Succeeded", "Failed")
+    # `shown_sandbox` is None until the sandbox exists and the pod's volumes are mounted.
     is_ready = inputs.shown_sandbox is not None and not is_over
-    if is_ready or inputs.release.disables("1.37"):
+    if is_ready or inputs.release.disables("1.37"):  # the emulated release is older than 1.37
         return _State(is_ready)
     message = "pod sandbox is not ready" if inputs.observed.runs else "no pod sandbox exists"
     return _State(is_true=False, reason="PodSandboxNotReady", message=message)
@@ -170,7 +173,8 @@ def _initialization(
         return _State(is_true=True, reason="PodCompleted")
     pod = inputs.pod
     is_stopping = phase != "Failed" and (pod.metadata.deletion_timestamp or inputs.ending)
-    # A kubelet reports nothing while sidecars stop, so there the condition stays true.
+    # A stopped sidecar would make the condition false again. A kubelet reports no status while
+    # sidecars stop, so its condition stays true, and this one must too.
     if is_stopping and was_true(pod, "Initialized"):
         return _TRUE
     missing = " ".join(status.name for status in inits if not is_initialised(pod, status))
@@ -188,7 +192,8 @@ def _all_containers_restarting(inputs: Inputs, phase: str) -> _State:
     """
     if phase in ("Succeeded", "Failed"):
         return _terminal_state(phase)
-    # The reset is the latest restart of all containers. Runs from before it are yet to be replaced.
+    # `reset` describes the latest restart of all containers, if there was one. `is_earlier(run)`
+    # means that the run dates from before that restart, and so is yet to be replaced.
     reset = reset_of(inputs.pod, inputs.observed)
     newest = [inputs.observed.newest(container.name) for container in inputs.pod.spec.containers]
     is_restarting = reset is not None and any(run and reset.is_earlier(run) for run in newest)

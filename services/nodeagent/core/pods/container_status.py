@@ -36,7 +36,9 @@ class Report:
     """The inputs for computing a pod's status."""
 
     inputs: Inputs
+    """The pod, what the runtime shows of it (`observed`), and its probe results (`health`)."""
     plan: Plan
+    """What the agent has decided for the pod, including why each waiting container waits."""
     node_ip: str
     resize: Resize = Resize()
     messages: Mapping[str, str] = field(default_factory=dict)
@@ -102,7 +104,7 @@ def container_status(report: Report, container: Container, *, init: bool) -> Con
 
 
 def _final_status(report: Report, name: str) -> ContainerStatus | None:
-    """Return the last reported status of a finished pod's container, which the runtime has lost.
+    """Return the last reported status of a finished pod's container that has no runs left.
 
     None means that the pod is not finished, or that the container was last reported as running.
     """
@@ -115,6 +117,8 @@ def _final_status(report: Report, name: str) -> ContainerStatus | None:
         *status.ephemeral_container_statuses,
     )
     matching = (entry for entry in reported if entry.name == name and not entry.state.running)
+    # The pod is about to finish if no container will run again (`terminal`), or if the node is
+    # terminating it (`ending`), as in an eviction.
     is_ending = (report.plan.terminal or report.inputs.ending) and not is_deleted
     return next(matching, None) if is_terminal(pod) or is_ending else None
 

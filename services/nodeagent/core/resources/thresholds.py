@@ -50,6 +50,7 @@ class Amount:
     units: int = 0
     """The absolute quantity, in bytes, inodes or processes."""
     share: float = 0.0
+    """The fraction of the capacity, such as 0.1 for "10%". If it is 0, `units` applies."""
 
     def of(self, capacity: int) -> int:
         """Return the absolute amount for a given capacity."""
@@ -80,10 +81,13 @@ def thresholds(
 ) -> tuple[Threshold, ...]:
     """Parse the eviction settings of a KubeletConfiguration. ValueError names the field.
 
+    The arguments are evictionHard, evictionSoft, evictionSoftGracePeriod and
+    evictionMinimumReclaim. Each maps signals to texts, as in `{"memory.available": "100Mi"}`.
+
     Kubernetes: `ParseThresholdConfig`.
     """
     grace_periods = dict(_parse_grace_periods(graces))
-    reclaimed = {
+    minimum_reclaims = {
         signal: _parse_amount("evictionMinimumReclaim", signal, text)
         for signal, text in reclaims.items()
     }
@@ -91,14 +95,18 @@ def thresholds(
     for signal, text in hard.items():
         if text not in _OFF:
             minimum = _parse_positive("evictionHard", signal, text)
-            parsed.append(Threshold(signal, minimum, reclaim=reclaimed.get(signal, Amount())))
+            parsed.append(
+                Threshold(signal, minimum, reclaim=minimum_reclaims.get(signal, Amount()))
+            )
     for signal, text in soft.items():
         if signal not in grace_periods:
             raise ValueError(f"evictionSoftGracePeriod.{signal}: required for a soft threshold")
         if text not in _OFF:
             minimum = _parse_positive("evictionSoft", signal, text)
             parsed.append(
-                Threshold(signal, minimum, grace_periods[signal], reclaimed.get(signal, Amount()))
+                Threshold(
+                    signal, minimum, grace_periods[signal], minimum_reclaims.get(signal, Amount())
+                )
             )
     allocatable = [
         Threshold(PODS_MEMORY, threshold.minimum, reclaim=threshold.reclaim)

@@ -36,7 +36,8 @@ def mounts(
 ) -> list[Mount]:
     """Return a container's mounts, parents before children.
 
-    Volumes whose files the agent writes are always mounted read-only.
+    `variables` is the container's environment, for subPathExpr. `contents` describes the pod's
+    volumes. Those whose files the agent writes, such as ConfigMaps, are always mounted read-only.
     """
     read_only_volumes = {content.name for content in contents if is_read_only(content)}
     volume_mounts = [
@@ -66,6 +67,7 @@ def devices(container: Container, host_paths: Mapping[str, PurePath]) -> dict[st
 def _sub_path(mount: VolumeMount, variables: Mapping[str, str]) -> str:
     if not mount.sub_path_expr:
         return relative_path(mount.sub_path)
+    # `REFERENCE` matches `$(NAME)`, and the escape `$$`.
     matches = REFERENCE.finditer(mount.sub_path_expr)
     names = [match["name"] for match in matches if not match["escaped"]]
     if missing := sorted({name for name in names if not variables.get(name)}):

@@ -1,4 +1,4 @@
-"""One CSI driver of this node, over its socket."""
+"""The gRPC client for one CSI driver of this node, which listens on a Unix socket."""
 
 from collections.abc import Awaitable
 from typing import TypeVar
@@ -23,8 +23,8 @@ class Driver:
     def __init__(self, name: str, endpoint: str, *, uses_kubelet_dir: bool) -> None:
         self.name = name
         self.uses_kubelet_dir = uses_kubelet_dir
-        """Whether it knows the node's directories by their paths in /var/lib/kubelet."""
-        self._channel = dial(f"unix:{endpoint}", None)
+        """Whether the driver expects the node's directories at their paths in /var/lib/kubelet."""
+        self._channel = dial(f"unix:{endpoint}", tls=None)
         self._stub = pb_grpc.NodeStub(self._channel)
         self._features: frozenset[int] | None = None
 

@@ -62,9 +62,9 @@ def cors(read: Reader) -> Cors | None:
 
 
 def canary(read: Reader) -> Canary | None:
-    """Return a canary's settings, without a target yet; None for another Ingress.
+    """Return an Ingress's canary settings; None if it is not a canary. Raises Invalid.
 
-    Raises Invalid.
+    The `target`, which is the canary's backend, is only a placeholder here.
     """
     if not read("canary", values.boolean, default=False):
         return None

@@ -1,7 +1,7 @@
-"""What the compilers of Ingresses and of Gateway API objects share.
+"""Helpers for the code that compiles Ingresses and Gateway API objects into routing rules.
 
-That is their error types, their lookups of Services and Secrets, and the checks of text that ends
-up in HTTP messages. A `checked_` function returns its argument, or raises Invalid.
+Here are the error types, the lookups of Services and Secrets, and the checks of text that ends up
+in HTTP messages. A `checked_` function returns its argument, or raises Invalid.
 """
 
 import re
@@ -34,6 +34,7 @@ APP_PROTOCOLS: Final[Mapping[str, BackendProtocol]] = {
 
 _VISIBLE_ASCII: Final = re.compile(r"[!-~]*")
 _HOST: Final = re.compile(r"[A-Za-z0-9]([A-Za-z0-9_.-]*[A-Za-z0-9.])?(:[0-9]{1,5})?")
+"""Matches a host name with an optional port, such as `example.org:8080`."""
 
 
 class Age(NamedTuple):
@@ -124,7 +125,9 @@ def checked_regex(pattern: str) -> str:
     """Return a regular expression. Raises Invalid unless RE2 accepts it, and it is small."""
     try:
         regexps.compile(pattern)
-        regexps.compile(f"^(?:{pattern})")  # as the gateway does; an open \\Q would swallow the ")"
+        # The gateway wraps the pattern like this. That can fail for a valid pattern: `\Q` without
+        # `\E` quotes all the rest, including the closing parenthesis.
+        regexps.compile(f"^(?:{pattern})")
     except regexps.RegexpError as error:
         raise Invalid(str(error)) from error
     if not regexps.fits(f"^(?:{pattern})", REGEX_BYTES_MAX):
@@ -154,7 +157,7 @@ def checked_host(text: str) -> str:
 
 
 def covers(pattern: str, hostname: str) -> bool:
-    """Return whether a pattern includes a host name. It is a name, `*.suffix`, or "" for all."""
+    """Return whether a host name matches a pattern: a name, `*.suffix`, or "" for all hosts."""
     if pattern.startswith("*."):
         return hostname.endswith(pattern[1:])
     return pattern in ("", hostname)

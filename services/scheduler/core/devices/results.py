@@ -1,4 +1,8 @@
-"""Builds a ResourceClaim's allocation result, and tells when its devices are ready."""
+"""Builds a ResourceClaim's allocation result, and tells when its devices are ready.
+
+An `AllocatedDevice` pairs one `request` of the claim with the chosen device (`candidate`). Its
+`share` is the capacity that it consumes, or None if the device cannot be shared.
+"""
 
 from collections.abc import Iterator, Sequence
 from uuid import UUID, uuid5
@@ -43,7 +47,7 @@ def allocation(
 def _omit_requests_if_all(
     config: DeviceAllocationConfiguration, allocated: Sequence[AllocatedDevice]
 ) -> DeviceAllocationConfiguration:
-    """Empty the `requests` of a configuration that applies to all, which means the same."""
+    """Empty a configuration's `requests` if it names every request, since empty means all."""
     if all(device.request.is_among(config.requests) for device in allocated):
         return replace(config, requests=())
     return config

@@ -37,6 +37,7 @@ class NodeResourcesFit:
     wakes_on = frozenset(
         {Change.NODE_ADDED, Change.NODE_ALLOCATABLE, Change.POD_REMOVED, Change.DEVICE_CLASS}
     )
+    """The cluster changes after which a pod that this plugin has rejected is tried again."""
 
     def __init__(
         self,
@@ -57,6 +58,7 @@ class NodeResourcesFit:
         self.strategy = args.scoring_strategy
         ratio = self.strategy.requested_to_capacity_ratio
         self._shape = None if ratio is None else ratio.shape
+        """The curve from utilization to score, if the strategy is RequestedToCapacityRatio."""
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         """Return a rejection that lists every insufficient resource; None if the pod fits.
@@ -88,7 +90,7 @@ class NodeResourcesFit:
                 continue
             allocatable = node.allocatable.get(resource.name)
             used = node.counted.get(resource.name, 0)
-            if not allocatable:
+            if not allocatable:  # DRA devices may provide the resource instead
                 allocatable, used = self._count_devices(resource.name, node)
             if not allocatable:
                 continue
@@ -126,6 +128,7 @@ class NodeResourcesFit:
         """For preemption, yield each insufficient resource and the amount that victims must free.
 
         Each comes with a function that tells how much of it the eviction of another pod would free.
+        `lower`, the pods of lower priority, is part of the plugin interface and not needed here.
         """
         missing = len(node.pods) + 1 - node.allocatable.get(PODS, 0)
         if missing > 0:
@@ -159,7 +162,7 @@ class NodeResourcesFit:
 
 
 def scored_requests(pod: PodInfo) -> Amounts:
-    """Return the requests that score a pod's nodes: as in Kubernetes, those of its containers."""
+    """Return the requests to score with. As in Kubernetes, pod-level requests are left out."""
     spec = pod.pod.spec
     return pod.counted if spec.resources is None else needs_of(spec).of_containers
 

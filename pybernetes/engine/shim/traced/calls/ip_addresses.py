@@ -14,7 +14,11 @@ server, so that its clients on localhost find it. Every other port of localhost 
     PORT, PORT-udp        points to the server's real IP
     PORT-6, PORT-udp-6    points to the real port of an IPv6-only server
 
-On top of that, the whole cluster may move ports (`pybernetes.linux.high_ports`).
+On top of that, `Ports` moves ports that the cluster cannot bind on the host: 80 may become 64080.
+`Ports.real` returns the moved port, and `Ports.nominal` returns the original one.
+
+An address is the bytes of a `struct sockaddr`. `sockaddr.ipv4_text` returns "" for an IPv6 address,
+unless it is IPv4-mapped.
 """
 
 import errno
@@ -32,7 +36,10 @@ from . import sockaddr
 from .file_arguments import file_of_descriptor
 
 PRIVATE_LOCALHOST_OFFSET = 160
-"""Subtracted from the second byte of the IP, which gives a range that no cluster chooses."""
+"""Subtracted from the IP's second byte: 127.200.0.5 has the private localhost 127.40.0.5.
+
+No cluster chooses its addresses from the resulting range.
+"""
 UDP_SUFFIX = "-udp"
 IPV6_ONLY_SUFFIX = "-6"
 LOCAL_IPS = sockaddr.ANY_IPS + sockaddr.LOCALHOST_IPS
@@ -78,7 +85,7 @@ class IpAddresses:
             return None
 
         def publish_or_repeat(result: int) -> int | None:
-            """Take the kernel's result. Return that for the program, or None to repeat the call."""
+            """Given the kernel's result, return what the program sees, or None to repeat."""
             if is_moved and not is_ipv6_only and _needs_real_ipv6(given, error_number=-result):
                 return None
             if result != 0:
@@ -91,6 +98,7 @@ class IpAddresses:
                 self._replace_link(link, target=sockaddr.ipv4_text(real))
             return 0
 
+        # The kernel gets `real` as the second argument, and its result goes to the callback.
         return Rewrite({1: real}, publish_or_repeat)
 
     def _choose_server_address(self, given: bytes, *, is_udp: bool) -> bytes:
