@@ -9,8 +9,8 @@ and Fairness (APF). `_dispatch` then authorizes the request, and passes it to on
 - the method for its verb, which calls `Operations` and renders the result.
 
 An `Access` holds the attributes that authorizers judge. A `Target` is the resource and object that
-the request addresses. An `Answer` is a complete `Response`, the `Events` of a watch, or an
-`Upgrade`, whose function takes over the exchange. `PARTIAL` is the kind PartialObjectMetadata.
+the request addresses. An `Answer` is a `Response`, a `Stream`, the `Events` of a watch, or an
+`Upgrade`, whose function takes over the connection. `PARTIAL` is the kind PartialObjectMetadata.
 """
 
 from collections.abc import Awaitable, Callable, Mapping
