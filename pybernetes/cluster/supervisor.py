@@ -18,6 +18,10 @@ free disk space.
 Crash-only: a supervisor that was killed leaves its processes behind; the next one replaces them.
 On SIGUSR1 it reloads cluster.json, and starts, stops or restarts processes to match.
 `status_watchers.py` serves the clients of its control socket.
+
+Terms: `spec` is the content of cluster.json. A `Child` is the state of one process, and its `plan`
+has its name, program and flags. `spec.run` is the *run directory*, with the lock, the pid files and
+marker files. The *stores* are the cluster's etcd-compatible servers.
 """
 
 import gc
@@ -93,13 +97,14 @@ class Supervisor:
         self._must_reload = False
         self._check_due_s = 0.0
         self._has_network = False
-        """Whether a rootless cluster's network is watched, or known to be forbidden."""
+        """Whether `_start_network` has succeeded, and the network has not exited since."""
 
     def run(self, issuing: Issuing, owner: int | None, notify_started: Callable[[], None]) -> None:
         """Start all processes, keep them running until SIGTERM or `owner` exits, then stop them.
 
-        `owner` is a pid. Raises ClusterError if the cluster is already up, the owner does not
-        exist, or certificates cannot be issued.
+        `issuing` is a fork that is creating the missing certificates. `owner` is a pid. Raises
+        ClusterError if the cluster is already up, the owner does not exist, or certificates cannot
+        be issued.
         """
         gc.disable()  # imports create no garbage
         self._handle_signals()  # before locking: a process that sees the lock may send a signal
@@ -132,7 +137,9 @@ class Supervisor:
         """Fork all processes, as soon as their programs and certificates are there."""
         *others, last = self._processes.to_start()
         # The processes start in two waves, so that the slowest step runs while the other programs
-        # load: the stores' election, or with a single store the API server's bootstrap.
+        # load. With several stores, that step is their leader election, so they are the first wave.
+        # With one store, it is the API server's bootstrap, so the first wave is those two
+        # processes.
         early_count = max(self._spec.stores, 2)
         first_wave = others[:early_count]
         second_wave = others[early_count:]
@@ -159,6 +166,7 @@ class Supervisor:
 
     def _poll_once(self, wait_s: float) -> None:
         """Run one iteration of the loop: wait for events, and handle them."""
+        # Wake up in time for the next liveness check, and for the next scheduled start of a child.
         due_s = min(self._check_due_s, self._processes.next_due_s() or self._check_due_s)
         wait_s = min(wait_s, max(0.0, due_s - time.monotonic()))
         for key, _ in self._selector.select(wait_s):
@@ -186,10 +194,12 @@ class Supervisor:
         for name, child in self._processes.children.items():
             if not child.pid or child.is_leaving:
                 continue
+            # Read the kernel's thread states only if the child has missed a heartbeat, or was
+            # paused.
             states = thread_states(child.pid) if child.silent_checks or child.is_paused else set()
             is_frozen = "T" in states  # stopped by a signal
             is_held = is_frozen and run_dir.pause_marker(self._spec.run, name).exists()
-            child.check(states, is_held=is_held)
+            child.check(states, is_held=is_held)  # decides `is_hung`
             if child.is_hung:
                 os.kill(child.pid, signal.SIGKILL)
 
@@ -219,7 +229,8 @@ class Supervisor:
 
         def end(_: object) -> None:
             self._close(exit_fd)
-            run_dir.discard_pods(self._spec.run)  # nobody is left to purge them
+            # Have the shutdown remove the pods instead of keeping them, since their owner is gone.
+            run_dir.discard_pods(self._spec.run)
             self._must_stop = True
 
         self._selector.register(exit_fd, selectors.EVENT_READ, end)
@@ -234,6 +245,8 @@ class Supervisor:
             except ClusterError as error:
                 self._fail_start(child, str(error))
                 return
+        # An old proxy is not killed. The new one gets a connection to it, and takes over its
+        # sockets.
         is_proxy = child.plan.name == old_proxy.PROXY
         if is_proxy and (predecessor := old_proxy.begin_handover(self._spec)):
             with predecessor:
@@ -257,6 +270,7 @@ class Supervisor:
         # visiting objects, and the type cache by freeing its thousands of names later.
         gc.freeze()
         _clear_type_cache()
+        # The child receives its sockets, and functions to report its state and to detect our death.
         handoff = Activation(
             sockets | connections,
             partial(_report_state, forks.Descriptor(write_end)),
@@ -339,7 +353,9 @@ class Supervisor:
     def _read_states(self, child: Child) -> None:
         """Read a service's state reports from its pipe."""
         states = os.read(self._pipes[child.plan.name], PIPE_BYTES).decode().split()
-        if not states:  # close now: another child's pipe may reuse the descriptor before `_reap`
+        if not states:
+            # The child has closed the pipe. Forget it now, because another child's pipe may reuse
+            # the descriptor before `_reap` runs.
             self._close(self._pipes.pop(child.plan.name))
         for state in states:
             child.heartbeat()
@@ -397,7 +413,9 @@ class Supervisor:
         children = self._processes.children
         desired = {plan.name: plan for plan in processes(spec)}
         changed = [
-            child for name, child in children.items() if desired.get(name, child.plan) != child.plan
+            child
+            for name, child in children.items()
+            if name in desired and desired[name] != child.plan
         ]
         for child in changed:
             if child.pid and child.plan.name.startswith("node-"):
@@ -420,6 +438,8 @@ class Supervisor:
         """Stop all processes and pods, dependencies last; undo their changes to the host."""
         self._processes.stopping = True
         self._watchers.publish()
+        # The first group, with the node agents, stops before the pods. `cleanup.clean` then stops
+        # the pods, and calls `stop_services` once no pod needs the other processes.
         before_pods, *after_pods = self._processes.to_stop()
         self._stop(before_pods)
 

@@ -1,8 +1,8 @@
 """Reads and writes a container's state, all of which is in its directory.
 
 - `spec.json`: what to run
-- `state.json` and `exit.json`: the records of its start and exit, which the shim writes. That is
-  the process that starts the container and watches it
+- `state.json` and `exit.json`: the records (JSON objects) of its start and exit. They are written
+  by the *shim*, the process that starts the container and watches it
 - `log` and `scratch/`: its output, and the files that it writes
 """
 
@@ -48,7 +48,7 @@ class Container:
         record = read_record(path)
         if record is None:
             return None
-        if not record:  # after a power loss, the file's existence still proves the start
+        if not record:  # a power loss has damaged the file, but its existence proves the start
             return Started(datetime.fromtimestamp(path.stat().st_mtime, UTC).isoformat())
         return Started(**record)
 
@@ -66,7 +66,9 @@ class Container:
         """Return whether the container with this record of its start is still running."""
         if (self.path / EXIT_FILE).exists():
             return False
-        return state.boot in ("", boot_id()) and start_time(state.shim) == state.shim_started
+        is_same_boot = state.boot in ("", boot_id())  # early releases recorded no boot ID
+        # `state.shim` is a PID. The start time tells the shim from a later process with that PID.
+        return is_same_boot and start_time(state.shim) == state.shim_started
 
     def record_start_error(self, message: str) -> None:
         """Record the container as exited, because its program could not be started."""

@@ -12,10 +12,13 @@ from typing import Any
 
 
 def unmarshal(value: Any, shape: Any, *, folds_case: bool = False, path: str = "") -> Any:
-    """Return a parsed JSON value in a shape. Raises ValueError for a value of another type.
+    """Check a parsed JSON value against a shape, and return the parts that the shape describes.
 
-    Unknown and null fields are dropped, and any other null becomes the zero value. Field names
-    must match exactly, as in Kubernetes' decoder. With `folds_case`, their case is ignored, as in
+    For example, `{"a": 1, "b": 2}` with the shape `{"a": int}` gives `{"a": 1}`. A value of the
+    wrong type raises ValueError.
+
+    Unknown and null fields are dropped, and any other null becomes the zero value. Field names must
+    match exactly, as in Kubernetes' decoder. With `folds_case`, their case is ignored, as in
     encoding/json. `path` is the value's position, for error messages.
     """
 
@@ -23,23 +26,23 @@ def unmarshal(value: Any, shape: Any, *, folds_case: bool = False, path: str = "
         item_path = f"{path}.{name}" if name else path
         return unmarshal(item, item_shape, folds_case=folds_case, path=item_path)
 
-    kind = shape if isinstance(shape, type) else type(shape)
-    if kind is object:
+    expected_type = shape if isinstance(shape, type) else type(shape)
+    if expected_type is object:
         return value
     if value is None:
-        return kind()
-    if kind is bytes and isinstance(value, str | list):
+        return expected_type()
+    if expected_type is bytes and isinstance(value, str | list):
         return _bytes(value)
-    if type(value) is not kind:
+    if type(value) is not expected_type:
         where = f"struct field {path}" if path else "value"
         raise ValueError(f"json: cannot unmarshal {go_type(value)} into Go {where}")
     if isinstance(value, list):
         return [inner(item, shape[0]) for item in value]
     if not isinstance(value, dict):
         return value
-    if str in shape:
+    if str in shape:  # a map; any other dictionary describes a struct
         return {key: inner(item, shape[str]) for key, item in value.items()}
-    fold = str.lower if folds_case else str
+    fold = str.lower if folds_case else str  # `str` leaves a name unchanged
     names = {fold(name): name for name in shape}
     struct = {}
     for key, item in value.items():
@@ -51,6 +54,7 @@ def unmarshal(value: Any, shape: Any, *, folds_case: bool = False, path: str = "
 
 
 def _bytes(value: str | list[Any]) -> bytes:
+    """Decode a Go `[]byte`, which is a base64 string or a list of numbers in JSON."""
     with suppress(ValueError, TypeError):
         if isinstance(value, list):
             return bytes(value)

@@ -16,7 +16,7 @@ TRIMMED_EVERY_S = 60.0
 """The heap trim interval. A trim takes a few milliseconds in a 100 MiB process."""
 
 COLLECTING_SHARE = 0.0002
-"""The share of time for full garbage collections.
+"""The share of time for full garbage collections: after one of 0.1 s, the next is due in 500 s.
 
 The collector's own thresholds count objects, so it rarely frees the few large ones in cycles, such
 as the body of a cancelled request.
@@ -64,6 +64,7 @@ def _drop_pages() -> None:
                 addresses = name
                 is_read_only_file = "w" not in value and rest[-1].startswith("/")
             elif name == "Anonymous:" and value == "0" and is_read_only_file:
+                # "Anonymous: 0 kB" means that no page of the mapping has been modified.
                 start, end = (int(address, 16) for address in addresses.split("-"))
                 libc.madvise(ctypes.c_void_p(start), ctypes.c_size_t(end - start), _MADV_DONTNEED)
 

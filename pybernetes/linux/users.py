@@ -25,7 +25,8 @@ class Ids(NamedTuple):
 def enter_own() -> None:
     """Enter a new unprivileged user namespace as root.
 
-    The other IDs are the user's subordinate IDs (subuid(5)), if newuidmap and newgidmap map them.
+    Root is mapped to the current user. IDs from 1 up are mapped to the user's subordinate IDs
+    (subuid(5)) by newuidmap and newgidmap. If that fails, root is the namespace's only user.
     """
     outer = Ids(os.geteuid(), os.getegid())
     parent_socket, child_socket = socket.socketpair()
@@ -49,6 +50,7 @@ def _map_subordinate_ids(pid: int, user: Ids) -> bool:
     """Write both ID maps of a process; return whether that worked."""
     if not map_ids("newuidmap", pid, user.uid, subordinate_ids("/etc/subuid", user.uid)):
         return False
+    # Like /etc/subuid, /etc/subgid is keyed by user, not by group.
     return map_ids("newgidmap", pid, user.gid, subordinate_ids("/etc/subgid", user.uid))
 
 
@@ -64,7 +66,7 @@ def _last_id(map_path: str) -> int:
 
 
 def set_owner(uid: int) -> None:
-    """Set the file system UID and GID, which own new files and determine access."""
+    """Set both the file system UID and GID to `uid`. They own new files and determine access."""
     libc.setfsgid(uid)
     libc.setfsuid(uid)
 

@@ -1,7 +1,9 @@
 """The features in a Node's `status.declaredFeatures`, and which of them a pod requires.
 
-A PodSpec is the typed view of `pybernetes.api`, which this layer may not import. Alpha features
-are left out, since no pod can use them. Source: k8s.io/component-helpers/nodedeclaredfeatures.
+The parameters `spec`, `old` and `new` are `PodSpec`s. They are typed `Any` because this package may
+not import `pybernetes.api`. Alpha features are left out, since no pod can use them.
+
+Source: k8s.io/component-helpers/nodedeclaredfeatures.
 """
 
 from typing import Any, Final
@@ -33,6 +35,7 @@ def can_restart_all(spec: Any) -> bool:
 def required_by_update(old: Any, new: Any) -> tuple[str, ...]:
     """Return the features, sorted, that a pod's node must declare for a change of its spec."""
     required = [] if _are_resources_equal(old.resources, new.resources) else [POD_RESIZE]
+    # Resizing an init container needs a feature, unless it is a sidecar (restartPolicy Always).
     if any(
         before.restart_policy != "Always"
         and not _are_resources_equal(before.resources, after.resources)

@@ -16,8 +16,8 @@ def overview(scheme: Scheme) -> list[Path]:
     ]
     groups = {group for group, _ in scheme.group_versions() if group}
     for group in groups:
-        name, tag = names(group)
-        url_path = f"/{root(group)}/"
+        name, tag = names(group)  # such as "Apps" and "apps"
+        url_path = f"/{root(group)}/"  # such as /apis/apps/
         discovery_paths.append(
             _path(url_path, f"get{name}APIGroup", tag, types["meta.v1.APIGroup"])
         )
@@ -30,6 +30,11 @@ def overview(scheme: Scheme) -> list[Path]:
 
 
 def _path(path: str, id: str, tag: str, response: Type | None) -> Path:
+    """Return a path with one GET operation, whose operation ID is `id`.
+
+    `response` is None only for /version/. That response has no `Type`, so `untyped` names its
+    schema.
+    """
     operation = Operation(
         method="get",
         id=id,

@@ -4,6 +4,15 @@ The schemas are derived from the `Type` and `Field` descriptions of our protobuf
 whose `json` is set has a special JSON form, such as "quantity". A `Published` type, that of a
 custom resource, brings its own schema.
 
+These attributes of a `Field` mirror Kubernetes' Go types:
+
+- `type`: the message type of its values; None for a scalar.
+- `value`: Go holds the struct by value. `presence`: Go holds a pointer.
+- `keep`: the field has no `omitempty`.
+- `list`: its merge type for server-side apply, such as "atomic".
+- `patch`: its strategies in a strategic merge patch.
+- `default`: its declared default, or `ABSENT` if it has none.
+
 Source: Kubernetes staging/src/k8s.io/kube-openapi/pkg/generators, whose conventions clients expect.
 """
 
@@ -45,7 +54,7 @@ _SPECIAL: Final[Mapping[str, Json]] = {
 }
 """The schemas of the messages that have a special JSON form, by that form (`Type.json`)."""
 _ANYTHING: Final = "apiextensions.v1.JSON"
-"""The one raw form that need not be an object."""
+"""The message that holds any JSON value. Its schema therefore has no `type`."""
 
 _STRINGS: Final = "strings"
 """The JSON form of a message that stands for a list of strings. It has no schema of its own."""
@@ -82,6 +91,7 @@ _VERSION_KEYS: Final = {
     "platform": "Operating system and CPU architecture.",
 }
 _OPTIONAL_VERSION_KEYS: Final = ("emulation", "minCompatibility")
+"""The prefixes of the keys that are not required."""
 UNTYPED: Final[Mapping[str, Json]] = {
     PATCH: {"description": "A patch, in the format given by the Content-Type.", "type": "object"},
     VERSION_INFO: {
@@ -169,7 +179,9 @@ def _property(field: Field, comment: str) -> Json:
     elif field.type.json == _STRINGS:
         property_schema |= {"type": "array", "items": {"type": "string", "default": ""}}
     elif property_schema or field.value or field.list or field.patch or field.default is not ABSENT:
-        property_schema["allOf"] = [reference(field.type)]  # a $ref cannot have sibling keys
+        # The schema will have other keys: a description, a default or extensions. A $ref cannot
+        # have sibling keys, so it is wrapped.
+        property_schema["allOf"] = [reference(field.type)]
     else:
         property_schema = reference(field.type)
     default = _published_default(field)

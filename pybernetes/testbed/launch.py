@@ -1,9 +1,12 @@
-"""Prepares one copy of an operator under test, for `pyb.operator` and the explorer.
+"""Prepares one copy of an operator under test.
 
-The operator gets credentials, a fault proxy in front of the API server, and a serving certificate.
-Its webhook configurations are pointed at it. With `deploy`, which is the project's own manifests,
-it also gets the arguments, variables and files of its container and, if the host allows that, a
-sandbox: mount and network namespaces of its own.
+The callers are the pytest API `pyb.operator`, and the explorer, which repeats a test with different
+faults. The operator gets credentials, a serving certificate, and a `FaultProxy`, which forwards its
+API requests and can make them fail. The cluster's webhook configurations are changed to call it.
+
+`deploy` stands for the manifests that the operator's project ships. With it, the operator also gets
+the arguments, variables and files of its container there. If the host allows it (`can_isolate`), it
+then runs in a *sandbox*: mount and network namespaces of its own.
 """
 
 import os
@@ -88,8 +91,8 @@ async def launch(
 ) -> AsyncIterator[Operator]:
     """Yield an operator that has not started yet, and kill it afterwards. Raises ValueError.
 
-    `connection` and `kubeconfig` are the administrator's, and `settings.deploy` is installed. The
-    webhooks stay redirected; `Operator.webhooks` can undo that.
+    `connection` and `kubeconfig` are the administrator's. The caller must already have installed
+    `settings.deploy`. The webhooks stay redirected until `Operator.webhooks.restore` is called.
     """
     check_command(command)
     deploy = settings.deploy
@@ -107,6 +110,9 @@ async def launch(
         _write_files({certificates / name: content for name, content in certificate().items()})
         env = {"TMPDIR": str(directory / "tmp")}
         sandbox = None
+        # Choose the `ports` on which the operator serves webhooks. With `deploy`, the manifests
+        # give one for each webhook Service. With `webhook_service`, there is a single free port.
+        # `webhook_port` overrides both.
         declared_ports = deploy.ports if deploy else {}
         port_by_service = {
             service: settings.webhook_port or port for service, port in declared_ports.items()
@@ -146,6 +152,7 @@ async def _redirect_webhooks(
     async with AsyncExitStack() as on_failure:
         on_failure.push_async_callback(webhooks.restore)
         if settings.deploy:
+            # `publish` returns a port of the host that leads to the port in the sandbox.
             on_host = {port: sandbox.publish(port) if sandbox else port for port in ports}
             routes = {service: on_host[port] for service, port in port_by_service.items()}
             await webhooks.add(settings.deploy.webhooks, routes)
@@ -172,6 +179,7 @@ async def _emulate_container(
         ports += (*settings.deploy.ports.values(), settings.webhook_port)
         sandbox = Sandbox(directory, proxy.kubeconfig, ports, host_network=settings.host_network)
     else:
+        # The files cannot be mounted, so arguments and variables must name their host paths.
         inputs = containers.outside_a_pod(
             inputs, {path: str(on_host) for path, on_host in host_paths.items()}
         )

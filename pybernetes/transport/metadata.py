@@ -11,7 +11,7 @@ import grpc
 Pairs = Iterable[tuple[str, str | bytes]]
 
 _KEY = re.compile(r"[0-9a-z_.-]+")
-_VALUE = re.compile(r"[ -~]*")
+_VALUE = re.compile(r"[ -~]*")  # printable ASCII
 _PSEUDO_HEADER_START: Final = ord(":")
 
 _RESERVED: Final = frozenset(
@@ -36,7 +36,7 @@ def to_headers(metadata: Pairs | None) -> list[tuple[bytes, bytes]]:
     for key, value in metadata or ():
         if not _KEY.fullmatch(key):
             raise ValueError(f"metadata was invalid: key {key!r}")
-        if key.endswith("-bin"):
+        if key.endswith("-bin"):  # gRPC sends such a key's value as base64 without padding
             raw = value.encode() if isinstance(value, str) else value
             headers.append((key.encode(), b64encode(raw).rstrip(b"=")))
             continue
@@ -55,7 +55,7 @@ def from_headers(headers: Iterable[tuple[bytes, bytes]]) -> tuple[tuple[str, Any
             continue
         name = key.decode("latin-1")
         if key.endswith(b"-bin"):
-            for part in value.split(b","):
+            for part in value.split(b","):  # repeated headers may have been joined with commas
                 raw = _decode_base64(part)
                 if raw is not None:
                     pairs.append((name, raw))

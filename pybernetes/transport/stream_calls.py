@@ -1,6 +1,14 @@
 """The four kinds of client-side gRPC calls: one or many requests, with one or many responses.
 
-`call.py` has what they share, and the handling of a single response.
+The base class `Call` provides:
+
+- `_route`: the method's serializers, size limits and event loop.
+- `_stream`: the HTTP/2 stream; None while there is none.
+- `_code`: the final status; None while the call is in progress. `fail` sets it from this side, and
+  `error` returns it as an exception.
+
+The hook `ended` receives the server's status, and may correct it. The hook `finished` runs once the
+call is over, for whatever reason. `OneResponse` is the subclass that awaits a single response.
 """
 
 import asyncio
@@ -59,7 +67,7 @@ class ManyResponses(Call):
         if self._is_cancelled:
             raise self.error()
         try:
-            raw = await self._inbox.get(self)
+            raw = await self._inbox.get(self)  # calls `consumed`; None at the end of the stream
         except asyncio.CancelledError:
             self.cancel()
             raise
@@ -92,6 +100,7 @@ class ManyRequests(Call):
     """A call with many requests: given as an iterable, or written one by one."""
 
     _drained: asyncio.Future[None] | None = None
+    """Resolved when a full send buffer has room again."""
     _feeder: asyncio.Task[None] | None = None
     _has_done_writing = False
 
@@ -136,9 +145,10 @@ class ManyRequests(Call):
             stream = self._stream
             if stream is None:
                 raise asyncio.InvalidStateError(FINISHED)
-        self._was_refused = True  # disable retry: streamed requests cannot be resent
+        # A refused call is retried once. Use that retry up: streamed requests cannot be resent.
+        self._was_refused = True
         frame = self.frame(request)
-        if self._code is not None:
+        if self._code is not None:  # `frame` fails the call if the request is too large
             raise self.error()
         stream.send(frame)
         while not stream.is_writable and self._code is None:

@@ -28,9 +28,12 @@ class _Servicer(pb_grpc.ControllersServicer):
         self, request: pb.ListControllersRequest, context: Context
     ) -> pb.ListControllersReply:
         """List the controllers for a caller who may list everything."""
+        # "*.*" stands for all resources of all API groups.
         await require_list(self._client, context, "*.*")
         return pb.ListControllersReply(
             is_leader=self._elected is None or self._elected.is_leader,
+            # `progress` is the registry of this process's working parts, among them the
+            # controllers.
             controllers=map(_to_message, controllers_of(self._client.progress)),
         )
 

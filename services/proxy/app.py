@@ -4,9 +4,19 @@ Changes flow from the informers through `Follower`, which builds the routing tab
 which opens the sockets. `Engine` relays their connections. In an upgrade there is a *predecessor*:
 the old proxy, which keeps serving until `Lifecycle` has taken over its sockets.
 
-`Bound` holds those listening sockets. `Load` and `Outliers` track each backend's connections and
-failures. `Zone` has the cluster's DNS records, and `Trigger` starts the Ingress and Gateway support
-when it is needed. `Writers` runs the tasks that must stop when a successor takes over.
+The other parts:
+
+- `Proxy` bundles the objects that most parts share.
+- `Bound` holds the listening sockets.
+- `Load` counts each backend's connections, and `Outliers` tracks its failures.
+- `Zone` has the cluster's DNS records.
+- `Trigger` starts the Ingress and Gateway support when it is needed.
+- `Policies` enforces NetworkPolicies.
+- `Syncs` collects the metrics of routing table updates.
+- `Writers` runs the tasks that must stop when a newer proxy takes over.
+
+In a cluster that runs as root, pods are on a *host bridge*, in the host's network namespace. In a
+*rootless* network, they are in a separate namespace.
 """
 
 import asyncio
@@ -129,7 +139,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     await _configure_host(proxy)
 
     if config.kubeconfig is not None and tls is not None:
-        from .renewal import renew  # only on a joined machine
+        from .renewal import renew  # only a machine that has joined a cluster renews certificates
 
         proxy.writers.start(renew(config.kubeconfig, tls, client, clock), "renewal")
     tasks.create_task(proxy.events.run(), name="events")
@@ -138,7 +148,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     listeners.on_release = http_routes.on_port_released
     tasks.create_task(lifecycle.run(predecessor, firewall.opened), name="lifecycle")
     proxy.informers.start()
-    return Service(lifecycle.drain)
+    return Service(lifecycle.drain)  # the process's runner calls `drain` at shutdown
 
 
 def _create_shared_parts(
@@ -177,6 +187,8 @@ def _create_routing(
     networks = cluster_networks(config)
     port_rules = PortRules(networks.services) if has_host_bridge(config) else None
     http_routes = Trigger(proxy)
+    # If the HTTP gateway holds a port that a Service needs, the gateway gives it up. Other bind
+    # errors are reported.
     on_bind_error = http_routes.with_port_yielding(warnings.report_bind_error)
     rng = random.SystemRandom()
     listeners = Listeners(proxy.engine, proxy.load, proxy.outliers, rng, on_bind_error, port_rules)
@@ -184,6 +196,7 @@ def _create_routing(
     zone = Zone(config.cluster_domain, config.dns_address or "127.0.0.1")
     follower = Follower(
         proxy.informers,
+        # No Service may take the reserved addresses, such as those of DNS and the API server.
         Compiler(reserved_fronts(config), networks),
         zone,
         listeners,
@@ -228,8 +241,11 @@ def _create_engine(
 
         clients = ClientAddresses(pods, is_host) if has_host_bridge(config) else None
         host_network = Network(clients, bound)
+        # Some clusters replace the ports that they cannot bind with higher ones.
         if ports := high_ports.of(config.rootless_network):
             host_network = HighPorts(ports, IPv4Network(config.service_cidr), bound)
+        # Cluster IPs outside 127.0.0.0/8 are made local by a route ("AnyIP"). An eBPF program then
+        # *steers* their connections to the listeners, which thus occupy none of the host's ports.
         if anyip.is_needed(config.service_cidr):
             from .relay.steering import attached  # only as root
 

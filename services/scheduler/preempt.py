@@ -1,4 +1,10 @@
-"""Handles an unschedulable pod: preempts other pods, or reports why that cannot help."""
+"""Handles an unschedulable pod: preempts other pods, or reports why that cannot help.
+
+A `Preemption` is a candidate: a node, and the *victims* whose eviction would make room on it. The
+`PreemptionEvaluator` finds the candidates, `Preemptor` chooses one, and `Evictor` makes the API
+calls. `Preemptor` also maintains the evaluator's `pdbs`, and its `evicted` set: the uids of the
+victims whose deletion has not been observed yet.
+"""
 
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from dataclasses import replace
@@ -131,6 +137,7 @@ class Preemptor:
         cancel_binding: Callable[[str], bool],
     ) -> None:
         self._cancel_binding = cancel_binding
+        """Cancels a pod's pending binding, by uid; returns whether there was one to cancel."""
         self._extenders = extenders
         self._nominations = nominations
         self._evaluator = evaluator
@@ -159,6 +166,7 @@ class Preemptor:
         if not unschedulable.rejections:
             self._nominations.remove(pod.uid)
             return self._report(pod, unschedulable.message)
+        # This builds the pod's whole message from the reason why preemption does not help.
         format_declined = partial(declined_message, unschedulable, profile, claims)
         if profile.preemption is None:
             return self._report(pod, format_declined(""))
@@ -188,6 +196,7 @@ class Preemptor:
         current_pods = self._evaluator.pods_of(candidates)
         try:
             accepted = await self._extenders.preempt(pod.pod, candidates, current_pods)
+            # The pod may have been deleted, or have got a node, during the call; see `_on_pod`.
             if pod.uid not in self._awaiting_extenders or self._evaluator.is_assigned(pod):
                 return frozenset()
             valid = [
@@ -210,7 +219,7 @@ class Preemptor:
         self, pod: PodInfo, message: str, preemption: Preemption, profile: Profile
     ) -> Coroutine[Any, Any, frozenset[str]]:
         """Nominate a pod for the node; return the coroutine that evicts the victims."""
-        if not profile.release.disables("1.37"):
+        if not profile.release.disables("1.37"):  # emulating Kubernetes 1.37 or later
             placement = f"found a potential placement for pod on node {preemption.node}"
             message += f" preemption: {placement}, preempting {len(preemption.victims)} victims"
         self.victims.observe(len(preemption.victims))
@@ -271,7 +280,8 @@ class Preemptor:
             return
         nominated = new.status.nominated_node_name
         if nominated != (old.status.nominated_node_name if old is not None else ""):
-            info = PodInfo.of(new)  # an assumed pod holds its room already
+            info = PodInfo.of(new)
+            # A pod that is being bound already counts on its node, so "" clears its nomination.
             self._nominations.set(info, "" if self._evaluator.is_assigned(info) else nominated)
 
     def _on_pdb(self, old: PodDisruptionBudget | None, new: PodDisruptionBudget | None) -> None:

@@ -23,6 +23,7 @@ _POD_FACTS = (
     ("Service Account", "spec", "serviceAccountName"),
     ("QoS Class", "status", "qosClass"),
 )
+"""For each fact about a pod: its label, and the two keys that lead to its value."""
 
 
 class Permission(NamedTuple):
@@ -45,6 +46,8 @@ def required_permissions(kind: Kind, ref: Ref) -> dict[str, tuple[Permission, ..
     permissions: dict[str, tuple[Permission, ...]] = {}
     if "scale" in kind.subresources:
         permissions["scale"] = (patch._replace(subresource="scale"),)
+    # `HISTORY` maps a workload kind to the resource that holds its revisions, such as ReplicaSets
+    # for Deployments.
     if history := HISTORY.get(kind.name):
         permissions["restart"] = (get, patch)
         permissions["rollback"] = (
@@ -64,10 +67,11 @@ def required_permissions(kind: Kind, ref: Ref) -> dict[str, tuple[Permission, ..
 
 
 def describe(kind: Kind, ref: Ref, obj: Json | None, allowed: Sequence[str]) -> Json:
-    """Return a `Details` of static/protocol.d.ts; `obj` is None if the object does not exist.
+    """Return the JSON that the browser shows for an object (`Details` in static/protocol.d.ts).
 
-    `allowed` are the actions that the user may take. The caller adds the replicas and
-    `table_facts`.
+    `ref` names the object, and `obj` is None if it does not exist. `allowed` are the actions that
+    the user may take. The caller fills in "replicas", and adds the result of `table_facts` to
+    "facts".
     """
     if obj and kind.name == "secrets":
         obj = secrets.hide_values(obj)
@@ -91,18 +95,20 @@ def describe(kind: Kind, ref: Ref, obj: Json | None, allowed: Sequence[str]) -> 
         "actions": [action for action in allowed if obj and action != inapplicable],
         "replicas": None,
         "containers": containers.describe(obj) if obj and kind.name == "pods" else [],
+        # Whether the object is one for which CPU and memory metrics can be queried.
         "hasUsage": obj is not None and usage.source(kind, obj) is not None,
     }
 
 
 def table_facts(columns: Sequence[Column], cells: Sequence[Any]) -> list[tuple[str, str]]:
-    """Return the columns of `kubectl get -o wide` that have a value."""
+    """Return a fact for each non-empty column of `kubectl get -o wide`, except name and age."""
     pairs = zip(columns, cells, strict=False)
     facts = [(column.name, shown_cell(cell, column)) for column, cell in pairs if is_shown(column)]
     return [(name, text) for name, text in facts if text not in ("", "<none>")]
 
 
 def _own_facts(kind: Kind, obj: Json) -> Iterator[tuple[str, str]]:
+    """Yield the facts that are read from the object itself, rather than from its table row."""
     if kind.name == "pods":
         for name, part, field in _POD_FACTS:
             if value := obj.get(part, {}).get(field):

@@ -1,4 +1,4 @@
-"""Reads directory trees as a `tree_stream`.
+"""Reads directory trees as a stream of `FileHeader` and `FileChunk` items.
 
 The stream has a header for each file, followed by its content. It is used to copy and to pack
 volumes and layers.
@@ -27,13 +27,13 @@ SELINUX_LABEL: Final = "security.selinux"
 BITS_TO_READ: Final = {stat.S_IFREG: stat.S_IRUSR, stat.S_IFDIR: stat.S_IRUSR | stat.S_IXUSR}
 """The mode bits that an owner needs to read a file, by file type."""
 OWNER_BITS_SHIFT: Final = 6
-"""Shifted by this, an owner's mode bits are the flags of access(2)."""
+"""Shifting an owner's mode bits right by this gives access(2)'s flags: S_IRUSR becomes R_OK."""
 
 
 def read_trees(
     directory: Path, names: Iterable[str], as_of_ns: int | None = None
 ) -> Iterator[TreeItem]:
-    """Yield the items of these entries of a directory, and of all below them.
+    """Yield the headers and chunks of the entries `names` in a directory, recursively.
 
     Raises OSError, whose `filename` is the Path of the entry. An entry that has changed since the
     time `as_of_ns` is an error too.
@@ -98,10 +98,15 @@ class _PinnedFile:
 
 
 class _Reader:
+    """One depth-first walk. The content of a file with several hard links is yielded only once."""
+
     def __init__(self, as_of_ns: int | None) -> None:
         self._as_of_ns = as_of_ns
         self._link_numbers: dict[tuple[int, int], int] = {}
-        """The `FileHeader.inode` of each file with hard links, by its device and real inode."""
+        """A serial number, from 1, for each file with hard links, by its device and inode.
+
+        The headers of all links to one file carry that number as their `inode`.
+        """
 
     def read_entries(
         self, parent: _PinnedFile, names: Iterable[str], depth: int
@@ -136,9 +141,10 @@ class _Reader:
             yield from file.read_chunks()
 
     def _require_unchanged(self, info: os.stat_result) -> None:
+        """Raise OSError if the file has changed since `as_of_ns`."""
         if self._as_of_ns is None:
             return
-        # The ctime says nothing where `allow_reading` may have changed it.
+        # The chmod in `allow_reading` changes an unreadable file's ctime, so use its mtime instead.
         changed_ns = info.st_mtime_ns if _missing_bits(info) else info.st_ctime_ns
         # A time in the future only means that the clock was set back.
         if self._as_of_ns < changed_ns <= time.time_ns():
@@ -166,6 +172,7 @@ def _read_header(file: _PinnedFile, name: str, depth: int) -> FileHeader:
         device=info.st_rdev,
     )
     if stat.S_ISLNK(info.st_mode):
+        # With an empty path, readlink reads the symlink that the descriptor itself refers to.
         header.target = os.readlink(b"", dir_fd=file.descriptor)
     else:
         header.xattrs = file.read_xattrs()

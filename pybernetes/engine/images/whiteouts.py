@@ -1,9 +1,11 @@
-"""Marks the files of lower layers as deleted in an unpacked layer. It runs on a bare interpreter.
+"""Marks the files of lower layers as deleted in an unpacked image layer.
+
+This module runs in an interpreter without third-party packages.
 
 A whiteout hides one path. It takes the first of these forms that is possible:
 
 1. The character device 0:0, which overlayfs reads.
-2. An empty file with an xattr, if the store is itself on overlayfs, which refuses that device.
+2. An empty file with an xattr, if images are stored on an overlayfs, which refuses that device.
 3. OCI's marker file `.wh.NAME`, if no overlay will use the layer. `layer_stack.py` reads it.
 
 An opaque directory hides all that lower layers have in it. It has an xattr, or OCI's marker file.
@@ -28,6 +30,7 @@ class Whiteouts:
     """The whiteouts and opaque directories of one layer, while it is unpacked."""
 
     def __init__(self, *, is_for_overlay: bool, is_machine_root: bool) -> None:
+        """`is_machine_root` means root of the host, who alone may set `trusted.*` xattrs."""
         self._is_for_overlay = is_for_overlay
         self._xattr_prefix = TRUSTED_OVERLAY if is_machine_root else USER_OVERLAY
         self._opaque_directories: set[str] = set()
@@ -68,7 +71,7 @@ class Whiteouts:
         self._xattr_whiteouts.discard(path)
 
     def forget_missing(self) -> None:
-        """Take note that a directory was removed, with all that it had."""
+        """Forget the paths that no longer exist. Call this after removing a directory tree."""
         self._opaque_directories = set(filter(os.path.lexists, self._opaque_directories))
         self._xattr_whiteouts = set(filter(os.path.lexists, self._xattr_whiteouts))
 
@@ -99,7 +102,7 @@ def marker_path(path: str) -> str:
 def _create_marker(path: str) -> None:
     descriptor = os.open(path, os.O_CREAT | os.O_NOFOLLOW, MARKER_MODE)
     try:
-        os.fchmod(descriptor, MARKER_MODE)  # an archive has this mode, which no umask may change
+        os.fchmod(descriptor, MARKER_MODE)  # the mode ends up in archives, so undo the umask
     finally:
         os.close(descriptor)
 

@@ -43,7 +43,10 @@ BODY_BYTES_MAX: Final = 32 << 20
 """The largest request, and the largest response that is read whole; others are streamed."""
 MESSAGE_CHARS_MAX: Final = 500
 _DROPPED_PARAMETERS: Final = ("resourceVersion", "limit", "watch", "sendInitialEvents")
-"""The prefixes of the query parameters that a stale list drops; the watch cache has no pages."""
+"""The prefixes of the query parameters that a stale list drops.
+
+`limit` is among them because old revisions come from the watch cache, which does not paginate.
+"""
 _METADATA: Final = "as=PartialObjectMetadata"
 _NO_CONTENT: Final = Content()
 
@@ -56,12 +59,13 @@ class Session:
     faults: Faults
     log: RequestLog
     activity: Activity
+    """Tracks the requests in progress, so that a test can wait until the operator is idle."""
     kill: Callable[[], None]
     """Kills the operator, and ends this session."""
     ended: asyncio.Event
     """Set when the process has been killed: nothing more is sent on its behalf."""
     has_listed: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set by its first list or watch, with which its work begins."""
+    """Set by the operator's first list or watch, which marks the end of its startup."""
 
 
 async def refuse(reply: Reply, status: Json) -> None:
@@ -82,9 +86,9 @@ class Call:
         self._reply = reply
         now = time.monotonic()
         request = messages.describe(incoming.method, incoming.path, Query(incoming.query), body)
-        # The request's position among similar ones. Whether objects count by name or by
-        # generateName prefix is decided in `_record`, since the response may reveal a generated
-        # name.
+        # The log numbers similar requests, as in "the second update of this object". An object with
+        # a generated name counts by its generateName prefix. Only the response may reveal that, so
+        # both numbers are kept until `_record`.
         self._occurrence_by_name, self._occurrence_by_prefix = session.log.count(request)
         self._hit = session.faults.pick(request, now)
         """The fault that hits this request, if any."""
@@ -96,14 +100,14 @@ class Call:
         self._is_recorded = False
         self._initial_events: list[bytes] = []
         self._in_flight = ExitStack()
-        """Keeps the operator from counting as idle until it is closed."""
+        """While this stack is open, the operator does not count as idle."""
 
     async def run(self) -> bool:
         """Serve the request. Return False if the client must be cut off without a full response."""
         try:
             if self._hit and self._action == "delay":
                 await self._delay(self._hit)
-            counts_as_work = not self.request.is_heartbeat
+            counts_as_work = not self.request.is_heartbeat  # leader election is not work
             self._in_flight.enter_context(self._session.activity.busy(counts=counts_as_work))
             if self._session.ended.is_set():
                 return False
@@ -133,9 +137,11 @@ class Call:
         session = self._session
         seconds = hit.fault.seconds
         changed = asyncio.Event()
-        session.faults.hit(hit)
+        session.faults.hit(hit)  # counts that the fault has taken effect
         session.faults.listeners.append(changed.set)
         try:
+            # A delay without a duration is not counted as work, or the operator would never be
+            # idle.
             with session.activity.busy(counts=seconds is not None), suppress(TimeoutError):
                 async with asyncio.timeout(seconds):
                     while not hit.is_removed and not session.ended.is_set():
@@ -153,7 +159,7 @@ class Call:
         incoming = self._incoming
         target = http.split_target(incoming.target).decode("latin-1")
         lines = ((name, value) for name in incoming.headers for value in incoming.headers.all(name))
-        fields = end_to_end(lines)
+        fields = end_to_end(lines)  # without the hop-by-hop headers
         if self._hit and self._action == "stale_list":
             path, _, _ = target.partition("?")
             target = f"{path}?{self._stale_query(verb, self._hit.revision)}"
@@ -214,7 +220,7 @@ class Call:
             if body is not None and self._incoming.method != "HEAD":
                 await self._reply.respond(head.status, end_to_end(head.fields), body)
                 return True
-            self._in_flight.close()  # an idle operator has open streams
+            self._in_flight.close()  # an open stream is not work: even an idle operator has some
             if is_watch:
                 await self._relay_watch(response)
             elif head.status == SWITCHING_PROTOCOLS:
@@ -284,6 +290,7 @@ class Call:
         socket = opening.websocket(offered)
 
         async def send(event: bytes) -> None:
+            # A WebSocket message has its own length, so a protobuf event loses its length prefix.
             await socket.send(event[wire.FRAME_HEAD_BYTES :] if is_protobuf else event.decode())
 
         with suppress(MessageTooBig):  # the close frame reports it
@@ -294,6 +301,6 @@ class Call:
         """Copy bytes in both directions, until either side closes."""
         client = self._reply.upgrade(end_to_end(response.head.fields))
         self._reply.keep_handler()  # what a client sends just before it closes must arrive
-        await client.write(response.exchange.rest)
+        await client.write(response.exchange.rest)  # bytes that arrived with the response's head
         await pipes.relay(client, response.connection)
         await response.connection.finish()

@@ -41,7 +41,8 @@ from .webhooks import ValidatingWebhooks
 def validating_plugins(caches: Caches, clock: Clock, settings: Settings) -> Iterator[Validating]:
     """Yield the validating plugins. Optional ones are imported only if enabled.
 
-    ResourceQuota runs last, so that rejected writes are not charged.
+    ResourceQuota runs after the other checks, so that rejected writes use up no quota. Only
+    AlwaysDeny follows it.
     """
     enabled = settings.enabled
     configurations = settings.configurations
@@ -49,6 +50,7 @@ def validating_plugins(caches: Caches, clock: Clock, settings: Settings) -> Iter
     yield DeviceAdmins(caches)
     yield ResourceClaimStatus(settings.authorizers)
     yield RoleEscalation(settings.authorizers, settings.rbac)
+    # `release.disables` tells whether the emulated Kubernetes release lacks a feature gate.
     if not settings.policies.resources.release.disables("ManifestBasedAdmissionControlConfig"):
         from .reserved_names import ReservedNames
 

@@ -20,8 +20,10 @@ class WebhookSettings:
     """The API server components that the webhook plugins use."""
 
     webhooks: Webhooks
+    """The client that calls webhooks."""
     resources: ServedResources
     objects: Objects
+    """The watch caches."""
     clock: Clock
     ids: Ids
     authorizers: Callable[[], Authorizers]

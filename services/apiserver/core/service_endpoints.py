@@ -11,6 +11,7 @@ SERVICE: Final = "kubernetes"
 PORT_NAME: Final = "https"
 
 K = TypeVar("K", int, tuple[int, int])
+"""The key by which addresses are grouped: a port, or an IP version and a port."""
 PORTS: Final = {"kube-scheduler": 10259, "kube-controller-manager": 10257, "kube-proxy": 10256}
 """The default port of each component."""
 
@@ -36,7 +37,10 @@ def kubernetes_endpoints(servers: Iterable[Endpoint]) -> Json:
 
 
 def kubernetes_slices(servers: Iterable[Endpoint]) -> list[Json]:
-    """Return the `kubernetes` Service's EndpointSlices: one per API server port and IP family."""
+    """Return the `kubernetes` Service's EndpointSlices: one per API server port and IP family.
+
+    The first is named `kubernetes`. Any others have names such as `kubernetes-ipv6-6443`.
+    """
     groups = _group_addresses(
         servers, lambda address, port: (ipaddress.ip_address(address).version, port)
     )

@@ -36,7 +36,10 @@ if TYPE_CHECKING:
     from ..filters.audit.auditor import Auditor
 
 WARNING_OVERHEAD_BYTES = 39
-"""HTTP/2's overhead for a header besides its value. Clients accept 8 KiB of headers."""
+"""What HTTP/2 counts for a `warning` header besides its value: 7 for the name, plus 32.
+
+Clients accept only 8 KiB of headers, so the warnings are limited to fit.
+"""
 
 
 class Call:
@@ -46,10 +49,12 @@ class Call:
         self, context: Context, auditor: "Auditor | None", recording: CallRecording
     ) -> None:
         self.user: User
+        """The user after impersonation. `Gate.call` sets it before the handler runs."""
         self.recording = recording
         self.event: Event | None = None
         """The audit event, if the audit policy requires one."""
         self.notes = request_notes.begin()
+        """The warnings and audit annotations, which any code in this task may add to."""
         self.headers: list[tuple[str, str]] = []
         self.release_seats: Callable[[], None] | None = None
         self._context = context
@@ -84,7 +89,9 @@ class Call:
             release()
 
     async def send_headers(self, *, always: bool = False) -> None:
-        """Send the audit ID and the warnings, once."""
+        """Send the audit ID and the warnings, at most once; with `always`, even if there are
+        none.
+        """
         warnings = self.notes.warnings
         if self._has_responded or not (always or warnings or self.headers):
             return
@@ -156,9 +163,11 @@ class Gate:
                 info = self._request_info(peer, headers, uri())
                 call.event = auditor.begin_event(info, user, access, access.version)
                 call.headers.append(("audit-id", _printable(info.audit_id)))
+            # `accounts_first` is a shortcut for the controllers, which impersonate a ServiceAccount
+            # in every call.
             user = await self._filters.impersonate(user, headers, access, accounts_first=True)
             call.user = user
-            if access.subresource not in STREAMED:
+            if access.subresource not in STREAMED:  # streams such as exec and log take no seats
                 call.release_seats = await self._take_seats(user, access)
             if selection is not None:
                 access = with_selectors(access, selection.label_selector, selection.field_selector)
@@ -187,7 +196,7 @@ class Gate:
     ) -> User:
         """Return the authenticated user. A failure is audited, and raises Unauthorized."""
         try:
-            return await self._callers.identify(peer, headers, None)
+            return await self._callers.identify(peer, headers, path=None)
         except Unauthorized:
             if self._auditor is not None:
                 info = self._request_info(peer, headers, uri())
@@ -204,7 +213,7 @@ class Gate:
         return partial(control.end, flow, seats)
 
     def _request_info(self, peer: Peer, headers: Headers, uri: str) -> RequestInfo:
-        address = peer.address.rpartition(":")[0].strip("[]")
+        address = peer.address.rpartition(":")[0].strip("[]")  # "[::1]:443" becomes "::1"
         audit_id = headers.get("audit-id") or self._ids.uid()
         return RequestInfo(
             uri, audit_id, headers.get("user-agent", ""), (address,) if address else ()
@@ -213,6 +222,7 @@ class Gate:
 
 def _credentials(context: Context) -> tuple[Peer, Headers]:
     """Return a call's connection and metadata as the REST authenticators expect them."""
+    # The context comes from our own gRPC transport or from grpcio, and may lack raw headers.
     raw = getattr(context, "raw_headers", None) or to_headers(context.invocation_metadata())
     peer: Peer = cast("Any", context).tls_peer  # both transports add it
     return peer, Headers(raw)

@@ -21,6 +21,7 @@ class ObjectChange:
     """A change of one object."""
 
     entry: Entry
+    """The object, as the cache holds it."""
     is_gone: bool = False
 
 
@@ -37,6 +38,7 @@ class Feed:
     @property
     def needs_resync(self) -> bool:
         """Whether the consumer's state is invalid and the next `take` yields all objects."""
+        # The cache cuts a watcher off if it falls too far behind, or if the cache is refilled.
         return self._watcher is None or self._watcher.is_cut
 
     def resync(self) -> None:
@@ -46,12 +48,13 @@ class Feed:
             self._watcher = None
 
     def take(self) -> Iterator[ObjectChange]:
-        """Yield the pending changes."""
+        """Yield the pending changes or, if `needs_resync` is true, every existing object."""
         if not self.needs_resync:
             assert self._watcher is not None
             for event in self._watcher.take():
-                yield ObjectChange(event.entry, event.type == "DELETED")
+                yield ObjectChange(event.entry, is_gone=event.type == "DELETED")
             return
-        self.resync()
+        self.resync()  # unregisters a watcher that was cut off
+        # An empty `Selection` matches every object.
         self._watcher = self._cache.watch(Selection(), self._cache.revision, self._wake)
         yield from map(ObjectChange, self._cache.select(self._prefix, Selection()))

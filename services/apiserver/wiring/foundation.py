@@ -52,6 +52,7 @@ class Foundation:
     tls: TlsFiles | None
     """The serving certificate and the client CA; None if the server runs without TLS."""
     served: ServedResources
+    """The API resources that this server offers."""
     etcd: Etcd
     caches: Caches
     worker: Worker
@@ -63,6 +64,7 @@ class Foundation:
     webhooks: Webhooks
     """The client of webhooks and aggregated API servers."""
     transactor: Transactor
+    """Commits writes to the store."""
     system_registry: Registry
     """Writes the server's own objects, such as the default roles, without admission."""
 
@@ -75,7 +77,8 @@ async def connect(
 ) -> Foundation:
     """Wait for the store, and load its objects. Raises ValueError for an unusable key or file.
 
-    `join` connects this worker to the others.
+    Several API server processes, the *workers*, may share a port. `join` connects this process to
+    the others.
     """
     with checking("--service-account-key", str(config.service_account_key)):
         Signer(config.service_account_key).check()
@@ -86,12 +89,13 @@ async def connect(
     rng = random.Random()
     served = _served_resources(config)
 
+    # The layout maps resources to etcd keys; `layout.owner` finds the resource of a key.
     layout = paths.Layout(served.stored)
-    vault = optional.start_encryption(config, layout, clock, ids, tasks)
+    encryption = optional.start_encryption(config, layout, clock, ids, tasks)
     grpc_implementation = pair_for(is_third_party=config.external_etcd)
     timings = Timings(layout.owner)
     etcd = Etcd(
-        config.etcd_servers, etcd_tls, pair=grpc_implementation, timings=timings, vault=vault
+        config.etcd_servers, etcd_tls, pair=grpc_implementation, timings=timings, vault=encryption
     )
     tasks.create_task(etcd.run_batches(), name="store-batches")
     caches = Caches(etcd, layout, partial(_selectable_fields_of, served))
@@ -157,6 +161,7 @@ async def _fill_caches(caches: Caches, tasks: asyncio.TaskGroup) -> None:
         caches.retry_decryption,
     ):
         tasks.create_task(run(), name=f"cache-{run.__name__}")
+    # Wait until the caches have caught up with the revision that the store had at `reload`.
     await caches.require_revision(caches.newest, timeout_s=None)
 
 
@@ -166,6 +171,7 @@ def _build_allocation(config: Config, caches: Caches, clock: Clock, ids: Ids) ->
     return Allocation(
         cidrs=lambda: ready_cidrs(caches),
         node_ports=NodePorts(*config.node_ports),
+        # Addresses in this range are chosen as cluster IPs only when no others are free.
         avoided="" if has_ip_address_objects else config.load_balancer_cidr,
         clock=clock,
         ids=ids,

@@ -1,7 +1,9 @@
 """The ResourceQuota updates that must commit atomically with the write of an object.
 
-The ResourceQuota admission plugin calls `begin` and fills in `updates`. The transactor adds them to
-the object's transaction, and reports the result. The registry then calls `end`.
+1. The ResourceQuota admission plugin calls `begin` and fills in `updates`.
+2. The `Transactor` adds the updates to the object's etcd transaction, and then calls
+   `report_commit` or `report_refusal`.
+3. The `Registry`, which runs the whole write, calls `end`.
 
 A lock is held from `begin` to `end`, so that writes to the same quotas take turns instead of
 conflicting.
@@ -20,7 +22,7 @@ class Charge:
 
     def __init__(self) -> None:
         self.updates: dict[str, KeyValue] = {}
-        """The new value of each quota, with the revision that it replaces."""
+        """By etcd key: each quota's new value, with the revision that it replaces."""
         self.is_outdated = False
         """A quota was written concurrently, so the charge must be recomputed."""
         self._lock: asyncio.Lock | None = None
@@ -53,7 +55,8 @@ class Charge:
         """Report the quotas' current values after a failed transaction."""
         for key, update in self.updates.items():
             record = current.get(key)
-            if (record.revision if record else 0) != update.revision:
+            current_revision = record.revision if record else 0  # 0: the quota was deleted
+            if current_revision != update.revision:
                 self.is_outdated = True
             if self._on_result is not None:
                 self._on_result(record or KeyValue(key, b"", update.revision))

@@ -45,7 +45,7 @@ def _mount_paths(pod: Pod, observed: Observed) -> Iterator[tuple[str, str]]:
     """Yield the name and /proc path of each volume that a running container mounts."""
     mounts = {container.name: container.volume_mounts for container in pod.spec.containers}
     for run in observed.running():
-        if not run.pid:
+        if not run.pid:  # the container has no process on this host
             continue
         for mount in mounts.get(run.name, ()):
             yield mount.name, f"/proc/{run.pid}/root{mount.mount_path}"

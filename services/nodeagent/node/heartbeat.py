@@ -77,11 +77,14 @@ class _LastReport:
 
 @dataclass(frozen=True, slots=True)
 class _Check:
-    """The last heartbeat that read and updated the Node. Later ones skip that while it holds."""
+    """The last heartbeat that read and updated the Node.
+
+    Later heartbeats only renew the Lease, as long as this check is recent and nothing has changed.
+    """
 
     node: Node
     inputs: object
-    """The local state at that time, for comparison."""
+    """The poke count, the runtime's fault and the annotations at that time, for comparison."""
     at_s: float
 
 
@@ -142,6 +145,7 @@ class Heartbeat:
         self._fault = ""
         """The message that `not_ready` has set; "" if it was not called."""
         self._is_registered = False
+        # The agent replaces the following callbacks when it connects its parts.
         self.on_registered: Callable[[], None] = lambda: None
         """Called after the first successful heartbeat, and after each API server outage."""
         self.on_node: Callable[[Node], None] = lambda _: None
@@ -157,6 +161,7 @@ class Heartbeat:
         self._poked = asyncio.Event()
         self._poke_count = 0
         """The number of `poke` calls so far."""
+        # `progress` tells callers whether the agent has work left. It reads `name` and `left`.
         client.progress.add(self)
         self._last_report = _LastReport()
         self._images = _ImageCache()
@@ -180,7 +185,7 @@ class Heartbeat:
                     log.warning("heartbeat failed", reason=error.reason, message=error.message)
                 self._last_report.reachable = False
                 self._is_registered = False
-                activation.notify(activation.NODE_NOT_READY)
+                activation.notify(activation.NODE_NOT_READY)  # tells the supervisor process
                 await asyncio.sleep(min(RETRY_S, self._config.heartbeat_s))
             else:
                 self._last_report.reachable = True
@@ -189,7 +194,7 @@ class Heartbeat:
                     self.on_registered()
                 self._last_report.poke_count = poke_count
                 activation.notify(activation.NODE_READY)
-                self._client.progress.moved()
+                self._client.progress.moved()  # wakes those who wait for `left` to be empty
                 with suppress(TimeoutError):
                     async with asyncio.timeout(until_tick_s(self._config.heartbeat_s)):
                         await self._poked.wait()
@@ -223,12 +228,13 @@ class Heartbeat:
         else:
             check = None
             node = await self._ensure_node()
-            if not self._config.release.disables("1.37"):
+            if not self._config.release.disables("1.37"):  # emulating Kubernetes 1.37 or later
                 meta = ObjectMeta(name=node.metadata.name, uid=node.metadata.uid)
                 self.node_ref = Node(metadata=meta)
                 self._evictions.node_ref = self.node_ref
-            # The status needs files and the runtime, so it can fail. The Lease is renewed anyway,
-            # because otherwise all pods would be evicted.
+            # The status needs files and the runtime, so it can fail. Such an error is only logged,
+            # and the Lease is renewed anyway, because otherwise all pods would be evicted. The
+            # error types in `passing` are still raised.
             with contain_errors("node status", passing=(ApiError, *BUGS)):
                 await self._update_status(node)
                 check = _Check(node, inputs, self._clock.monotonic_s())
@@ -294,7 +300,7 @@ class Heartbeat:
             release=config.release,
         )
         if config.cloud_provider:
-            del status["addresses"]
+            del status["addresses"]  # the cloud controller manager sets them
         volumes = await asyncio.to_thread(in_use, config.data_dir)
         return status | {
             "images": await self._node_images(),

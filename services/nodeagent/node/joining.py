@@ -56,26 +56,27 @@ async def bootstrap_credentials(
     """
     directory = kubeconfig_path.parent / "pki"
     directory.mkdir(parents=True, exist_ok=True, mode=0o700)
-    client = KeyFiles(directory, CLIENT)
-    serving = KeyFiles(directory, SERVING)
-    validity = client.validity()
+    client_files = KeyFiles(directory, CLIENT)
+    serving_files = KeyFiles(directory, SERVING)
+    validity = client_files.validity()
     has_joined = await in_thread(kubeconfig_path.exists)
     has_certificate = validity is not None and clock.now() < validity.not_after
     try:
         if not (has_certificate and has_joined):
-            await _join(config, clock, client, kubeconfig_path)
+            await _join(config, clock, client_files, kubeconfig_path)
         access = kubeconfigs.load(directory, kubeconfig_path)
     except KubeconfigError as error:
         raise ConfigError(f"--bootstrap-kubeconfig: {error}") from error
-    if access.tls is None or isinstance(access.tls, Path):
+    if access.tls is None or isinstance(access.tls, Path):  # a Path is a CA without a certificate
         raise ConfigError(f"{kubeconfig_path}: a node needs https and a client certificate")
-    if serving.is_provisional:
-        await in_thread(serving.self_sign, _hosts(config), clock.now())
+    if serving_files.is_provisional:
+        await in_thread(serving_files.self_sign, _hosts(config), clock.now())
     ca = access.tls.ca
+    # `current` is one file with both the certificate and its key, so it is passed twice.
     return (
         access.target,
-        TlsFiles(ca, client.current, client.current),
-        TlsFiles(ca, serving.current, serving.current),
+        TlsFiles(ca, client_files.current, client_files.current),
+        TlsFiles(ca, serving_files.current, serving_files.current),
         directory,
     )
 
@@ -108,6 +109,7 @@ async def renew(
     async with TaskGroup() as tasks:
         for purpose, on_rotated in reloaders.items():
             files = KeyFiles(directory, purpose)
+            # Each call adds 1 to `errors[purpose.file_name]`.
             on_error = partial(errors.update, [purpose.file_name])
             work = _keep_renewed(
                 purpose,
@@ -157,6 +159,7 @@ async def _request_until_signed(
             await _request(purpose, config, clock, files, csr_client)
         except Refused as error:
             log.error("no certificate", why=str(error))
+            # The CSR was denied or has failed for good. A new key leads to a new CSR.
             await in_thread(files.discard_pending_key)
         except (ApiError, TimeoutError, OSError) as error:  # OSError: also a full disk
             log.warning(
@@ -174,14 +177,16 @@ async def _request_until_signed(
 async def _request(
     purpose: Purpose, config: Config, clock: Clock, files: KeyFiles, csr_client: CsrClient
 ) -> None:
+    """Submit one CertificateSigningRequest (CSR), wait for its certificate, and install that."""
     hosts = _hosts(config) if purpose is SERVING else ()
     key = await in_thread(files.pending_key)
-    tree = await in_thread(request_tree, purpose, config.node_name, hosts, key)
-    if purpose is SERVING and not files.is_provisional:  # a renewal needs no manual approval
-        tree["metadata"]["annotations"] = {PREVIOUS_CERTIFICATE: files.certificate()}
-    name = tree["metadata"]["name"]
+    csr = await in_thread(request_tree, purpose, config.node_name, hosts, key)
+    if purpose is SERVING and not files.is_provisional:
+        # The previous certificate proves that this is a renewal, which needs no manual approval.
+        csr["metadata"]["annotations"] = {PREVIOUS_CERTIFICATE: files.certificate()}
+    name = csr["metadata"]["name"]
     log.info("requesting a certificate", purpose=purpose.file_name, request=name)
-    await in_thread(files.replace, await csr_client.sign(tree), clock.now())
+    await in_thread(files.replace, await csr_client.sign(csr), clock.now())
 
 
 def _hosts(config: Config) -> tuple[str, ...]:

@@ -30,11 +30,11 @@ class Validity(NamedTuple):
 
 
 class KeyFiles:
-    """The files of one certificate. Its methods block."""
+    """The files of a node's client certificate, or of its serving certificate. Methods block."""
 
     def __init__(self, directory: Path, purpose: Purpose) -> None:
         self.current = directory / f"{purpose.file_name}-current.pem"
-        """The certificate and its key."""
+        """The symlink to the file with the current certificate and its key."""
         self._directory = directory
         self._name = purpose.file_name
         self._self_signed = directory / f"{purpose.file_name}-self-signed.pem"

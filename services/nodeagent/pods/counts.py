@@ -71,7 +71,11 @@ ProbeLabels = tuple[str, str, str, str]
 
 
 class Counts:
-    """The metrics of one node since its agent started."""
+    """The metrics of one node since its agent started.
+
+    The counters are keyed by tuples of label values. A `Timings` has a histogram for each such
+    tuple.
+    """
 
     def __init__(self) -> None:
         self._operations = Timings(OPERATION_BUCKETS_S)
@@ -82,10 +86,11 @@ class Counts:
         self._probe_times = Timings(DEFAULT_BUCKETS_S)
         self._terminations: Counter[tuple[str, ...]] = Counter()
         self._user_namespaced: Counter[str] = Counter()
+        """Keyed by the suffix of the metric's name: "total" or "errors_total"."""
 
     @contextmanager
     def track_sandbox(self, pod: Pod) -> Iterator[None]:
-        """Count the creation of a sandbox with a user namespace, and its error."""
+        """Count a sandbox's creation, and any failure of it, if the pod has a user namespace."""
         has_user_namespace = pod.spec.host_users is False
         if has_user_namespace:
             self._user_namespaced["total"] += 1

@@ -104,6 +104,7 @@ def _prepare(
         case Empty():
             _prepare_empty_dir(directory, content, group, owners)
         case Written(files=files, in_memory=in_memory):
+            # `atomic.DATA` is the `..data` symlink, which exists once the volume has been written.
             # A volume that an older release has written to the disk stays there.
             if in_memory and not (directory / atomic.DATA).is_symlink():
                 directory = memory.ensure_folder(_data_dir(root), root.name) / directory.name
@@ -141,6 +142,8 @@ def bind(
     bind_mounts = []
     host_log_mounts = []
     data_dir = _data_dir(root)
+    # Of the volumes outside the pod's directory, the cluster owns the dynamically provisioned PVs
+    # (`may_create`). The others, hostPaths and static PVs, belong to the host.
     outside = [content for content in contents if isinstance(content, Host | Local)]
     provisioned = {pv.name: pv.path for pv in outside if isinstance(pv, Local) and pv.may_create}
     on_host = {content.name for content in outside} - provisioned.keys()
@@ -149,7 +152,8 @@ def bind(
         source = volume_path
         mount_point = root / MOUNTS / container / str(number)
         if source == log_links.root_of(data_dir):
-            # The node has its own /var/log, into which the entries of the host's are mounted.
+            # The pod mounts /var/log. Each node has its own version of that directory, so the
+            # entries of the host's real /var/log (`paths.LOGS`) are added as further mounts.
             host_entries = {entry.name: entry for entry in paths.host_logs(source)}
             if mount.sub_path.partition("/")[0] in host_entries:
                 source = paths.LOGS
@@ -163,6 +167,8 @@ def bind(
             source = _prepare_sub_path(source, mount, container, mount_point, owners)
         if mount.recursive_read_only and is_root():
             source = _bind_read_only(source, mount, mount_point)
+        # Only root can make the mounts above. Otherwise the runtime is asked to make the submounts
+        # read-only, and to check that a subPath still has no symlinks (`is_resolved`).
         bind_mounts.append(
             BoundMount(
                 source=str(source),
@@ -269,7 +275,8 @@ def _prepare_empty_dir(
         # The directory gets its name last, so that it never exists with the wrong mode or group.
         temporary = directory.with_name(f"..{directory.name}")  # no volume can have this name
         temporary.mkdir(parents=True, exist_ok=True)
-        is_sticky = content.in_memory and owners.are_recorded  # as the tmpfs that it stands in for
+        # Where owners are only recorded, no tmpfs is mounted, so imitate a tmpfs's sticky bit.
+        is_sticky = content.in_memory and owners.are_recorded
         set_mode(temporary, 0o1777 if is_sticky else 0o777, owners)
         ownership.set_group(temporary, group, owners)
         temporary.rename(directory)
@@ -284,10 +291,13 @@ def _prepare_empty_dir(
 
 
 def _prepare_local(content: Local, group: int | None, policy: str, owners: OwnerKeeping) -> Path:
+    """Prepare a local PV's directory, apply the fsGroup, and return its path."""
     path = paths.prepare_local_path(content)
     if content.may_create:
+        # Convert the volume to this node's way of keeping owners: real or recorded.
         recorded_volumes.adapt(path, owners)
     if content.may_create and user_namespace.has_subordinate_ids():
+        # Note on a new volume that its files will have real owners.
         volume_owners.mark_if_empty(path)
     if not content.read_only and not path.is_block_device():
         ownership.ensure(path, group, owners, policy=policy)
@@ -316,7 +326,7 @@ def _prepare_sub_path(
 
 def _bind_read_only(source: Path, mount: Mount, mount_point: Path) -> Path:
     """Return a recursively read-only bind mount of a path."""
-    if source != mount_point:
+    if source != mount_point:  # a subPath is already mounted there
         descriptor = os.open(source, O_PATH | os.O_CLOEXEC)
         try:
             sub_paths.bind_descriptor(descriptor, mount_point)

@@ -1,12 +1,14 @@
-"""Freezes a node's PVs while `pybernetes save` reads them, as if the power were cut.
+"""Freezes a node's PersistentVolumes (PVs) while `pybernetes save` copies them.
+
+No pod writes to them meanwhile, so the copy is as consistent as a disk after a power cut.
 
 A freeze affects the pods that have a PVC, and has four steps:
 
 1. It holds back work that would start a process in such a pod or remove a PV (`changing`).
 2. It waits for such work that is in progress.
-3. It stops the pods' processes. They are recorded in a file first, so that the next agent continues
-   them if this one is killed.
-4. At its end, it confirms that none of them has run, and continues them.
+3. It pauses the pods' processes. They are recorded in a file first, so that the next node agent can
+   resume them if this one is killed.
+4. At its end, it confirms that nobody has resumed them early, and then resumes them.
 """
 
 import asyncio
@@ -38,7 +40,7 @@ class Freezer:
 
     def __init__(self, runtime: ContainerRuntime, data_dir: Path = Path()) -> None:
         self.pods: Callable[[], Iterable[Pod]] = tuple
-        """Yields the node's pods."""
+        """Returns the node's pods. It returns none until the agent replaces it at startup."""
         self._runtime = runtime
         self._record = data_dir / RECORD
         self._lock = asyncio.Lock()
@@ -80,7 +82,7 @@ class Freezer:
             await self._wait_idle()
             uids = self._affected_pods()
             observed = [await self._runtime.inspect(uid) for uid in uids]
-            is_real = self._runtime.name != "fake"
+            is_real = self._runtime.name != "fake"  # the fake runtime has no processes
             pids = [run.pid for state in observed for run in state.running() if is_real]
             if not all(pids):
                 raise Internal("cannot pause containers: the runtime does not report their PIDs")
@@ -95,11 +97,15 @@ class Freezer:
 
     def thaw(self) -> None:
         """Continue the processes that this agent or an earlier one has stopped."""
+        # The record is missing if nothing is paused, and a power loss may have damaged it.
         with suppress(FileNotFoundError, msgspec.DecodeError):  # damaged by a power loss
             processes.resume(msgspec.json.decode(self._record.read_bytes(), type=processes.Stopped))
             self._record.unlink()
 
     def _stop(self, pids: Collection[int], uids: Collection[str]) -> processes.Threads:
+        """Pause the containers with these PIDs, and the exec processes of the pods with these
+        UIDs.
+        """
         return processes.stop(pids, self._save, self._runtime.exec_pids(uids))
 
     def _save(self, stopped: processes.Stopped) -> None:
@@ -107,7 +113,7 @@ class Freezer:
 
     async def _wait_until_thawed(self, uid: str) -> None:
         while self._lock.locked() and (not uid or uid in self._affected_pods()):
-            async with self._lock:
+            async with self._lock:  # only to wait until the freeze releases it
                 pass
 
     async def _wait_idle(self) -> None:
@@ -122,11 +128,11 @@ class Freezer:
 
     def _first_busy(self) -> str:
         """Describe some work that a freeze must wait for; empty if there is none."""
-        names = {
+        descriptions = {
             uid: f"the pod {name} is still starting" for uid, name in self._affected_pods().items()
         }
-        names[""] = "a PV is still being removed"
-        return next((names[uid] for uid in self._busy if uid in names), "")
+        descriptions[""] = "a PV is still being removed"
+        return next((descriptions[uid] for uid in self._busy if uid in descriptions), "")
 
     def _affected_pods(self) -> dict[str, str]:
         """Return the names of the pods that have a PVC, by UID."""

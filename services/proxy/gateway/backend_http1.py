@@ -1,7 +1,11 @@
 """The gateway's HTTP/1.1 connection to a backend.
 
-An *exchange* is one proxied request with its response. It sends the request through the `Upstream`
-methods here, and is called back as the response arrives. `peers` defines these interfaces.
+An *exchange* is one proxied request with its response. The methods here have three callers:
+
+- The exchange sends its request through the "Upstream" methods, and is called back as the response
+  arrives.
+- The gateway times out and closes all members of `connections` through the "Connection" methods.
+- asyncio calls the protocol methods.
 
 The base class batches writes: `_write_soon` keeps its data in `_held` for a moment. While `_held`
 is not empty, the backend has not seen the request.
@@ -161,6 +165,7 @@ class Http1Backend(BatchingProtocol):
             exchange.response_head(response, body, is_end=False)
         elif body:
             exchange.response_data(body)
+        # The callbacks above may have cancelled the exchange.
         if reader.is_complete and self._exchange is exchange:
             self._complete()
             exchange.response_end(trailers_of(trailers))
@@ -171,6 +176,7 @@ class Http1Backend(BatchingProtocol):
         """Forward 1xx responses; return the final one if it has arrived."""
         while response is not None and response.status < 200:
             if response.status == SWITCHING_PROTOCOLS:
+                # The exchange takes over the socket, with any bytes that followed the response.
                 self._connections.discard(self)
                 exchange.switched(response, self._transport, self._reader.pending)
                 return None

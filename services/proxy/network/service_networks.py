@@ -1,12 +1,15 @@
 """Makes additional ServiceCIDRs, and a separate load balancer range, local to this machine.
 
-Each gets a `local` route, so that the proxy can listen on all its addresses. The routes are marked
-with an owner number, the cluster's first Service network, so that a later process finds them. The
-firewall isolates additional ServiceCIDRs from other machines, like the first; the load balancer
-range is public.
+Each gets a kernel route of type `local`, so that the proxy can listen on all its addresses.
+`own_network` adds such a route, and `disown_network` deletes it. The routes are marked with an
+*owner* number, so that a later proxy process finds them. That number is the address of the
+cluster's first Service network, as an integer.
 
-A ServiceCIDR that overlaps a network in use gets no route. `PortRules` routes the single ports of
-its Services instead.
+The firewall keeps other machines from reaching the additional ServiceCIDRs, as it does for the
+first Service network. The load balancer range is public.
+
+A ServiceCIDR that overlaps a network in use gets no route. `PortRules` instead adds a routing rule
+for each port of its Services. `PortRules.sweep` deletes the rules that an earlier process left.
 """
 
 import asyncio
@@ -30,7 +33,7 @@ log = get_logger("service-networks")
 
 
 class ServiceNetworks:
-    """The additional local routes of one cluster. Methods that are not async block."""
+    """The additional local routes of one cluster. All methods except `run` are blocking."""
 
     def __init__(self, networks: Networks, firewall: Firewall, rules: PortRules) -> None:
         self._networks = networks
@@ -40,7 +43,9 @@ class ServiceNetworks:
         self._public_networks = {networks.load_balancers} if networks.load_balancers else set()
 
     def restore(self) -> None:
-        """Keep the networks of the last process until the API server responds."""
+        """Route and isolate the networks that the previous process routed, until `run` takes
+        over.
+        """
         try:
             with Netlink() as kernel:
                 self._apply(kernel, self._owned_networks(kernel) - self._public_networks)
@@ -77,7 +82,7 @@ class ServiceNetworks:
         additional: dict[IPv4Network, ServiceCIDR] = {}
         for cidr in cidrs:
             for text in cidr.spec.cidrs:
-                if ":" in text:
+                if ":" in text:  # IPv6
                     continue
                 network = IPv4Network(text, strict=False)
                 if not network.subnet_of(self._networks.services):
@@ -95,11 +100,15 @@ class ServiceNetworks:
         """Return the networks in use on the host, which a local route would shadow."""
         others = [network for network, owner in kernel.local_networks() if owner != self._owner]
         others += [route.network for route in kernel.specific_routes()]
+        # `SPECIAL` holds the loopback, link-local, multicast and other reserved ranges.
         in_use = (*SPECIAL, self._networks.pods, *self._public_networks, *others)
         return [network for network in in_use if network != self._networks.services]
 
     def _apply(self, kernel: Netlink, isolated: Collection[IPv4Network]) -> None:
-        """Set the local routes. A network is isolated before it gets its route."""
+        """Route exactly the `isolated` and the public networks.
+
+        The firewall is updated before routes are added, so an isolated network is never exposed.
+        """
         owned = self._owned_networks(kernel)
         desired = {*isolated, *self._public_networks}
         for network in owned - desired:

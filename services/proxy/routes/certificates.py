@@ -69,9 +69,8 @@ def default_certificate(data_dir: Path | None, now: datetime) -> Certificate:
     if data_dir is None:
         return self_signed(now)
     with suppress(OSError):  # missing or damaged: replace it
-        chain, key_header, key = (
-            (data_dir / DEFAULT_FILE).read_bytes().partition(b"-----BEGIN PRIVATE")
-        )
+        saved = (data_dir / DEFAULT_FILE).read_bytes()  # the certificate, followed by its key
+        chain, key_header, key = saved.partition(b"-----BEGIN PRIVATE")
         return _check_loadable(Certificate(chain=chain, key=key_header + key))
     certificate = self_signed(now)
     try:

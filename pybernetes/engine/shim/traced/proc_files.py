@@ -2,6 +2,9 @@
 
 The tracer emulates a container with ptrace where the host forbids namespaces. The real files would
 show the host's user, mounts and hostname, so it serves these when a program opens them.
+
+`Root` is the container's view of the file system. `root.mounts` maps paths in the container
+(targets) to paths on the host (sources), and `root.on_host` translates any path in that way.
 """
 
 import os
@@ -15,6 +18,7 @@ from .thread import Thread
 EMULATED_FILE = re.compile(
     rb"/proc/(?:\d+/task/)?(?P<tid>\d+)/(?P<name>status|mountinfo|mounts|loginuid)"
 )
+"""Matches paths such as /proc/12/status and /proc/12/task/13/mounts."""
 
 
 class _MountLine(NamedTuple):
@@ -56,7 +60,8 @@ def emulated_content(root: Root, reader: Thread, path: bytes) -> bytes:
         return b""
     if match["name"] == b"status":
         return _with_credentials(_read_real_file(subject, "status"), subject.credentials)
-    if match["name"] == b"loginuid":  # a copy is writable, and PAM gives up if root cannot write
+    if match["name"] == b"loginuid":
+        # PAM fails if root cannot write this file. Serve an unchanged copy, which is writable.
         return _read_real_file(subject, "loginuid")
     mounts = _container_mounts(root, _read_real_file(subject, "mountinfo"))
     if match["name"] == b"mounts":
@@ -97,6 +102,7 @@ def _container_mounts(root: Root, real_mountinfo: bytes) -> list[_MountLine]:
     """
     host_mounts = [_MountLine.parse(line) for line in real_mountinfo.splitlines()]
     host_mounts_by_path = {mount.mount_point.rstrip(b"/"): mount for mount in host_mounts}
+    # Keep the host's mounts that have the same path in the container, such as /proc.
     mounts = [
         mount
         for mount in host_mounts
@@ -107,6 +113,7 @@ def _container_mounts(root: Root, real_mountinfo: bytes) -> list[_MountLine]:
         if target in SHARED_WITH_HOST or target == source:
             continue
         escaped_source = _escape(source)
+        # Walk up from the source to the nearest mount point of the host.
         host_mount_point = escaped_source
         while host_mount_point and host_mount_point not in host_mounts_by_path:
             host_mount_point = host_mount_point.rpartition(b"/")[0]

@@ -22,11 +22,14 @@ ACCEPT: Final = ",".join(
         "application/json",
     ]
 )
+"""The Accept header that asks for aggregated discovery, with the legacy format as a fallback."""
 CURRENT = "Current"
 STALE = "Stale"
 _EMPTY_KIND: Final[Json] = {"group": "", "version": "", "kind": ""}
 
-# The fields that we read from an extension API server's documents, with their types.
+# The fields that we read from an extension API server's documents, as `unmarshal` takes them: `[T]`
+# is a list, `{str: T}` a map, and `{"name": T}` an object with that field. `unmarshal` checks the
+# types and drops all other fields. The public ones are for the code that fetches the documents.
 _GVK: Final = {"group": str, "version": str, "kind": str}
 _NAMES: Final = {"verbs": [str], "shortNames": [str], "categories": [str]}
 _RESOURCE: Final = {
@@ -93,7 +96,10 @@ def of_version(document: Json, group: str, version: str) -> tuple[Json, ...]:
 
 
 def schema_of(index: Json, root: str) -> str:
-    """Return a group version's schema URL from an OpenAPI v3 index, or ""."""
+    """Return a group version's schema URL from an OpenAPI v3 index, or "".
+
+    `root` is the group version's path, such as `apis/metrics.k8s.io/v1beta1`.
+    """
     return trees.text(trees.members(index, "paths").get(root), "serverRelativeURL")
 
 

@@ -1,5 +1,9 @@
 """RBAC roles and bindings, rbac.authorization.k8s.io/v1.
 
+A `Strategy` holds the hooks with which the API server defaults and validates one resource. Objects
+are plain JSON, which `trees` reads by dotted path; `trees.indexed` yields each item of a list with
+its field path, such as `rules[0]`. Validation yields `Causes`, which are field errors.
+
 Source: Kubernetes pkg/apis/rbac, pkg/registry/rbac.
 """
 
@@ -22,8 +26,8 @@ _SUBJECTS: Final = ("ServiceAccount", *_USER_KINDS)
 class Roles(Strategy):
     """Role: RBAC permissions in one namespace."""
 
-    skips_schema_validation = True
-    creates_on_update = True
+    skips_schema_validation = True  # `validate` covers all that the schema would check
+    creates_on_update = True  # a PUT creates a missing object
     name_rule = staticmethod(names.path_segment)
     allows_non_resource_urls = False
 
@@ -82,6 +86,8 @@ class ClusterRoles(Roles):
 
 
 def _subjects_column(kind: str) -> cols.Column:
+    """Return the column of `kubectl get -o wide` that lists a binding's subjects of one kind."""
+
     def cell(binding: Json) -> str:
         matching = [
             subject for subject in trees.items(binding, "subjects") if subject.get("kind") == kind
@@ -142,6 +148,7 @@ class Bindings(Strategy):
         """The roleRef is immutable."""
         reference = trees.members(new, "roleRef")
         if reference != old.get("roleRef"):
+            # Kubernetes' message shows the fields under their Go names.
             value = checks.with_go_names(reference, APIGroup="apiGroup", Kind="kind", Name="name")
             yield checks.invalid("roleRef", value, "cannot change roleRef")
 

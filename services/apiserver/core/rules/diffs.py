@@ -12,7 +12,8 @@ CHANGED_LINES_MAX = 50
 def unified(old: Json, new: Json) -> str:
     """Return one hunk of a unified diff, from the first line that differs to the last.
 
-    Differs: fields have their JSON names, not Go's. A minimal diff would take quadratic time.
+    Equal lines in between are shown as changed, because a minimal diff would take quadratic time.
+    Unlike in Kubernetes, fields have their JSON names, not their Go names.
     """
     before = _json_lines(old)
     after = _json_lines(new)

@@ -30,16 +30,18 @@ class Observed:
 
     vpa: VerticalPodAutoscaler
     error: str
-    """Why the target's pods cannot be found."""
+    """Why the pods of the VPA's target workload cannot be found; empty if they can."""
     pods: Sequence[Pod]
     replicas: int
     """The target's desired replica count."""
     usage: Mapping[str, Usage]
     """The aggregated usage by container name."""
     checkpoints: StoredCheckpoints
+    """The existing VerticalPodAutoscalerCheckpoints, which preserve the usage across restarts."""
     ranges: Sequence[LimitRange]
     """The LimitRanges of the namespace."""
     period_s: float
+    """The time between two reconciles of a VPA."""
     now: datetime
     can_resize: bool = True
     """Whether the API has pods/resize."""
@@ -48,24 +50,25 @@ class Observed:
 def reconcile(observed: Observed) -> Iterator[Action]:
     """Publish the recommendation in the status, then apply it to the pods."""
     vpa = observed.vpa
-    tree = tree_of(vpa)
-    status = _status(observed, tree)
+    vpa_json = tree_of(vpa)
+    status = _status(observed, vpa_json)
     if status != vpa.status:
+        # Only this controller writes the status, so the patch does not check the resourceVersion.
         yield Patch(
             vpa, {"status": replacement_patch(status)}, subresource="status", is_versioned=False
         )
     yield from save_checkpoints(vpa, observed.usage, observed.checkpoints, observed.now)
     if status.recommendation is not None and not observed.error:
         ranges = [tree_of(limit_range) for limit_range in observed.ranges]
-        tree = {**tree, "status": tree_of(status)}
-        context = updater.UpdateContext(vpa, tree, ranges, observed.can_resize)
+        vpa_json = {**vpa_json, "status": tree_of(status)}
+        context = updater.UpdateContext(vpa, vpa_json, ranges, observed.can_resize)
         yield from updater.update(context, observed.pods, observed.replicas, observed.now)
     yield RecheckAt(observed.now + timedelta(seconds=observed.period_s))
 
 
-def _status(observed: Observed, tree: Json) -> VerticalPodAutoscalerStatus:
+def _status(observed: Observed, vpa_json: Json) -> VerticalPodAutoscalerStatus:
     """Return the new status; without new usage, the last recommendation stays."""
-    recommendation = _recommendation(observed, tree) or observed.vpa.status.recommendation
+    recommendation = _recommendation(observed, vpa_json) or observed.vpa.status.recommendation
     reason = ""
     message = ""
     conditions = []
@@ -97,14 +100,14 @@ def _condition(
     )
 
 
-def _recommendation(observed: Observed, tree: Json) -> RecommendedPodResources | None:
+def _recommendation(observed: Observed, vpa_json: Json) -> RecommendedPodResources | None:
     """Return the recommendation for each scaled container; None if there is no usage yet."""
     recommendations = []
     for name in sorted(observed.usage):
-        policy = vertical_scaling.policy_of(tree, name)
+        policy = vertical_scaling.policy_of(vpa_json, name)
         if not vertical_scaling.is_scaled(policy):
             continue
-        recommended = recommend(observed.usage[name], len(observed.usage))
+        recommended = recommend(observed.usage[name], containers=len(observed.usage))
         target = vertical_scaling.clamp(recommended.target, policy)
         lower = vertical_scaling.clamp(recommended.lower, policy)
         upper = vertical_scaling.clamp(recommended.upper, policy)

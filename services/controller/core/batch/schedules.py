@@ -49,7 +49,7 @@ def zone_of(name: str | None) -> tzinfo:
 
 
 def due(cronjob: CronJob, now: datetime, set_at: datetime | None = None) -> Due | None:
-    """Return the start that is due. Raises ValueError if the schedule never fires.
+    """Return the start that is due, or None. Raises ValueError if the schedule never fires.
 
     Scheduled times before `set_at`, when the schedule was last changed, are ignored.
 
@@ -63,15 +63,18 @@ def due(cronjob: CronJob, now: datetime, set_at: datetime | None = None) -> Due 
         earliest = max(earliest, now - timestamps.span(seconds))
     if schedule.every_ns:  # `@every <duration>`, which counts from the last start
         step = _step(schedule)
-        newest = since + (now - since) // step * step
+        whole_steps = (now - since) // step
+        newest = since + whole_steps * step
         if newest <= earliest:
             return None
-        return Due(newest, missed=-((earliest - newest) // step))  # the division rounds up
+        # The number of steps from `earliest` to `newest`; the double negation rounds it up.
+        return Due(newest, missed=-((earliest - newest) // step))
     first = next_time(schedule, earliest, zone)
     if first is None:  # the message is Kubernetes' for a schedule that never fires
         raise ValueError("time difference between two schedules is less than 1 second")
     if first > now:
         return None
+    # Estimate the missed starts as if all were as far apart as the first two.
     second = next_time(schedule, first, zone)
     missed = 1 if second is None else max(0, (now - first) // (second - first)) + 1
     return Due(_newest(schedule, zone, first, now), missed)

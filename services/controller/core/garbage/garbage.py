@@ -4,6 +4,9 @@
 - Foreground: an owner with the finalizer `foregroundDeletion` waits for its blocking dependents.
 - Orphan: an owner with the finalizer `orphan` is deleted after its dependents are orphaned.
 
+The *item* is the object that is being reconciled. Each `Patch`, and a `Delete` with `is_versioned`,
+fails if the object's resourceVersion has changed since it was observed.
+
 Source: Kubernetes pkg/controller/garbagecollector/garbagecollector.go (attemptToDeleteItem).
 """
 
@@ -39,7 +42,11 @@ class Observed:
     dependents: tuple[Object, ...]
     """All objects with an ownerReference to the item."""
     recheck_at: datetime | None = None
-    """Set if an owner may exist outside the caches, which may never show its deletion."""
+    """When to reconcile the item again, even if no event arrives.
+
+    It is set if an owner may exist that is not in the caches, since they may never report that
+    owner's deletion.
+    """
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
@@ -66,12 +73,14 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     elif Owner.WAITING in observed.owners and observed.dependents:
         blocks_an_owner = any(ref.block_owner_deletion for ref in refs)
         if blocks_an_owner and any(map(is_waiting, observed.dependents)):
-            # break an ownership cycle, which would deadlock. The patch checks the version.
+            # An owner waits for this item, and a dependent is waiting too. They may form an
+            # ownership cycle, which would deadlock, so stop blocking the owners. The patch checks
+            # the resourceVersion and changes it, so the deletion cannot check it again.
             yield _unblock(observed.item)
             yield Delete(observed.item, propagation="Foreground")
         else:
             yield Delete(observed.item, propagation="Foreground", is_versioned=True)
-    else:
+    else:  # all owners are gone, or some are waiting for an item that has no dependents
         yield Delete(observed.item, propagation=_propagation(meta.finalizers), is_versioned=True)
 
 
@@ -127,6 +136,7 @@ def _unblock(item: Object) -> Patch:
 
 def _with_owners(item: Object, refs: list[OwnerReference]) -> Patch:
     trees = [tree_of(ref) for ref in refs]
+    # None removes the field in a merge patch.
     return Patch(item, {"metadata": {"ownerReferences": trees or None}})
 
 
@@ -136,6 +146,7 @@ def _without_finalizer(item: Object, finalizer: str) -> Patch:
 
 
 def _propagation(finalizers: tuple[str, ...]) -> str:
+    """Return the propagation policy that an item's own finalizers ask for."""
     if ORPHAN in finalizers:
         return "Orphan"
     return "Foreground" if FOREGROUND in finalizers else "Background"

@@ -23,7 +23,7 @@ def _info(node: Node) -> Samples:
         system.os_image,
         system.container_runtime_version,
         system.kubelet_version,
-        "deprecated",  # kube-state-metrics' value, since Nodes no longer report the version
+        "deprecated",  # kubeproxy_version, which Nodes no longer report
         node.spec.provider_id,
         node.spec.pod_cidr,
         system.system_uuid,
@@ -38,6 +38,7 @@ def _roles(node: Node) -> Samples:
 
 
 def _conditions(node: Node) -> Samples:
+    """Return three samples for each condition, one per status. The current status has value 1."""
     return {
         labels: value
         for condition in node.status.conditions

@@ -2,6 +2,10 @@
 
 `kubectl rollout status` reads these conditions: `Progressing` with reason
 `ProgressDeadlineExceeded` is a failed rollout.
+
+Throughout, `new` is the ReplicaSet with the Deployment's current template, or None if there is none
+yet. `all_sets` are all of the Deployment's ReplicaSets.
+
 Source: Kubernetes pkg/controller/deployment/progress.go, sync.go (calculateStatus).
 """
 
@@ -82,6 +86,7 @@ def status(
     is_terminating = deployment.metadata.deletion_timestamp is not None
     is_rolling_out = not (deployment.spec.paused or is_terminating)
     if is_rolling_out:
+        # The new ReplicaSet is put first, so that its failure takes precedence.
         conditions = _copy_replica_failure(conditions, (new, *all_sets) if new else all_sets)
     conditions = _with_rollout_state(deployment, new_status, conditions, new, timestamp)
     return msgspec.structs.replace(new_status, conditions=conditions)
@@ -97,8 +102,8 @@ def _with_rollout_state(
     """Return the conditions with Progressing set, or removed, for the state of the rollout."""
     rollback = _find(conditions, ROLLED_BACK)
     if rollback is not None and rollback.status == "True":
-        # Our automatic rollback has undone the rollout. This is the only reason that makes
-        # `kubectl rollout status` fail.
+        # Pybernetes' automatic rollback has undone the rollout. Report ProgressDeadlineExceeded,
+        # because no other reason makes `kubectl rollout status` fail.
         failed = ProgressUpdate("ProgressDeadlineExceeded", rollback.message, "False")
         return _set_condition(conditions, "Progressing", failed, now)
     if deployment.metadata.deletion_timestamp is not None:
@@ -117,6 +122,7 @@ def _with_rollout_state(
 
 
 def status_patch(deployment: Deployment, status: DeploymentStatus) -> Patch:
+    """Return the patch that replaces the status, without a resourceVersion precondition."""
     return Patch(
         deployment, {"status": replacement_patch(status)}, subresource="status", is_versioned=False
     )
@@ -192,6 +198,7 @@ def _count_terminating(all_sets: Sequence[ReplicaSet]) -> int | None:
 
     Kubernetes: `GetTerminatingReplicaCountForReplicaSets`.
     """
+    # A ReplicaSet without an observedGeneration has never been synced, and is left out.
     counts = [rs.status.terminating_replicas for rs in all_sets if rs.status.observed_generation]
     reported = [count for count in counts if count is not None]
     return sum(reported) if len(reported) == len(counts) else None

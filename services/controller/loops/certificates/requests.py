@@ -1,4 +1,10 @@
-"""The CertificateSigningRequest (CSR) controllers, and the PodCertificateRequest cleaner."""
+"""The CertificateSigningRequest (CSR) controllers, and the PodCertificateRequest cleaner.
+
+Each function builds one controller. For each queued key, `observe` gathers the facts, or returns
+None if there is nothing to do. `reconcile` turns those facts into the writes to make. `keys` lists
+all of the controller's keys, and `needs` names the caches that it reads. CSRs are cluster-scoped,
+so their namespace in a cache is "".
+"""
 
 from datetime import datetime, timedelta
 
@@ -24,13 +30,17 @@ def csr_approver(context: ControllerContext, config: Config) -> Loop:
         csr = requests.get("", name)
         if csr is None or not approval.is_pending(csr):
             return None
-        ca = config.cluster_signing_cert
+        # The CA shows whether the cluster has issued a node's serving certificate before.
+        ca_file = config.cluster_signing_cert
+        ca_pem = b"" if ca_file is None else ca_file.read_bytes()
         # Each permission is a subresource of CSRs, such as `selfnodeclient`; any one is enough.
-        sufficient = approval.sufficient_permissions(csr, b"" if ca is None else ca.read_bytes())
+        sufficient = approval.sufficient_permissions(csr, ca_pem)
         if not sufficient:
             return None
         granted = [permission for permission in sufficient if await is_authorized(csr, permission)]
-        return approval.Observed(csr, granted[0] if granted else "", context.clock.now())
+        return approval.Observed(
+            csr, permission=granted[0] if granted else "", now=context.clock.now()
+        )
 
     async def is_authorized(csr: CertificateSigningRequest, permission: str) -> bool:
         """Check with a SubjectAccessReview whether the requester has a permission.
@@ -85,6 +95,7 @@ def csr_signer(context: ControllerContext, config: Config) -> Loop:
         if csr is None or not signing.needs_signing(csr) or cert_file is None or key_file is None:
             return None
         ca = signing.SigningCa(cert_file.read_bytes(), key_file.read_bytes())
+        # The certificate's serial number is a new UUID, read as a hexadecimal integer.
         serial = int(context.ids.uid().replace("-", ""), 16)
         # TLS peers check a certificate against the real time, even if a test fakes the cluster's.
         return signing.Observed(

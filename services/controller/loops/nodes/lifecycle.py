@@ -1,8 +1,11 @@
 """The node lifecycle controller: finds nodes that have stopped sending heartbeats.
 
-This module gathers the facts, and `core/nodes/node_lifecycle.py` decides. A heartbeat is a renewed
-Lease or a status report, timed by when it arrives here. Silence counts only since this process
-could reach the API server (`Reachability`). An *outage* is a time when no node is ready.
+This module gathers the facts. From them, `node_lifecycle.reconcile` decides what to write. A
+heartbeat is a renewed Lease or a status report, timed by when it arrives here. An *outage* is a
+time when no node is ready.
+
+A node is not blamed for heartbeats that this process could not receive. `Reachability` probes the
+API server, and a node's silence counts at most from when the server last became reachable.
 """
 
 from dataclasses import replace
@@ -71,6 +74,9 @@ class _Monitor:
         caches.pods.add_handler(self._pod_changed)
 
     async def _observe(self, name: str) -> node_lifecycle.Observation | None:
+        """Return `Observed` for an existing node, and `Removed` once for a deleted one; else
+        None.
+        """
         caches = self._context.caches
         now = self._context.clock.now()
         node = caches.nodes.get("", name)
@@ -91,6 +97,7 @@ class _Monitor:
             now=now,
             is_new=is_new,
             any_ready_since=self._any_ready_since,
+            # After an outage, this is how long the other nodes may take to reconnect.
             recovery_s=self._grace_s,
         )
         is_suspect = is_ready(node) and node_lifecycle.is_heartbeat_expired(observed)
@@ -100,7 +107,11 @@ class _Monitor:
         return observed
 
     async def _may_be_alive(self, name: str, cached: Lease | None) -> bool:
-        """Whether the Lease cache is stale, or writes are failing, which blocks heartbeats too."""
+        """Whether a node whose heartbeat is overdue may be alive all the same.
+
+        It may be if its last reconcile failed, because whatever blocks this controller's writes can
+        block heartbeats too. It also may be if the API server has a newer Lease than the cache.
+        """
         failure = self.loop.queue.failure(name)
         if failure is not None and not isinstance(failure, errors.Conflict):
             return True

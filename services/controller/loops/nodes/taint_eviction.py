@@ -1,4 +1,9 @@
-"""The taint eviction controller."""
+"""The taint eviction controller.
+
+For each queued node, `observe` gathers the facts, and `taint_eviction.reconcile` decides which pods
+to evict. `ProbingLoop` runs the controller together with a probe of the API server, from which
+`Reachability.since` knows when the server last became reachable.
+"""
 
 from datetime import datetime, timedelta
 
@@ -25,12 +30,12 @@ def taint_evictions(context: ControllerContext, config: Config) -> Loop:
     async def observe(name: str) -> taint_eviction.Observed | None:
         node = caches.nodes.get("", name)
         taints = no_execute_taints(node) if node is not None else []
-        before = first_seen.pop(name, {})
+        previously_seen = first_seen.pop(name, {})  # put back below if taints remain
         pending = pending_evictions.pop(name, frozenset())
         if node is None or not (taints or pending):
             return None
         now = clock.now()
-        since = {taint_key(taint): before.get(taint_key(taint), now) for taint in taints}
+        since = {taint_key(taint): previously_seen.get(taint_key(taint), now) for taint in taints}
         node_pods = tuple(caches.pods.by_index("node", name))
         observed = taint_eviction.Observed(
             node=node,

@@ -8,7 +8,11 @@ FIRST = 2
 
 
 def next_free(cidr: str, used: Collection[str], last: str | None) -> str:
-    """Return the next free address after `last`, which delays reuse. LookupError when full."""
+    """Return the first free address after `last`, the address that was allocated most recently.
+
+    The search wraps around. Starting after `last` delays the reuse of freed addresses. Raises
+    LookupError if all are in use.
+    """
     network = ipaddress.ip_network(cidr)
     size = network.num_addresses
     begin = FIRST

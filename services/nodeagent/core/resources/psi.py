@@ -23,14 +23,14 @@ def stalls_of(contents: Mapping[str, str]) -> Stalls:
 
 def _parse(text: str) -> PsiStats:
     """Parse lines such as `some avg10=0.00 avg60=0.00 avg300=0.00 total=0`."""
-    by_kind = {}
+    by_line_name = {}
     for line in text.splitlines():
         name, *pairs = line.split()
         values = dict(pair.split("=") for pair in pairs)
-        by_kind[name] = PsiData(
+        by_line_name[name] = PsiData(
             total=int(values["total"]) * _NANOS_PER_MICRO,
             avg10=float(values["avg10"]),
             avg60=float(values["avg60"]),
             avg300=float(values["avg300"]),
         )
-    return PsiStats(full=by_kind.get("full", _NONE), some=by_kind.get("some", _NONE))
+    return PsiStats(full=by_line_name.get("full", _NONE), some=by_line_name.get("some", _NONE))

@@ -84,10 +84,10 @@ def is_steady(pod: Pod, behaviour: Behaviour) -> bool:
     if is_terminal(pod_status):
         return True
     has_no_change_ahead = (
-        behaviour.lasts_s is None
+        behaviour.lasts_s is None  # the containers never exit
         and behaviour.fails is None
         and behaviour.ready_after_s < math.inf
-        and not behaviour.containers
+        and not behaviour.containers  # no container has a rule of its own
         and spec.active_deadline_seconds is None
         and not spec.readiness_gates
     )
@@ -128,7 +128,7 @@ def advance(pod: Pod, behaviour: Behaviour, ips: PodIps, now: datetime) -> PodSt
 
 
 def _steps(plan: Plan) -> list[Step]:
-    """Return the steps to simulate; the caller releases addresses."""
+    """Return the plan's steps without ReleaseNetwork: the caller of `advance` frees pod IPs."""
     return [step for step in plan.steps if not isinstance(step, ReleaseNetwork)]
 
 
@@ -189,6 +189,7 @@ def exits(
     inits = {init.name for init in pod.spec.init_containers if not is_sidecar(init)}
     mains = {container.name for container in pod.spec.containers}
     for run in observed.running():
+        # `of` returns the container's own rule, or else the pod's `behaviour` itself.
         own = behaviour.of(run.name, run.attempt)
         has_own_rule = own is not behaviour
         if not has_own_rule and run.name in inits:  # by default it succeeds at once
@@ -250,6 +251,7 @@ def _backoffs(observed: Observed) -> dict[str, Backoff]:
 
 
 def _delay_s(attempt: int) -> int:
+    """Return the back-off after a run: none after the first, then doubling up to the maximum."""
     if attempt == 0:
         return 0
     doublings = min(attempt - 1, 5)  # five exceed the maximum already

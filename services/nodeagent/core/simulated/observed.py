@@ -1,4 +1,8 @@
-"""Recovers a simulated pod's state from its status, the only place where it is stored. Pure."""
+"""Recovers a simulated pod's state from its status, the only place where it is stored.
+
+A simulated pod has no real processes. `Observed` is what a container runtime would report about it:
+its sandbox, and the *runs* of its containers. A run is one execution, from start to exit.
+"""
 
 from dataclasses import replace
 from datetime import datetime
@@ -13,6 +17,7 @@ from ..volumes.ephemeral import all_containers
 def observed_of(pod: Pod) -> Observed:
     """Reconstruct the runtime state from a pod's status."""
     status = pod.status
+    # During a resize, the resources that the node has allocated count, not the spec's new ones.
     containers = all_containers(with_allocated_resources(pod))
     limits = {container.name: limits_of(pod, container) for container in containers}
     statuses = (
@@ -44,6 +49,10 @@ def _runs(status: ContainerStatus, limits: Limits | None) -> tuple[ContainerRun,
 def _rebuild_run(
     status: ContainerStatus, state: ContainerState, attempt: int, limits: Limits | None
 ) -> ContainerRun | None:
+    """Return the run that a state describes; None if the state has no start time.
+
+    `attempt` is the container's restart count during that run.
+    """
     if state.running is not None and state.running.started_at is not None:
         run = started_run(
             status.name, status.image, status.container_id, attempt, state.running.started_at

@@ -44,7 +44,11 @@ class FitForm:
             self._score_by_percent = np.array(rates, np.int64)
 
     def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
-        """Reject nodes with insufficient resources. True means that no node needs the plugin."""
+        """Record in `filtered` the nodes with insufficient resources.
+
+        Always returns True, which tells the caller that it need not also run the plugin node by
+        node.
+        """
         self.reject_with_reserved(nothing_reserved, pod, table, filtered, self._plugin.filter)
         return True
 
@@ -58,8 +62,8 @@ class FitForm:
     ) -> None:
         """Reject nodes with insufficient resources after subtracting `reserved`.
 
-        Nodes that lack the same resources share one rejection, which `check` computes for one of
-        them.
+        `reserved` returns how much of a resource each node holds for nominated pods. Nodes that
+        lack the same resources share one rejection, which `check` computes for one of them.
         """
         # Each node gets a mask with a bit for each resource that it lacks. For a pod that requests
         # CPU and then memory, bit 1 is the pod count, bit 2 CPU and bit 3 memory. Bit 0 is set if a
@@ -85,13 +89,18 @@ class FitForm:
         requested = tuple(scored.get(resource.name, 0) for resource in self._strategy.resources)
         vectorised = partial(self._compute_scores, requested, table)
         score_node = partial(self._plugin.score, pod)
+        # Extended resources that Dynamic Resource Allocation (DRA) provides are scored node by
+        # node.
         if any(scored.get(name) and table.is_backed_by_dra(name) for name in self._extended):
             return table.compute_per_node(score_node, rows)
+        # The first argument is the cache key. `score_node` is used if only a few nodes have
+        # changed.
         return table.vectorised_column((self, requested), vectorised, score_node)[rows]
 
     def _compute_scores(self, amounts: Sequence[int], table: Table, rows: Ints) -> Ints:
-        """Compute the scores of `rows` for a pod that requests `amounts` of the scored
-        resources.
+        """Compute the scores of `rows`.
+
+        `amounts` has the pod's request for each scored resource.
         """
         total = np.zeros(len(rows), np.int64)
         weights = np.zeros(len(rows), np.int64)
@@ -100,9 +109,9 @@ class FitForm:
                 continue
             allocatable = table.allocatable(resource.name)[rows]
             weight = np.where(allocatable > 0, resource.weight, 0)
-            allocatable = np.maximum(
-                allocatable, 1
-            )  # avoids a division by 0, where the weight is 0
+            # Avoid a division by 0. Such nodes have the weight 0 anyway.
+            allocatable = np.maximum(allocatable, 1)
+            # `counted` is what the node's pods request, with defaults for missing requests.
             used = np.minimum(table.counted(resource.name)[rows] + requested, allocatable)
             score = self._resource_score(used, allocatable)
             if self._score_by_percent is not None:
@@ -140,7 +149,9 @@ def _reject_by_mask(
     # and `codes`, each node's index in `masks`, is [0, 1, 2, 1].
     masks, first_rows, codes = np.unique(insufficient, return_index=True, return_inverse=True)
     reasons = [check(pod, table.nodes[row]) for row in first_rows[masks > 0].tolist()]
-    offset = 1 if masks[0] > 0 else 0  # code 0 is only for nodes that lack nothing
+    # `reject_each` takes each node's index in a list whose entry 0 means "not rejected". If no node
+    # has the mask 0, shift the indexes past that entry.
+    offset = 1 if masks[0] > 0 else 0
     filtered.reject_each(codes + offset, [None, *reasons])
 
 
@@ -176,9 +187,9 @@ class BalancedForm:
             total = np.maximum(allocatable, 1)
             before.append((has_resource, np.minimum(1.0, used / total)))
             after.append((has_resource, np.minimum(1.0, (used + requested) / total)))
-        if not self._plugin.scores_gain:
+        if not self._plugin.scores_gain:  # older Kubernetes releases score only the final balance
             return _balance(after)
-        # Score the change: 75 if the pod leaves the balance as it is, more if it improves it.
+        # Score the change. HALF is 50, so an unchanged balance scores 75, and a better one more.
         return HALF + (HALF + _balance(after) - _balance(before)) // 2
 
 

@@ -1,5 +1,9 @@
 """Arguments of the built-in plugins, with Kubernetes' defaults and rules.
 
+Each class is a section (`Part`) of the KubeSchedulerConfiguration file. Its `validate` yields the
+section's field errors; `path` is the section's position in the file, for the messages. `within`
+yields an error if a number is outside an inclusive range.
+
 Source: Kubernetes staging/src/k8s.io/kube-scheduler/config/v1/types_pluginargs.go,
 pkg/scheduler/apis/config/validation/validation_pluginargs.go.
 """
@@ -19,6 +23,7 @@ from pybernetes.schema.validate import duplicate, not_supported, required
 from .part import FieldErrors, Part, forbidden, invalid, within
 
 ACTIONS: Final = ("DoNotSchedule", "ScheduleAnyway")
+"""The values of a topology spread constraint's `whenUnsatisfiable`."""
 OPERATORS: Final = ("In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt")
 WEIGHT_MAX: Final = 100
 
@@ -243,15 +248,15 @@ class DefaultPreemptionArgs(Arguments, frozen=True):
     min_candidate_nodes_absolute: int = 100
 
     def validate(self, path: str) -> FieldErrors:
-        share = self.min_candidate_nodes_percentage
+        percentage = self.min_candidate_nodes_percentage
         count = self.min_candidate_nodes_absolute
-        yield from within(f"{path}.minCandidateNodesPercentage", share, 0, 100)
+        yield from within(f"{path}.minCandidateNodesPercentage", percentage, 0, 100)
         if count < 0:
             detail = "not in valid range [0, inf)"
             yield invalid(f"{path}.minCandidateNodesAbsolute", count, detail)
-        if share == count == 0:
+        if percentage == count == 0:
             detail = "cannot be zero at the same time as minCandidateNodesAbsolute"
-            yield invalid(f"{path}.minCandidateNodesPercentage", share, detail)
+            yield invalid(f"{path}.minCandidateNodesPercentage", percentage, detail)
 
     def candidates(self, nodes: int) -> int:
         """Return the number of candidates to collect among `nodes` nodes.
@@ -285,7 +290,7 @@ class DynamicResourcesArgs(Arguments, frozen=True):
     @property
     def binding_timeout_s(self) -> float:
         """The timeout for device binding conditions."""
-        return durations.parse(self.binding_timeout) / 1e9
+        return durations.parse(self.binding_timeout) / 1e9  # `parse` returns nanoseconds
 
     def validate(self, path: str) -> FieldErrors:
         for key, text, min_ns, detail in (
