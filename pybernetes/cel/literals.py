@@ -21,7 +21,10 @@ _CHECKS: Final[dict[str, Callable[[Any], object]]] = {
     "find": regex.compiled,
     "findAll": regex.compiled,
 }
-"""By CEL function, a check of its literal argument. It raises EvaluationError."""
+"""For each CEL function, a check that raises EvaluationError for an invalid literal argument.
+
+What a check returns is ignored. Every integer is a valid duration.
+"""
 _CHECKED_LATE: Final = frozenset(("find", "findAll"))
 """Functions whose patterns cel-go checks only at program creation, after type checking."""
 
@@ -49,11 +52,15 @@ def _check_same_type(items: list[tuple[Node, bool]], issues: Issues) -> None:
 
 
 def check_literals(nodes: Iterable[Node], issues: Issues) -> None:
-    """Report invalid duration, timestamp and regular expression literals."""
+    """Report invalid duration, timestamp and regular expression literals.
+
+    For a function in `_CHECKED_LATE`, this raises PatternError instead, because Kubernetes words
+    that error differently.
+    """
     for node in nodes:
         if not isinstance(node, Call) or node.function not in _CHECKS:
             continue
-        index = 1 if node.member else 0  # skip the receiver
+        index = 1 if node.member else 0  # in `text.matches("a")`, argument 0 is `text`
         literal = node.arguments[index] if index < len(node.arguments) else None
         if isinstance(literal, Literal):
             try:

@@ -27,16 +27,18 @@ def _uninstall(arguments: argparse.Namespace) -> int:
         print(f"No systemd service runs the cluster in {directory}; nothing to remove.")
         return 0
     service.require_root_only(directory)
-    service.lock(directory)
-    supervisor = run_dir.locked_by(directory / "run")
+    service.lock(directory)  # keeps the service from starting again until `unlock`
+    supervisor = run_dir.locked_by(directory / "run")  # its PID, or None
     is_up = supervisor is not None or bool(run_dir.running_pids(directory / "run"))
     # The new supervisor inherits the service's variables, unless the user has set them too.
     os.environ.update({**service.saved_environment(directory), **os.environ})
     if is_up and not arguments.force:
-        # The services restart, so the store must keep its quorum without this machine.
+        # The cluster's processes will restart, so the store must keep its quorum without this
+        # machine.
         require_spare_member(existing_cluster(arguments))
     if supervisor is not None:
-        run_dir.end([supervisor], grace_s=0)  # SIGTERM would make the supervisor stop the pods
+        # This sends SIGKILL at once, because SIGTERM would make the supervisor stop the pods.
+        run_dir.end([supervisor], grace_s=0)
     service.remove(directory)
     service.unlock()
     print(f"Removed {file}.", flush=True)

@@ -4,6 +4,13 @@ One task for each collection makes the requests of its Reflector, applies the re
 and its indexes, and calls the handlers. While the server is unavailable, the caches keep their
 contents and the tasks retry forever. A cache is therefore always a consistent snapshot, but may be
 stale.
+
+A `Reflector` is a state machine without I/O. It holds the objects, says whether to list or to watch
+next, and turns responses into changes. Its base class `Cursor` tracks only the position in the
+watch and the number of failures.
+
+`client.progress` lets others wait until this process has caught up with a revision. `follow` and
+`leave` register and unregister a cache there, and `moved` makes the waiters check again.
 """
 
 import asyncio
@@ -45,7 +52,7 @@ async def list_and_watch(
         try:
             if await request():
                 continue
-            cursor.failed(None)
+            cursor.failed(None)  # a watch that ends without any event also causes a backoff
         except errors.ApiError as error:
             cursor.failed(error)
             report(error)
@@ -171,12 +178,13 @@ class Informer(Generic[T]):
                 received = True
                 for change in self._reflector.event(event):
                     self._apply(change)
+                # The decoder needs the cache's size: in a large cache, objects share equal parts.
                 self._decoder.live = len(self._reflector.items)
                 self._client.progress.moved()
         return received
 
     async def _listed(self, response: Listed[T]) -> None:
-        """Apply a full list at once; a subclass may give up that atomicity."""
+        """Apply a full list without yielding to other tasks. A subclass may yield in between."""
         for change in self._reflector.listed(response):
             self._apply(change)
 
@@ -233,7 +241,8 @@ class Informers:
         """Create a factory whose informers run in `tasks`.
 
         With `managed_fields=False`, cached objects omit `managedFields`, which saves memory. The
-        cache of a resource that `release` lacks is always empty, and makes no requests.
+        cache of a resource that the Kubernetes version `release` lacks is always empty, and makes
+        no requests.
         """
         self._client = client
         self._tasks = tasks

@@ -13,5 +13,5 @@ def with_log_path(message: str, path: object) -> str:
 
 
 def without_log_path(message: str) -> str:
-    """Return an error message up to where `with_log_path` has extended it, if it has."""
+    """Return an error message without the suffix that `with_log_path` may have added."""
     return message.partition(_LOG_SEPARATOR)[0]

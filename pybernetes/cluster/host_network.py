@@ -1,6 +1,7 @@
-"""Finds host firewall rules and routes that block a cluster, for `up`, `why` and `doctor`.
+"""Finds the host's firewall rules and routes that block a cluster's traffic.
 
-Each is reported as a `Restriction`: its cause, and how the user can fix it.
+Each is reported as a `Restriction`: its cause, and how the user can fix it. The commands
+`pybernetes up`, `why` and `doctor` show them.
 """
 
 import json
@@ -30,7 +31,11 @@ def firewall_restrictions(spec: ClusterSpec) -> list[Restriction]:
 
 
 def firewalls() -> list[str]:
-    """Return the names of the active firewalls. Only root sees those that are not services."""
+    """Return the names of the active firewalls.
+
+    Root reads the kernel's rules. Other users can only detect firewalld, nftables and ufw, from
+    systemd's links for running services and from ufw's settings.
+    """
     from pybernetes.services.proxy.firewall import host_firewall
 
     with suppress(OSError):  # only root may list rules
@@ -48,7 +53,7 @@ def firewalls() -> list[str]:
 
 def route_restrictions(spec: ClusterSpec) -> list[Restriction]:
     """Return the routes and routing rules that divert traffic from a cluster's CIDRs."""
-    if not spec.privileged:
+    if not spec.privileged:  # a rootless cluster's CIDRs are in 127/8
         return []
     restrictions = [
         Restriction(
@@ -59,11 +64,11 @@ def route_restrictions(spec: ClusterSpec) -> list[Restriction]:
         for flag, network, interface in networks.conflicts(spec)
     ]
     with Netlink() as kernel:
-        bridge = kernel.index(spec.bridge)
+        bridge = kernel.index(spec.bridge)  # the pod bridge's interface index, if it exists
         if restrictions or bridge is None:
             return restrictions
-        # No route overlaps, but a rule may still divert packets. Ask the kernel where one for the
-        # first pod would go.
+        # No route overlaps, but a rule may still divert packets. Ask the kernel through which
+        # interface it would send a packet to the first pod address of node 1.
         try:
             pod_address = IPv4Network(spec.node_cidr(1))[2]
             link = kernel.link_to(pod_address)
@@ -87,6 +92,7 @@ def free_cidrs(*, privileged: bool) -> tuple[str, str]:
         excluded=data_dirs.cidrs_taken(),
         last_used=data_dirs.networks_last_used(),
     )
+    # `choose` has reserved the CIDRs by holding sockets, but no cluster is created here.
     for reservation in reservations:
         reservation.close()
     return spec.pod_cidr, spec.service_cidr

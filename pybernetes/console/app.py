@@ -45,7 +45,7 @@ class Options:
     components: Addresses
     """The addresses of the controller and the proxy, whose reports the diagnosis uses."""
     hint: Callable[[str], str]
-    """Makes the `pybernetes` commands in a message select this cluster."""
+    """Rewrites a message so that the `pybernetes` commands that it suggests use this cluster."""
 
 
 def run(options: Options, echo: Callable[[str], None]) -> None:
@@ -99,11 +99,12 @@ async def _serve(listener: socket.socket, options: Options, echo: Callable[[str]
                 display_name = user if user.isprintable() else repr(user)
                 echo(f"Console for {cluster.server} as {display_name}.")
                 _offer_links(new_link, options, echo)
-                live.prepare()
+                live.prepare()  # warms up the JSON decoders and tunes the garbage collector
+                # Read all namespaces ("") while the browser starts. A watch keeps running for a
+                # while after its block ends, so the first page finds the data ready.
                 async with cluster.live.watch(""):
-                    # The watch outlives the block, and reads the cluster while the browser starts.
                     pass
-                await cluster.connection.run()
+                await cluster.connection.run()  # probes the API server until a signal cancels this
 
 
 def _offer_links(
@@ -118,7 +119,8 @@ def _offer_links(
     def print_new_link() -> None:
         echo(f"  {new_link()}")
 
-    if terminal.on_enter(lambda: loop.call_soon_threadsafe(print_new_link)):
+    has_terminal = terminal.on_enter(lambda: loop.call_soon_threadsafe(print_new_link))
+    if has_terminal:
         echo("Press Enter for a new link, or Ctrl-C to stop.")
     program = terminal.browser(os.environ) if options.opens_browser else None
     if program:

@@ -18,7 +18,8 @@ NET = 0x40000000
 def unshare(kinds: int) -> None:
     """Enter new namespaces of these kinds. Raises OSError."""
     if kinds & MOUNT:
-        os.stat("/proc/self/ns/mnt")  # old gVisor has none, and reports success without making one
+        # Old gVisor has no mount namespaces, but its unshare reports success. This raises there.
+        os.stat("/proc/self/ns/mnt")
     call("unshare", kinds)
 
 
@@ -40,7 +41,10 @@ def succeeds(work: Callable[[], object]) -> bool:
 
 
 def is_true_in_fork(predicate: Callable[[], bool]) -> bool:
-    """Return the result of a predicate that may change its process. An exception means False."""
+    """Run a predicate in a fork, so that it cannot change this process, and return its result.
+
+    An exception counts as False.
+    """
     child = os.fork()
     if child == 0:
         try:

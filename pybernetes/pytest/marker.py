@@ -24,7 +24,9 @@ SETTING_DEFAULTS = {
     for name, parameter in inspect.signature(Clusters.__call__).parameters.items()
     if parameter.kind is parameter.KEYWORD_ONLY and name not in FACTORY_ONLY
 }
+"""The marker's settings with their defaults. Calling `pyb_factory` runs `Clusters.__call__`."""
 NOT_WITH_FULL = ("controllers", "runtime", "images", "snapshot")
+"""The arguments that cannot be combined with `full=True`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,6 +36,7 @@ class ClusterChoice:
     is_dedicated: bool = False
     """Whether the test gets a cluster of its own, instead of a namespace in a shared one."""
     is_full: bool = False
+    """Whether pods get images and networks of their own, as with `pybernetes up --full`."""
     settings: dict[str, Any] = field(default_factory=dict)
     snapshot: object = None
     """The marker's `snapshot` as the user wrote it; `find_snapshot` checks it."""
@@ -62,6 +65,7 @@ def parse(marker: pytest.Mark | None) -> ClusterChoice:
     is_full = bool(arguments.pop("full", False))
     if arguments.get("snapshot") is None:
         arguments.pop("snapshot", None)
+    # Any setting or snapshot implies that the test gets a cluster of its own.
     isolation = arguments.pop("isolation", "cluster" if arguments else "namespace")
     unknown = [name for name in arguments if name not in (*SETTING_DEFAULTS, "snapshot")]
     if marker.args or unknown:

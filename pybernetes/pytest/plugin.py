@@ -30,6 +30,7 @@ NAME_MAX = 40
 
 # State that the hooks share. Later versions of pytest have the stash for this.
 _namespaces: WeakKeyDictionary[pytest.Item, Pyb] = WeakKeyDictionary()
+"""The value of each test's `pyb` fixture. A `Pyb` stands for one namespace of a cluster."""
 _failed: WeakSet[pytest.Item] = WeakSet()
 _kept_kubeconfigs: WeakKeyDictionary[pytest.Config, list[str]] = WeakKeyDictionary()
 """The kubeconfigs of the clusters that stay up."""
@@ -73,7 +74,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     """Register the `pybernetes` marker, and check the options."""
-    # Only --markers shows the text, and the whole of it needs imports that work only on Unix.
+    # Only `pytest --markers` shows the description, and building the full one needs imports that
+    # work only on Unix.
     if config.getoption("markers") and sys.platform != "win32":
         from .marker import usage
 
@@ -134,6 +136,7 @@ def pyb_factory(tmp_path_factory: pytest.TempPathFactory, _pyb_version: str) -> 
     from .clusters import Clusters
 
     directory = tmp_path_factory.mktemp("pybernetes")
+    # Pods that run on the host's files must not see this directory, or any cluster created in it.
     private_dirs.register(directory)  # also hides clusters created later from pods
     clusters = Clusters(directory, _pyb_version)
     yield clusters
@@ -156,7 +159,10 @@ def pyb_cluster(pyb_factory: Clusters, pytestconfig: pytest.Config, _pyb_version
 def _pyb_full_cluster(
     request: pytest.FixtureRequest, pyb_factory: Clusters, _pyb_version: str
 ) -> Cluster:
-    """The cluster that the tests with `full=True` share, so that each image is unpacked once."""
+    """The cluster that the tests marked `full=True` share, so that each image is unpacked once.
+
+    As with `pybernetes up --full`, its pods run from images and have networks of their own.
+    """
     from pybernetes.cluster.settings import FULL
 
     if request.config.getoption("--pyb-kubeconfig"):
@@ -171,7 +177,10 @@ def _pyb_full_cluster(
 def _start_shared_cluster(
     factory: Clusters, config: pytest.Config, prefix: str, version: str, **settings: Any
 ) -> Cluster:
-    """Start a shared cluster; with --pyb-keep, it has a name that starts with `prefix`."""
+    """Start a shared cluster, whose services run in processes of their own.
+
+    With --pyb-keep, it gets a name such as `pytest-1-34-gw0`, by which the next run finds it.
+    """
     if not config.getoption("--pyb-keep"):
         return factory.in_processes(**settings)
     worker = getattr(config, "workerinput", {}).get("workerid", "")
@@ -204,7 +213,7 @@ def pyb(request: pytest.FixtureRequest, _pyb_version: str) -> Iterator[Pyb]:
 def _restore(request: pytest.FixtureRequest, snapshot: Snapshot | Path) -> Pyb:
     """Start a copy of a snapshot; return the namespace in which the snapshot was taken."""
     factory: Clusters = request.getfixturevalue("pyb_factory")
-    # The factory keeps a closed copy running for the next test, until the module ends.
+    # After the test, the factory keeps the copy running for reuse. Stop it when the module ends.
     module = request.node.getparent(pytest.Module) or request.node
     module.addfinalizer(factory.stop_idle)
     return factory.restore(snapshot).in_namespace(getattr(snapshot, "namespace", "default"))
@@ -232,7 +241,7 @@ def _namespace_prefix(test_name: str) -> str:
 
 @pytest.hookimpl(trylast=True)
 def pytest_runtest_call(item: pytest.Item) -> None:
-    """Fail a test that has passed although one of its faults never fired."""
+    """Fail a passing test if a fault that it set up with `pyb.faults` never took effect."""
     __tracebackhide__ = True
     if (namespace := _namespaces.get(item)) is not None:
         namespace.faults.clear()  # this raises for such a fault

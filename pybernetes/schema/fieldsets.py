@@ -23,10 +23,14 @@ Fields: TypeAlias = dict[str, "Fields"]
 SELF: Final = "."
 LEAF: Final[Fields] = {}
 _ONLY_SELF: Final[Fields] = {SELF: LEAF}
-"""A leaf in explicit form, which set operations cannot mistake for the empty set."""
+"""A leaf in explicit form.
+
+LEAF and the empty set are both `{}`, so set operations recurse with `children or _ONLY_SELF`.
+`node` turns their result back into the usual form.
+"""
 
 _KINDS: Final = ".fkvi"
-"""The first characters of steps, in serialization order."""
+"""The first characters of steps, in serialization order. `i:3` is a list item by its index."""
 _ORDER: Final[dict[type, int]] = {int: 0, float: 0, str: 1, bool: 2}
 """Values of different types are ordered by type."""
 
@@ -41,6 +45,7 @@ def union(a: Fields, b: Fields) -> Fields:
     for step, children in b.items():
         existing = result.get(step)
         result[step] = children if existing is None else _union_of_children(existing, children)
+    # The order is still right unless `b` has added a step.
     return result if len(result) == len(a) else with_sorted_steps(result)
 
 
@@ -52,7 +57,10 @@ def _union_of_children(a: Fields, b: Fields) -> Fields:
 
 
 def difference(a: Fields, b: Fields) -> Fields:
-    """Return the fields of `a` that are not in `b`; children of a field in `b` are kept."""
+    """Return the fields of `a` that are not in `b`.
+
+    Unlike in `without`, removing `spec` does not remove `spec.replicas`.
+    """
     if not a or not b:
         return a
     result: Fields = {}
@@ -74,7 +82,7 @@ def without(a: Fields, b: Fields) -> Fields:
         other = b.get(step)
         if other is None or step == SELF:
             result[step] = children
-        elif not is_member(other):
+        elif not is_member(other):  # `b` has only fields below this one
             remaining = without(children, other) if children else _ONLY_SELF
             if remaining:
                 result[step] = node(remaining)
@@ -108,7 +116,7 @@ def node(children: Fields) -> Fields:
 
 
 def ordered(fields: Fields) -> Fields:
-    """Return a client's field set in serialization order."""
+    """Return a set with every level in serialization order; a client may send any order."""
     return {step: ordered(fields[step]) for step in sorted_steps(fields)}
 
 
@@ -120,14 +128,15 @@ def with_sorted_steps(fields: Fields) -> Fields:
 def sorted_steps(steps: Iterable[str]) -> list[str]:
     """Return path elements in serialization order: `.` first, then children by name."""
     result = sorted(steps)
-    # Keys and values are not ordered as text. They sort last, so this finds two or more of them.
+    # Text order is wrong among `k:` and `v:` steps: `v:9` must precede `v:10`. Such steps come
+    # last, so there are several of them only if the last step but one is of these kinds.
     if len(result) > 1 and result[-2][0] in "kv":
         result.sort(key=_rank)
     return result
 
 
 def paths(fields: Fields, above: Path = ()) -> Iterator[Path]:
-    """Yield the path of every field; at each level, members come before their children."""
+    """Yield the path of every field; those of one level come before any deeper ones below them."""
     steps = sorted((step for step in fields if step != SELF), key=_rank)
     for step in steps:
         if is_member(fields[step]):

@@ -12,8 +12,9 @@ message with a special JSON value, such as a time or a quantity (`wire_forms.py`
 For example, an ObjectMeta that starts with `0a 03 77 65 62` has the tag 0x0a (field 1, wire type
 BYTES) and the length 3, and so decodes to `{"name": "web"}`.
 
-Of a `Field`, `json` is its JSON name; of a `Type`, `json` names its form, if it has one. A zero
-value is left out, as by Go's `omitempty`, unless the field has `keep` or `presence`.
+`Field.json` is a field's JSON name. `Type.json` is the name of the type's form, or "" for an
+ordinary message. A zero value is left out, as by Go's `omitempty`, unless the field has `keep` (it
+lacks `omitempty` in Go) or `presence` (it is a pointer in Go).
 
 Source: Kubernetes staging/src/k8s.io/api/core/v1/generated.pb.go.
 """
@@ -61,7 +62,11 @@ def decode_into(tree: Json, type_: Type, raw: bytes) -> Json:
 
 @cache
 def _decoder(type_: Type, level: int) -> _Decoder:
-    """Return a type's decoder. Its tables are filled by its first call, so types may recurse."""
+    """Return a type's decoder. `level` is the depth of recursion at which it is used.
+
+    The decoder fills its tables when it is first called. Filling them here would build the decoders
+    of every level of a recursive type.
+    """
     string_names: dict[int, str] = {}
     handlers: dict[int, _Handler] = {}
     keep_empty: set[str] = set()  # strings that are kept even when empty
@@ -82,7 +87,8 @@ def _decoder(type_: Type, level: int) -> _Decoder:
                 if high > 0x7F:
                     tag, offset = read_varint(data, offset - 1)
                 else:
-                    tag += (high - 1) << 7  # the 1 cancels the first byte's continuation bit
+                    # A two-byte tag. This equals `(tag & 0x7F) | high << 7`.
+                    tag += (high - 1) << 7
                     offset += 1
             # Fast path: most fields are strings, so they are decoded inline.
             name = string_names.get(tag)
@@ -191,6 +197,7 @@ def _list_handler(field: Field, read: Reader) -> _Handler:
 
 
 def _packed_handler(field: Field, read: Reader) -> _Handler:
+    """Return the handler of a packed list: a length in bytes, and then numbers without tags."""
     name = field.json
 
     def run(tree: Json, data: bytes, offset: int) -> int:
@@ -267,12 +274,14 @@ def _form_handler(field: Field, level: int) -> _Handler:
 
 
 def _form_reader(field: Field, level: int) -> Reader:
+    """Return a reader that turns a form's message into its JSON value, such as "100m"."""
     assert field.type is not None
     type_ = field.type
 
     def nested(inner: Type, raw: bytes) -> Json:
         return _nested_decoder(inner, level)(raw, 0, len(raw), {})
 
+    # The table holds factories. A form that contains ordinary messages decodes them with `nested`.
     decode_form = FORMS_DECODED[type_.json](type_, nested)
 
     def read(data: bytes, offset: int) -> tuple[Any, int]:
@@ -342,7 +351,10 @@ def _map_handler(field: Field, level: int) -> _Handler:
 
 
 def _entry_reader(field: Field, level: int) -> _Handler:
-    """Return the handler that decodes any map entry (the slow path)."""
+    """Return the handler that decodes any map entry (the slow path).
+
+    An entry without a value gets the zero value, which is made by decoding `encoded_zero`.
+    """
     if field.type is None:
         read, wire_type = reader(field)
         encoded_zero = bytes(1 if field.scalar is not Scalar.DOUBLE else 8)

@@ -1,4 +1,7 @@
-"""Renews the certificate of a joined machine's proxy, and saves it in its kubeconfig."""
+"""Renews the proxy's certificate on a machine that has joined a cluster.
+
+The certificate is kept in two places: the proxy's TLS files and its kubeconfig.
+"""
 
 import asyncio
 import base64
@@ -43,6 +46,7 @@ async def renew(kubeconfig: Path, files: TlsFiles, client: ObjectsClient, clock:
     in_files = newest
     in_kubeconfig = newest
     while True:
+        # The proxy's own certificate is the first of the chain.
         leaf = newest.certificate.decode().partition(ssl.PEM_FOOTER)[0] + ssl.PEM_FOOTER
         der = ssl.PEM_cert_to_DER_cert(leaf)
         user = names_of(der).common_name
@@ -56,6 +60,7 @@ async def renew(kubeconfig: Path, files: TlsFiles, client: ObjectsClient, clock:
         try:
             if clock.now() >= not_before + (not_after - not_before) * RENEWED_AT:
                 request, key = _create_signing_request(user)
+                # `sign` creates the CertificateSigningRequest, and waits for the certificate.
                 newest = _KeyPair(await ByClient(client).sign(request), key)
             # no await in between, so connections never see a mismatched certificate and key
             if newest != in_files:
@@ -67,7 +72,7 @@ async def renew(kubeconfig: Path, files: TlsFiles, client: ObjectsClient, clock:
                 in_kubeconfig = newest
                 log.info("certificate renewed", user=user)
         except (ApiError, Refused, OSError, kubeconfigs.KubeconfigError) as error:
-            reason = str(error) or "the request was not approved"
+            reason = str(error) or "the request was not approved"  # a TimeoutError has no text
             log.error(
                 "cannot renew the certificate", error=reason, expires=timestamps.format(not_after)
             )
@@ -84,7 +89,7 @@ def _create_signing_request(user: str) -> tuple[Json, bytes]:
 
     key = ec.generate_private_key(ec.SECP256R1())
     pem = serialization.Encoding.PEM
-    address, host = signers.PROXY_HOSTS
+    address, host = signers.PROXY_HOSTS  # 127.0.0.1 and localhost
     names = [x509.IPAddress(ipaddress.ip_address(address)), x509.DNSName(host)]
     request = (
         x509.CertificateSigningRequestBuilder()

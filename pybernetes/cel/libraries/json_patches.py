@@ -19,9 +19,9 @@ JSON_PATCHES: Final = Library(
     (
         Overload(
             "jsonpatch.escapeKey",
-            (STRING,),
-            STRING,
-            escape_key,
+            parameters=(STRING,),
+            result=STRING,
+            function=escape_key,
             cost=read_cost,
             estimate=rewrite_estimate,
         ),

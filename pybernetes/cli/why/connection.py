@@ -4,6 +4,10 @@ A connection has two `End`s: the source pod, and a destination. This module read
 with the user's RBAC permissions, along with the labels and the policies of their namespaces. A
 Service is replaced by its backends, since policies apply to pods. The verdicts and their wording
 come from `explanation`, which uses the same code that enforces policies in the proxy.
+
+The proxy's `model` has two more types for one side of a connection. A `Member` is the part of a pod
+that matters to policies. An `Endpoint` is what a policy's rule is matched against: an address, with
+the labels of its pod and namespace, if any. An `End` adds a display name and the policies to that.
 """
 
 import asyncio
@@ -69,7 +73,7 @@ class _PortFilter(NamedTuple):
 
 
 class _NamespaceFacts(NamedTuple):
-    """What decides about the pods of one namespace. A field is None if RBAC hides it."""
+    """The labels and NetworkPolicies of one namespace. A field is None if RBAC hides it."""
 
     labels: dict[str, str] | None
     policies: Sequence[Policy] | None
@@ -214,7 +218,8 @@ class _Evaluator:
             return [explanation.examine(source, end, protocol, port.port) for end in ends]
         selector = f"{well_known.SERVICE_NAME}={meta.name}"
         slices = await self._client.list(EndpointSlice, meta.namespace, label_selector=selector)
-        # Without nodes there is no topology to prefer, so the backends of all zones count.
+        # `Endpoints` picks the Service's backends as the proxy does, here for the traffic policy
+        # Cluster. Without nodes there is no topology to prefer, so the backends of all zones count.
         no_nodes = Nodes({}, (), self._service_cidr)
         verdicts = []
         for address, target_port in Endpoints(port, slices.items, no_nodes).cluster(()):
@@ -283,6 +288,7 @@ class _Evaluator:
             with suppress(Forbidden):
                 objects = (await self._client.list(NetworkPolicy, namespace)).items
                 specs = {(namespace, policy.metadata.name): policy.spec for policy in objects}
+                # As in the proxy, a policy that exceeds the size quota loses its rules.
                 policies = list(quota.parse_namespace(specs))
             self._namespaces[namespace] = _NamespaceFacts(labels, policies)
         return self._namespaces[namespace]
@@ -317,6 +323,7 @@ class _Evaluator:
         for name in self._node_names:
             with suppress(Forbidden, NotFound):
                 annotations = (await self._client.get(Node, name)).metadata.annotations
+                # The annotation's value is either ENFORCED or the reason why policies are not.
                 state = annotations.get(policy_table.ANNOTATION, "the node does not support them")
                 states.add(state)
         reasons = sorted(states - {policy_table.ENFORCED})
@@ -324,7 +331,10 @@ class _Evaluator:
 
 
 def _explain_direct(source: End, destination: End, wanted: _PortFilter) -> list[str]:
-    """Explain connections that pass no Service. Without a number, the declared ports are tried."""
+    """Explain connections that go straight to a pod or host, and not through a Service.
+
+    If `--port` gives no number, the destination's declared ports are tried.
+    """
     if wanted.number:
         ports = [(wanted.protocol, wanted.number)]
     else:

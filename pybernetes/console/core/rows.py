@@ -55,9 +55,10 @@ class Row(Struct, frozen=True, gc=False):
     text: str
     """The searchable text, in lower case."""
     order: str
-    """The default sort key: the natural keys of namespace and name, and then both unchanged.
+    """The default sort key. It has four parts, which are joined by NUL.
 
-    The latter break ties. All are joined by NUL, since one string compares faster than a tuple.
+    The first two are the `natural_key` of the namespace and of the name. The other two, the plain
+    namespace and name, break ties. One string compares faster than a tuple.
     """
     subject: tuple[str, str, str, str] | None = None
     """For an Event, the group, kind, namespace and name of the object that it is about."""
@@ -71,6 +72,8 @@ class _Metadata(Struct, rename="camel", gc=False):
 
 
 class _Partial(Struct, gc=False):
+    """An object of which only the metadata is decoded."""
+
     metadata: _Metadata
 
 
@@ -80,7 +83,8 @@ _PARTIAL = msgspec.json.Decoder(_Partial)
 def natural_key(text: str) -> str:
     """Return a key by which `node-2` sorts before `node-10`."""
     parts = _DIGITS.split(text.lower())
-    # Every second part is a number. With its length in front, a shorter one sorts first.
+    # Every second part is a number. With its length in front, a shorter one sorts first. The
+    # leading "0" makes it still compare as a digit against other text.
     parts[1::2] = [f"0{chr(len(digits))}{digits}" for digits in parts[1::2]]
     return "".join(parts)
 
@@ -89,7 +93,7 @@ def natural_key(text: str) -> str:
 def cell_key(text: str, is_duration: bool) -> tuple[int, float, str]:
     """Return a key that sorts numbers, quantities and durations by value, before other text."""
     if is_duration and _DURATION.fullmatch(text):
-        parts = _DIGITS.split(text)
+        parts = _DIGITS.split(text)  # "2d5h" gives ["", "2", "d", "5", "h"]
         amounts_with_units = zip(parts[1::2], parts[2::2], strict=True)
         seconds = sum(int(amount) * _UNIT_S[unit] for amount, unit in amounts_with_units)
         return _NUMBER, seconds, ""
@@ -117,9 +121,10 @@ class Rows:
     """
 
     def __init__(self, resource: str = "") -> None:
-        self._of_events = resource in EVENTS
+        self._lists_events = resource in EVENTS
         self._wide = _WIDE_COLUMNS.get(resource, ())
-        self.include = "Object" if self._of_events else "Metadata"
+        self.include = "Object" if self._lists_events else "Metadata"
+        """The `includeObject` parameter with which the watch must request the Table."""
         self.note = ""
         """Why the CPU and memory columns are empty."""
         self._usage_columns = _USAGE_COLUMNS if resource in usage.LISTED else ()
@@ -148,7 +153,7 @@ class Rows:
         key = (meta.namespace, meta.name)
         created = meta.creation_timestamp or ""
         event_subject = None
-        if self._of_events:
+        if self._lists_events:
             event = msgspec.json.decode(row.object)
             created = last_seen(event)
             event_subject = subject(event)
@@ -164,7 +169,7 @@ class Rows:
 
     def set_usage(self, cells: Mapping[Key, tuple[str, str]]) -> None:
         """Set the CPU and memory of all rows."""
-        changed = {key for key, _ in cells.items() ^ self._usage.items()}
+        changed = {key for key, _ in cells.items() ^ self._usage.items()}  # also added or removed
         self._usage = cells
         for key in changed & self._rows.keys():
             row = self._rows[key]
@@ -175,14 +180,14 @@ class Rows:
         if new != self._rows.get(key):
             self.remove(key)
             self._rows[key] = new
-            for order in self._orders.values():
-                order.add(new)
+            for sorted_rows in self._orders.values():
+                sorted_rows.add(new)
 
     def remove(self, key: Key) -> None:
         """Remove a row, if present."""
         if (old := self._rows.pop(key, None)) is not None:
-            for order in self._orders.values():
-                order.remove(old)
+            for sorted_rows in self._orders.values():
+                sorted_rows.remove(old)
 
     def keys(self) -> set[Key]:
         """Return the keys of all rows."""
@@ -194,10 +199,10 @@ class Rows:
 
     def page(self, params: Listing) -> Json:
         """Return the rows that match, and how many there are. Raises BadRequest."""
-        default_sort = "Age" if self._of_events else ""
+        default_sort = "Age" if self._lists_events else ""
         sort = params.sort or default_sort
         ordered = self._sorted(sort) if self._rows else ()
-        # the smallest age is the latest timestamp
+        # Age is sorted by timestamp, and the smallest age is the latest one, so its order flips.
         is_reversed = params.descending != (sort == "Age")
         rows: Iterable[Row] = reversed(ordered) if is_reversed else ordered
         matched = len(ordered)
@@ -219,13 +224,13 @@ class Rows:
 
     def _sorted(self, sort: str) -> Any:
         """Return the rows sorted by a column, and keep that order up to date from now on."""
-        order = self._orders.pop(sort, None)
-        if order is None:
-            order = SortedKeyList(self._rows.values(), key=self._sort_key(sort))
+        sorted_rows = self._orders.pop(sort, None)
+        if sorted_rows is None:
+            sorted_rows = SortedKeyList(self._rows.values(), key=self._sort_key(sort))
         if len(self._orders) >= ORDERS_MAX:
             del self._orders[next(iter(self._orders))]
-        self._orders[sort] = order
-        return order
+        self._orders[sort] = sorted_rows
+        return sorted_rows
 
     def _sort_key(self, sort: str) -> Callable[[Row], Any]:
         if sort in ("", "Namespace"):

@@ -22,6 +22,7 @@ class Sessions:
     def __init__(self, new_token: Callable[[], str]) -> None:
         self._new_token = new_token
         self._expiry_s: dict[str, float] = {}
+        """When each unused login code expires, by code; the oldest comes first."""
         self._sessions: deque[str] = deque(maxlen=SESSIONS_MAX)
 
     def new_login(self, now_s: float) -> str:
@@ -33,7 +34,10 @@ class Sessions:
         return code
 
     def admit(self, hello: Hello, now_s: float) -> str | None:
-        """Return the client's session token; None if it is refused."""
+        """Return the client's session token; None if the client is refused.
+
+        `hello` is the client's first message. It has either a session token or a login code.
+        """
         if session := _find(hello.session, self._sessions):
             self._sessions.remove(session)  # it is appended again as the most recently used
         elif code := _find(hello.login, self._expiry_s):

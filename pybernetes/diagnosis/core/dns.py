@@ -2,8 +2,9 @@
 
 Policies are evaluated with the same code that enforces them in the proxy.
 
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. Harmless
-states are reported only if the user asked about that object (`wants_details`).
+An `Inquiry` is one run of the diagnosis, on a `snapshot` of the cluster's objects. Its
+`wants_details` is true if the user asked about the examined object. A `Cause` is one problem; its
+`chain` leads from the examined object to the one at fault, which is called the `root`.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -55,10 +56,12 @@ def blocking_policies(
     isolating = [
         policy for policy in policies if EGRESS in policy.rules and verdicts.selects(policy, client)
     ]
+    # `relax` makes the rules that depend on an unknown value match every peer.
     relaxed = [network_policies.relax(policy, EGRESS, depends_on_unknown) for policy in isolating]
     known_labels = namespace_labels or {well_known.NAMESPACE_NAME: NAMESPACE}
     server = model.cluster_dns(address or _UNKNOWN_ADDRESS).endpoint(known_labels)
     query = verdicts.Connection(client, server, UDP, PORT)
+    # The first argument looks up the policies that select the client.
     verdict = verdicts.egress(lambda _: relaxed, query)
     return () if verdict.is_allowed else isolating
 
@@ -73,7 +76,7 @@ def check_pod(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
         return
     if not uses_cluster_dns(pod):
         return
-    if (member := model.member(pod)) is None:
+    if (member := model.member(pod)) is None:  # the pod has no IPv4 address of its own
         return
     snapshot = inquiry.snapshot
 
@@ -89,6 +92,7 @@ def check_pod(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
 
     # Pods with the same namespace and labels share the result.
     isolating = inquiry.cached((SERVICE, namespace, *pod.metadata.labels.items()), evaluate)
+    # A policy with an `error` has had its rules dropped, so adding one for DNS would not help.
     if not isolating or any(policy.error for policy in isolating):
         return
     allows_some_egress = any(policy.rules[EGRESS] for policy in isolating)
@@ -101,6 +105,7 @@ def check_pod(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
     evidence = [f"Egress is isolated by {names}, and no rule allows port {PORT} of cluster DNS."]
     summary = f"{root.title} blocks DNS, so its pods cannot resolve names."
     next_steps = steps.kubectl(ADVICE, "edit", root)
+    # A policy that allows DNS may follow in the manifests that are being applied.
     report_after = creation_time(snapshot.find(root)) + APPLY_GRACE
     yield Cause(
         reason="NetworkPolicyBlocksDNS",
@@ -127,6 +132,7 @@ def check_policy(inquiry: Inquiry, policy: NetworkPolicy) -> Iterator[Cause]:
                     causes.setdefault(cause.root, []).append(cause)
         return causes
 
+    # The pods of a namespace are examined once, for all of its policies.
     for cause in inquiry.cached((EGRESS, ref.namespace), by_policy).get(ref, ()):
         # If the user asked about the policy, the chain starts there instead of at a pod.
         yield cause._replace(chain=(ref,)) if inquiry.wants_details else cause

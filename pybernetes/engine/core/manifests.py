@@ -69,9 +69,10 @@ def choose(document: Any, machine: str) -> Blob | None:
     """
     index = _require_fields(document)
     entries = [_require_fields(entry) for entry in _require_list(index.get("manifests", []))]
-    if not entries and ("config" in index or "manifests" not in index):
+    is_index = bool(entries) or ("manifests" in index and "config" not in index)
+    if not is_index:
         return None
-    entries = [entry for entry in entries if entry]
+    entries = [entry for entry in entries if entry]  # drops `null` and `{}`
     candidates: dict[_Fit, Mapping[str, Any]] = {}
     for entry in entries:
         fit = _fit(_require_fields(entry.get("platform")), machine)
@@ -91,13 +92,17 @@ class _Fit(NamedTuple):
     """How well an entry of an index suits a machine; greater is better."""
 
     names_platform: bool
+    """Whether the entry states a platform at all."""
     variant: str
+    """The processor variant, such as `v7`. A newer one is greater as text."""
 
 
 def _fit(platform: Mapping[str, Any], machine: str) -> _Fit | None:
     """Rate an image's platform; None if the machine cannot run the image."""
     if not platform:  # such an image suits every machine, as a last resort
         return _Fit(names_platform=False, variant="")
+    # `normalise` returns OCI's names, such as ("amd64", "") for `x86_64`. A machine also runs the
+    # images for older variants of its architecture.
     machine_architecture, machine_variant = normalise(machine)
     architecture, variant = normalise(
         str(platform.get("architecture")), str(platform.get("variant", ""))
@@ -111,7 +116,7 @@ def _fit(platform: Mapping[str, Any], machine: str) -> _Fit | None:
 def parse(document: Any) -> Manifest:
     """Parse an image manifest. Raises ImageError if it is invalid or has too many layers."""
     tree = _require_fields(document)
-    if tree.get("schemaversion") == 1:
+    if tree.get("schemaversion") == 1:  # `_require_fields` has made the names lower-case
         raise ImageError("manifest schema version 1 is not supported")
     if "config" not in tree:
         raise ImageError("the manifest lacks a config")

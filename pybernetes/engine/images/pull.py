@@ -1,4 +1,9 @@
-"""Pulls an image from its registry into the image store."""
+"""Pulls an image from its registry into the image store.
+
+A *login* is a set of registry credentials; None means an anonymous pull. The store records with
+each image the *keys* of the logins that have pulled it. `key_of` returns such a key: the login's
+fingerprint, or "" for an anonymous pull or the node's own login, which every pull may use.
+"""
 
 import time
 from collections.abc import Collection, Sequence
@@ -30,7 +35,7 @@ log = get_logger("images")
 
 
 class _Account(NamedTuple):
-    """What a registry counts requests by."""
+    """A registry host and a login, which together have one rate limit."""
 
     host: str
     login_fingerprint: str
@@ -53,9 +58,11 @@ class Puller:
         mirrors: Collection[tuple[str, str]] = (),
         docker_login: Path | None = None,
     ) -> None:
-        """`insecure` lists registries without a trusted certificate, besides loopback ones.
+        """Create a puller for the processor `machine`, such as `x86_64`.
 
-        `mirrors` holds (registry, mirror address) pairs, and `docker_login` the mirrors' logins.
+        `insecure` lists the registries that need no trusted certificate; loopback ones never do.
+        `mirrors` holds (registry, mirror address) pairs. `docker_login` is the path of the Docker
+        configuration in which the mirrors' logins are looked up.
         """
         self._store = store
         self._mirrors = mirrors
@@ -91,7 +98,7 @@ class Puller:
     async def _pull_from_mirror(
         self, mirror: Mirror, image: Reference, registry_logins: Sequence[Login]
     ) -> StoredImage:
-        """Pull with the logins for the mirror's own host, and then without one."""
+        """Pull from a mirror, trying the logins for the mirror's own host, and last no login."""
         lookup = LookupResult()
         if api_host(mirror.host) == api_host(image.registry):  # only its path or scheme differs
             lookup = LookupResult(tuple(registry_logins))
@@ -123,7 +130,7 @@ class Puller:
     async def _pull_from(
         self, mirror: Mirror | None, image: Reference, login: Login | None
     ) -> StoredImage:
-        """Pull with one login, but send no request until its last Retry-After has passed."""
+        """Pull with one login. While that login is rate-limited, fail without a request."""
         host = mirror.host if mirror else image.registry
         account = _Account(host, fingerprint(login) if login else "")
         limit = self._rate_limits.get(account)
@@ -196,6 +203,7 @@ class Puller:
         if not digest:
             return None
         stored = await in_thread(self._store.find_intact, f"{image.name}@{digest}")
+        # A layer is outdated if this process would unpack it differently.
         if stored is None or self._store.is_outdated(stored.layers[0]):
             return None
         await in_thread(self._store.tag, replace(stored, keys=(login_key,)), [str(image)])

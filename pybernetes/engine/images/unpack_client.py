@@ -1,4 +1,4 @@
-"""Starts the program `unpack.py`, and sends it a layer while that arrives."""
+"""Runs `unpack.py` as a child process, and streams an image layer to it as the layer arrives."""
 
 import asyncio
 import json
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 UNPACK = f"""import sys; sys.path += sys.argv[4:]
 from {__package__}.unpack import main; sys.exit(main(*sys.argv[1:4]))"""
-"""The program's start. Its arguments are the three of `main`, and then the import paths."""
+"""The code for `python -c`. It takes three arguments for `main`, and then the import paths."""
 PACKAGES = ("pybernetes", "isal", "backports.zstd")
 """The packages that the unpacker imports; Python 3.14 has zstd in its standard library."""
 FREE_BYTES_MIN = 256 << 20
@@ -35,9 +35,11 @@ async def run_unpacker(
     *,
     error_prefix: str = "",
 ) -> "UnpackReport":
-    """Unpack a tar archive into a directory. Raises ImageError.
+    """Unpack a tar archive into a directory, and return its digests and size.
 
-    The child process inherits the lock, so no new attempt starts while it still writes.
+    `lock` is the descriptor of a file lock that the caller holds. The child process inherits it, so
+    no new attempt starts while the child still writes. `owners` says whether the files get their
+    real owners, or only records of them in extended attributes. Raises ImageError.
     """
     command = _command(directory, owners)
     parent_socket, child_socket = socket.socketpair()
@@ -90,6 +92,7 @@ def _import_paths() -> tuple[str, ...]:
         with suppress(ModuleNotFoundError):
             spec = find_spec(name)
             if spec is not None and spec.origin is not None:
+                # For example, site-packages/backports/zstd/__init__.py gives site-packages.
                 package_depth = len(name.split("."))
                 paths.append(str(Path(spec.origin).parents[package_depth]))
     return tuple(dict.fromkeys(paths))

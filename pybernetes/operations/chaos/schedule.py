@@ -12,15 +12,18 @@ FREEZE = "freeze"
 DISK = "disk"
 KINDS = (KILL, FREEZE, DISK)
 WEIGHTS = {KILL: 12, FREEZE: 6, DISK: 1}
+"""How often each kind of fault is chosen, relative to the others."""
 
 GAP_S = (1.0, 4.0)
 """The range of the pause between two bursts of faults."""
 BURST_SIZES = (1, 1, 2, 2, 3, 4)
+"""The choices for the number of simultaneous faults. A repeated number is more likely."""
 FREEZE_S = (0.5, 1.0, 2.0, 3.0, 5.0, 10.0)
 """Freeze durations; the longest exceeds the supervisor's liveness timeout and the node monitor
 grace period.
 """
 DISK_S = (1.0, 5.0)
+"""The range of the time for which the disk stays full."""
 SUPERVISOR_DOWN_S = (0.5, 2.0)
 """The delay before `pybernetes up` replaces a killed supervisor."""
 REST_S = 1.0
@@ -46,12 +49,15 @@ class Fault:
 def schedule(
     seed: int, seconds: float, targets: Sequence[str], kinds: Sequence[str]
 ) -> list[Fault]:
-    """Return faults in bursts. All are over after `seconds`; those of one target never overlap."""
+    """Return the faults of a run that lasts `seconds`, in bursts.
+
+    Every fault ends within the run, and two faults never affect one target at the same time.
+    """
     rng = random.Random(seed)
     weights = [WEIGHTS[kind] for kind in kinds]
     faults: list[Fault] = []
     free_at_s: dict[str, float] = {}
-    at_s = min(rng.uniform(*GAP_S), seconds / 2)
+    at_s = min(rng.uniform(*GAP_S), seconds / 2)  # even a short run gets a burst
     while at_s < seconds:
         for _ in range(rng.choice(BURST_SIZES)):
             (kind,) = rng.choices(kinds, weights)

@@ -4,6 +4,9 @@ A worker renews its certificates through Sync: it sends the files that it has, a
 those that must change. An empty certificate in a reply asks for a new key. The worker then sends
 the public key in place of that certificate, and keeps using the old key until the new certificate
 arrives.
+
+The file `plan.ROTATION` (rotation.json) travels with the certificates. It records the phase that a
+CA rotation has reached, and empty content means that the file does not exist.
 """
 
 import asyncio
@@ -70,7 +73,10 @@ class Client:
 
 @asynccontextmanager
 async def connect(target: str, tls: TlsFiles | Path) -> AsyncIterator[Client]:
-    """Yield a client; the arguments are as for `dial`."""
+    """Yield a client for `target`, which is `host:port` or the result of `all_servers`.
+
+    `tls` is the client's TLS files, or only the CA file for a client without a certificate.
+    """
     async with dial(target, tls, server_name=plan.MACHINES_NAME) as channel:
         yield Client(channel)
 
@@ -128,6 +134,7 @@ def save(spec: ClusterSpec, request: pb.SyncRequest, reply: pb.SyncReply) -> Non
     Raises OSError.
     """
     names = (name for name in request.certificates if name in reply.certificates)
+    # False sorts before True, so the CA comes first and the rotation file last.
     for name in sorted(names, key=lambda name: (name != CA, name == plan.ROTATION)):
         path = spec.pki / name
         content = reply.certificates[name]
@@ -136,7 +143,7 @@ def save(spec: ClusterSpec, request: pb.SyncRequest, reply: pb.SyncReply) -> Non
         if not content and name == plan.ROTATION:
             path.unlink(missing_ok=True)
         elif not content:
-            _ensure_next_key(path)
+            _ensure_next_key(path)  # the next Sync sends its public key
         else:
             next_key = _next_key_file(path)
             sent = request.certificates[name]

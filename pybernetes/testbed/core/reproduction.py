@@ -54,7 +54,11 @@ class Start:
 
 
 def reproduction(attempt: Attempt, difference: Difference, start: Start) -> list[str]:
-    """Return the body of the test."""
+    """Return the body of the test, as lines.
+
+    `difference` is what the test checks. Its `key` names the object, with `*` for generated parts
+    of the name, and its `path` names the field.
+    """
     lines = [*start.code]
     if any("pods" in activity.changed for activity in attempt.activities):
         lines.insert(0, '# pods need @pytest.mark.pybernetes(runtime="fake"), or their images')
@@ -70,12 +74,15 @@ def reproduction(attempt: Attempt, difference: Difference, start: Start) -> list
         if number == plan.first:
             set_fault = _fault_statement(attempt, start.namespace)
             if plan.fault and plan.is_terminating:
-                # The stale view must be taken before the operator can finish the deletion.
+                # This stale view must show an object in the middle of its deletion. The watch is
+                # held back so that the operator cannot finish the deletion before the view is
+                # taken.
                 hold = f"held = pyb.faults.delay_watch({json.dumps(plan.fault.resource)})"
                 step_lines = [hold, *step_lines, SETTLE, set_fault, "held.discard()"]
             else:
                 lines.append(set_fault)
-        # A recreated object shows by its UID, so the test saves the UIDs while they are right.
+        # A recreated object has a new UID. So the test saves the UIDs after the last step whose
+        # result was still correct, and compares them at the end.
         is_last_correct_step = number == attempt.previous
         save_uids = [f"uids = {uids_code}"] if is_last_correct_step and is_recreated else []
         if number == plan.last:
@@ -100,10 +107,10 @@ def _imports_for(lines: list[str]) -> list[str]:
 
 
 def _fault_statement(attempt: Attempt, namespace: str) -> str:
-    """Return the statement that begins the fault. A plan without one is a downtime."""
+    """Return the statement that begins the fault. For a downtime, `plan.fault` is None."""
     if attempt.plan.fault:
         return f"fault = {attempt.plan.fault.line(namespace)}"
-    if attempt.has_webhooks:  # it must keep serving them, and only misses its watch events
+    if attempt.has_webhooks:  # the operator stays up to serve them, and only misses watch events
         return f"fault = {Fault('delay_watch').line(namespace)}"
     return "operator.kill()"
 
@@ -128,16 +135,18 @@ def _wait_for_probes(activity: Activity) -> list[str]:
 def _last_step(
     attempt: Attempt, step_lines: list[str], save_uids: list[str], namespace: str
 ) -> Iterator[str]:
-    """Yield the lines of the last step of a fault, and those that end the fault.
+    """Yield the lines of a fault's last step, and then the lines that end the fault.
 
-    `save_uids` is placed where the objects were still right.
+    `save_uids` is the line that saves the objects' UIDs, or empty. For a stale view it comes before
+    the restart, and otherwise at the end.
     """
     kind = attempt.plan.kind
     restart = ["operator.restart()"]
     only_holds_watches = kind == "downtime" and attempt.has_webhooks
     if only_holds_watches:
         restart = ["operator.kill()", "fault.discard()", *restart]
-    # An operator that keeps writing would never settle.
+    # `has_churned` means that the operator kept writing during the fault, so `settle` would never
+    # return.
     let_operator_act = "time.sleep(1)" if attempt.has_churned else SETTLE
     if attempt.blocked_s:  # the step waits for the operator, so a timer must end the fault
         action = (
@@ -210,7 +219,7 @@ def _assertion(difference: Difference, namespace: str, timeout_s: int) -> list[s
     if difference.type == "invariant":
         return [f"# now check the invariant {difference.path[0]}"]
     if difference.type not in ("missing", "extra", "field"):
-        return []  # one of the lines before fails
+        return []  # for a crash or the like, an earlier line of the test already fails
     resource = json.dumps(key.resource)
     name = json.dumps(key.name)
     awaited_event = {"missing": "create", "extra": "delete"}.get(difference.type)
@@ -225,6 +234,7 @@ def _assertion(difference: Difference, namespace: str, timeout_s: int) -> list[s
         return [f'pyb.kubectl("wait", {resource}, {name}, {flags})']
     # Otherwise the test sleeps, lists the matching objects, and checks them once.
     if awaited_event:
+        # For missing or extra objects, `expected` holds the correct number of objects.
         check = f"len(objects) == {difference.expected[0]}"
     else:
         quantifier = "any" if difference.expected else "all"
@@ -240,6 +250,9 @@ def _predicate(difference: Difference) -> str:
     """Return a condition on the object `o` that holds without the fault, and fails with it.
 
     An example is `o.get("spec", {}).get("replicas") == 3`.
+
+    The difference has the field's values as JSON texts. `reference` has all values without the
+    fault, `expected` has the values that the failed run lacks, and `found` its surplus values.
     """
     value_code, is_list = _value_expression(difference.path)
     if is_observed_generation(difference.path):
@@ -286,7 +299,7 @@ def _value_expression(path: Path) -> tuple[str, bool]:
             if index + 1 < len(path):
                 arguments += ", {}" if isinstance(path[index + 1], str) else ", []"
             value += f".get({arguments})"
-        else:  # the items of a list: all, or those with a key and a value
+        else:  # `()` selects all items of a list, and `("name", "web")` the items with that name
             item = f"item{len(loops) or ''}"
             loop = f" for {item} in {value}"
             if part:

@@ -1,4 +1,11 @@
-"""The admission plugins that add or restrict the tolerations of pods."""
+"""The admission plugins that add or restrict the tolerations of pods.
+
+`attributes.new` is the request's pod as JSON, which `admit` changes in place. `trees.members` and
+`trees.items` return the object or the list at a dotted path, or an empty one.
+
+A plugin's `cache_key` stands for all that its result depends on besides the pod: "" if there is
+nothing else, and None if the result must not be cached.
+"""
 
 from collections.abc import Mapping, Sequence
 from typing import Final
@@ -31,7 +38,11 @@ class DefaultTolerationSeconds:
     name = "DefaultTolerationSeconds"
 
     def __init__(self, seconds: int, controlled_seconds: int | None = None) -> None:
-        """`controlled_seconds` applies to pods that a controller replaces when they are evicted."""
+        """Set the `tolerationSeconds` of the added tolerations.
+
+        `controlled_seconds`, if given, is used instead of `seconds` for pods that have a
+        controller, which replaces them when they are evicted.
+        """
         self._seconds = seconds
         self._controlled_seconds = seconds if controlled_seconds is None else controlled_seconds
 
@@ -62,8 +73,8 @@ class ExtendedResourceToleration:
 
     async def admit(self, attributes: Attributes) -> None:
         spec = trees.members(attributes.new, "spec")
-        if extra_tolerations := tolerations.for_extended_resources(spec):
-            spec["tolerations"] = extra_tolerations
+        if all_tolerations := tolerations.for_extended_resources(spec):
+            spec["tolerations"] = all_tolerations
 
     def cache_key(self, attributes: Attributes) -> str:
         """The result depends only on the pod."""
@@ -71,7 +82,10 @@ class ExtendedResourceToleration:
 
 
 class PodTolerationRestriction:
-    """Applies a namespace's default tolerations and enforces its allowlist."""
+    """Applies a namespace's default tolerations and enforces its allowlist.
+
+    A violation raises `Unexplained`, an API error that has a message but no `reason`.
+    """
 
     name = "PodTolerationRestriction"
 
@@ -117,7 +131,7 @@ class PodTolerationRestriction:
         """Not cacheable: the namespace's annotations may change."""
 
     async def _namespace_tolerations(self, attributes: Attributes, key: str) -> list[Json] | None:
-        """Return the tolerations in an annotation of the namespace; None if it has none."""
+        """Parse the tolerations in the namespace's annotation `key`; None if that is absent."""
         annotations = trees.annotations_of(await namespace_of(self._objects, attributes.namespace))
         if key not in annotations:
             return None

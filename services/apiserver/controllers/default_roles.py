@@ -1,5 +1,8 @@
 """Creates and reconciles the default RBAC roles and bindings at startup.
 
+Missing objects are written straight to the store, in batches, by the `Transactor`. Existing ones
+are changed through the `Registry`, as for a client's request. A *tree* is an object as JSON.
+
 Source: Kubernetes pkg/registry/rbac/rest/storage_rbac.go.
 """
 
@@ -66,6 +69,8 @@ class DefaultRoles:
                         self._stored_form(default)
                         for default in missing[first : first + BATCH_SIZE]
                     ]
+                    # If one object of a batch exists, `add` creates none. The next try picks them
+                    # up.
                     writing.create_task(self._transactor.add(batch))
             log.info("created", count=len(missing))
             await self._caches.catch_up()
@@ -80,7 +85,7 @@ class DefaultRoles:
             if existing is None:
                 continue
             reconciled = default_roles.reconciled(existing.tree(), default.tree)
-            if reconciled is None:
+            if reconciled is None:  # it is up to date, or has opted out of updates
                 continue
             resource_type, namespace, name = self._locate(default)
             try:
@@ -88,7 +93,9 @@ class DefaultRoles:
                     await self._registry.update(
                         resource_type, namespace, name, reconciled, Options()
                     )
-                else:  # no uid means that the immutable roleRef differs: recreate the binding
+                else:
+                    # `reconciled` has no UID if a binding's roleRef differs. That field is
+                    # immutable, so the binding is deleted and created again.
                     await self._registry.delete(resource_type, namespace, name, {})
                     await self._registry.create(
                         resource_type,
@@ -107,17 +114,21 @@ class DefaultRoles:
         resource = resource_type.resource
         tree = {"kind": resource.kind, "apiVersion": resource.api_version, **default.tree}
         tree["metadata"] = {**tree["metadata"]}
-        fields = (default.plural, *tree, *tree["metadata"]["labels"])
-        if fields not in self._managed_fields:
-            self._managed_fields[fields] = self._ownership.after_create(
+        # The managedFields depend only on the resource, the top-level keys and the label keys.
+        cache_key = (default.plural, *tree, *tree["metadata"]["labels"])
+        if cache_key not in self._managed_fields:
+            self._managed_fields[cache_key] = self._ownership.after_create(
                 resource_type, tree, Options().manager
             )
         meta.prepare_metadata_for_create(tree, resource, namespace, self._clock.now(), self._ids)
-        set_managed_fields(tree, self._managed_fields[fields])
+        set_managed_fields(tree, self._managed_fields[cache_key])
         return resource, tree
 
     def _is_missing(self, default: DefaultObject) -> bool:
-        """Return whether an object is absent. One that is stored but unreadable is not."""
+        """Return whether an object is absent.
+
+        One that is stored but unreadable counts as present.
+        """
         resource_type, namespace, name = self._locate(default)
         key = paths.key(resource_type.resource, namespace, name)
         if self._cached(default) is not None:

@@ -27,7 +27,9 @@ from ..core.flow_control.schemas import Schema, schemas_of
 WAIT_S: Final = 15.0
 """Maximum queueing time: a quarter of Kubernetes' request timeout."""
 OBJECTS_PER_SEAT: Final = 100
-WAITS_S: Final = (0.0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 15.0, 30.0)
+"""A list request takes one seat for each this many objects."""
+WAIT_BUCKETS_S: Final = (0.0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 15.0, 30.0)
+"""The buckets of the histogram of queueing times."""
 
 Waiting = asyncio.Future[None]
 """A queued request. The future is resolved once its seats have been taken for it."""
@@ -46,7 +48,7 @@ class Flow:
         self.headers = [(name, uid) for name, uid in zip(names, uids, strict=True) if uid]
         self.dispatched = 0
         self.rejected: dict[str, int] = {}
-        self.waits = Histogram(WAITS_S)
+        self.waits = Histogram(WAIT_BUCKETS_S)
 
 
 class FlowControl:
@@ -63,7 +65,7 @@ class FlowControl:
         self.levels: dict[str, Level[Waiting]] = {}
         self._schemas: list[Schema] = []
         self._cache: BoundedCache[tuple[object, ...], Flow] = BoundedCache()
-        self.use(SCHEMAS, LEVELS)
+        self.use(SCHEMAS, LEVELS)  # the built-in defaults
 
     def use(self, schemas: Iterable[Json], levels: Iterable[Json]) -> None:
         """Apply a new configuration. Requests already queued keep using the old one."""
@@ -95,7 +97,10 @@ class FlowControl:
         return self._cache.put(key, flow, size_of(key))
 
     def width(self, flow: Flow, access: Access, *, has_initial_events: bool = False) -> int:
-        """Return how many seats a request takes; large lists, also those of a watch, take more."""
+        """Return how many seats a request takes.
+
+        A large list takes more than one, and so does a watch that first sends all existing objects.
+        """
         if access.name or not (access.verb == "list" or has_initial_events):
             return 1
         count = self._count_of(access.group, access.resource)
@@ -115,11 +120,12 @@ class FlowControl:
         loop = asyncio.get_running_loop()
         started_s = loop.time()
         waiting = loop.create_future()
-        flow_id = f"{flow.schema.name}/{flow.schema.flow(user, access)}"
+        distinguisher = flow.schema.flow(user, access)  # the user's name, the namespace or ""
+        flow_id = f"{flow.schema.name}/{distinguisher}"
         if not level.enqueue(waiting, width, flow_id):
             raise self._reject(flow, "queue-full" if level.queues else "concurrency-limit")
         try:
-            with request_notes.waiting(monotonic):
+            with request_notes.waiting(monotonic):  # keeps this time out of the latency SLI
                 async with asyncio.timeout(WAIT_S):
                     await waiting
         except TimeoutError:
@@ -138,9 +144,10 @@ class FlowControl:
     def end(self, flow: Flow, width: int = 1) -> None:
         """Release a request's seats and dispatch queued requests."""
         flow.level.used -= width
+        # The request's own level is served first.
         for level in (flow.level, *self.levels.values()):  # other levels may borrow the seats
             while level.waiting:
-                needed = level.head()
+                needed = level.head()  # the width of the next queued request
                 if not self._may_take(level, needed):
                     break
                 waiting = level.dequeue()

@@ -1,7 +1,7 @@
 """The body of a list response, which is joined from parts that are encoded already.
 
 The head is what precedes the items, and the tail what follows them. A segment is a run of objects
-in the watch cache. All responses share it, and so also its encoded and compressed bytes.
+in the watch cache. Responses share the segments, which cache their encoded and compressed bytes.
 """
 
 import asyncio
@@ -38,7 +38,7 @@ class ListBody:
         for segment in self.segments:
             yield prefix + segment.joined(self.encoding)
             prefix = self.encoding.separator
-        yield self.tail if self.segments else prefix + self.tail
+        yield self.tail if self.segments else self.head + self.tail
 
     def whole(self) -> bytes:
         """Return the whole body."""
@@ -51,8 +51,9 @@ class ListBody:
         separator = deflate.piece(encoding.separator) if encoding.separator else None
         for segment in self.segments:
             if not segment.is_deflated(encoding):
+                # The segment caches the result, so the second call below costs nothing.
                 await asyncio.to_thread(segment.deflated, encoding)
-            if separator is not None and len(chunks) > 1:
+            if separator is not None and len(chunks) > 1:  # not before the first segment
                 chunks.append(separator)
             chunks.append(segment.deflated(encoding))
         chunks.append(deflate.piece(self.tail))

@@ -69,13 +69,19 @@ class GarbageCollector:
         self._context = context
         self._graph = Graph()
         self._owners = Owners(self._graph)
+        """Looks owners up in the graph, and remembers those that are known to be absent."""
         self._informers: dict[GroupResource, Informer[Kind]] = {}
         self._crds_changed = asyncio.Event()
         self._is_resyncing = False
         """Whether new resources are being discovered and added to the graph."""
         self._unconfirmed: dict[Uid, None] = {}
-        """Objects whose owners were found only by a live read."""
+        """Objects with an owner that is neither in the graph nor known to be absent.
+
+        They are enqueued again after a CRD change. The dictionary serves as an ordered set.
+        """
         context.discovery.add_handler(self._crds_changed.set)
+        # Clients wait through `progress` until the controllers are idle. It calls `left`, and calls
+        # it again after each `moved()`.
         self._progress = context.client.progress
         self._progress.add(self)
         self._controller = context.controller(
@@ -88,7 +94,7 @@ class GarbageCollector:
         )
 
     def left(self) -> Iterator[str]:
-        """Yield the pending discovery work, for progress reporting."""
+        """Yield the pending work. Each text follows `name`: "discovery of all resources"."""
         if not self._informers:
             yield "of all resources"
         elif self._crds_changed.is_set() or self._is_resyncing:
@@ -135,7 +141,8 @@ class GarbageCollector:
             with suppress(TimeoutError):  # a resource that was removed again never syncs
                 async with asyncio.timeout(SYNC_S):
                     await informer.synced.wait()
-        # An object that the new informer has not replaced was deleted in between.
+        # The new informer has put its own copy of each existing object into the graph. So if the
+        # graph still holds the old informer's copy, the object was deleted in between.
         for obj in superseded:
             if self._graph.get(obj.metadata.uid) is obj:
                 self._on_change(obj, None)
@@ -144,10 +151,11 @@ class GarbageCollector:
     def _drop_informers(self, deletable: Mapping[GroupResource, Resource]) -> list[Object]:
         """Stop the informers of resources that are gone, or have another preferred version.
 
-        Returns the objects of the latter, which stay in the graph until they are listed again: an
-        owner that is deleted meanwhile must still find its dependents.
+        Returns the objects of the resources whose version changed. They stay in the graph until
+        they are listed again: an owner that is deleted meanwhile must still find its dependents.
         """
         superseded = []
+        # These are the informers without a selector, of all controllers.
         for key, informer in self._context.caches.unfiltered().items():
             resource = informer.kind.resource
             is_typed = not is_metadata_only(informer.kind)
@@ -185,8 +193,10 @@ class GarbageCollector:
 
         Kubernetes: `processGraphChanges`.
         """
+        # A new informer may add an object that the graph still has from an earlier informer. That
+        # copy is removed first. `change` returns the UIDs of the affected objects.
         if old is None and new is not None and (stale := self._graph.get(new.metadata.uid)):
-            for uid in self._graph.change(stale, None):  # as an earlier informer last saw it
+            for uid in self._graph.change(stale, None):
                 self._controller.queue.add(uid)
         for uid in self._graph.change(old, new):
             self._controller.queue.add(uid)
@@ -230,5 +240,5 @@ class GarbageCollector:
         try:
             owner = await self._context.client.get_raw(resource, ref.name, item.metadata.namespace)
         except errors.NotFound:
-            return self._owners.record(item, ref, None)
-        return self._owners.record(item, ref, owner["metadata"]["uid"])
+            return self._owners.record(item, ref, live_uid=None)
+        return self._owners.record(item, ref, live_uid=owner["metadata"]["uid"])

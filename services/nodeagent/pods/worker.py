@@ -14,6 +14,9 @@ The calls nest like this:
         _sync_interruptibly can be cancelled by `_interrupt`
           _sync             observes, decides, reports and performs
 
+A plan is `terminal` once no container will run again, and `finished` once the pod is deleted and
+nothing runs, so it can be cleaned up. Its `ending` says why the node fails the pod, if it does.
+
 A *simulated* pod runs on the fake runtime, and its `Outlook` says when it will change by itself.
 
 `left` and `is_blocked` do not affect the pod. They tell clients that wait for a quiet cluster
@@ -84,7 +87,7 @@ class PodWorker:
         self.refusal = rejection
         """Set if admission rejected the pod."""
         self.shortage: Callable[[Pod], str] = lambda _pod: ""
-        """Returns why the pod's resize must be deferred; empty if it fits."""
+        """Returns why the pod's resize must be deferred, or "". The pod manager sets this."""
         self.terminated = asyncio.Event()
         """Set once the pod has terminated."""
         self._pod = pod
@@ -108,7 +111,8 @@ class PodWorker:
         self._has_synced = False
         self.observed: Observed | None = None
         """The last observed runtime state."""
-        self._is_starting = pod.status.phase == "Pending"
+        self._is_timing_start = pod.status.phase == "Pending"
+        """Whether the pod's start latency is still to be recorded."""
         self._is_removed = False
         """Whether the Pod object no longer exists in the API."""
         self._pending_work = "begins"
@@ -226,7 +230,7 @@ class PodWorker:
         """Wait for a wake-up or for the next scheduled sync."""
         self._pending_work = self._pending_reason(plan)
         self._is_waiting = True
-        self._progress.moved()
+        self._progress.moved()  # makes the clients that wait for a quiet cluster check again
         with suppress(TimeoutError):
             async with timers.timeout(self._wait_s(plan)):
                 await self._sync_requested.wait()
@@ -247,7 +251,9 @@ class PodWorker:
         if outlook and not backing_off:
             if outlook.is_changing:
                 return "about to change"
-            if outlook.is_held or plan.waiting:  # a fake container only fails on purpose
+            # A simulated pod that is held in Pending, or whose container fails, does so on
+            # purpose. That is not pending work.
+            if outlook.is_held or plan.waiting:
                 return ""
         if waiting := [*plan.waiting.values(), *backing_off]:
             reason, message = waiting[0]
@@ -279,6 +285,7 @@ class PodWorker:
         if _is_deleted(self._pod):
             kind = "kill"
         try:
+            # An ApiError passes through. Any other error is logged, given to `warn` and suppressed.
             with contain_errors(
                 "sync", self.warn, passing=(ApiError,), pod=self._pod.metadata.name
             ):
@@ -292,9 +299,7 @@ class PodWorker:
         finally:
             self._has_synced = True
             self._metrics.record_sync(kind, self._clock.monotonic_s() - started_s)
-        self._failed_syncs += (
-            1  # also reached if `contain_errors` has logged and suppressed an error
-        )
+        self._failed_syncs += 1  # reached after every error, including a suppressed one
         return Plan()
 
     async def _sync_interruptibly(self) -> Plan | None:
@@ -321,13 +326,15 @@ class PodWorker:
             return Plan()
         inputs = await self._observe()
         plan = decide(inputs)
-        # The failure is remembered, because `decide` might not find it again: before the first
-        # status, the deadline counts from the sandbox, which this plan may stop.
+        # The failure is remembered, because `decide` might not find it again. Until a status is
+        # written, activeDeadlineSeconds counts from the start of the sandbox, which this plan may
+        # stop.
         self._pod_failure = self._pod_failure or plan.ending
         if inputs.observed.sandbox is not None and not (plan.terminal or _is_deleted(self._pod)):
             await self._actions.resize_pod(inputs.pod, is_deferred=bool(inputs.shortage))
         if not plan.steps and self._probes.is_starting():
-            # As in the kubelet, a container without probes is never reported running but unready.
+            # A container without probes is about to become ready, and `_probes` then requests a
+            # sync. As in the kubelet, such a container is never reported as running but unready.
             await self._sync_requested.wait()
             return None
         if self._should_report(inputs, plan):
@@ -412,6 +419,7 @@ class PodWorker:
             with contain_errors("status update", pod=self._pod.metadata.name):
                 try:
                     inputs = await self._observe()
+                    # `during` keeps the status from showing the pod as ended while steps still run.
                     await self._report(inputs, decide(inputs).during(plan))
                 except ApiError as error:
                     name = self._pod.metadata.name
@@ -434,8 +442,8 @@ class PodWorker:
 
     def _adopt_written_pod(self, written: Pod) -> None:
         """Adopt the pod returned by a status write, unless a newer version has arrived."""
-        if self._is_starting and written.status.phase == "Running":
-            self._is_starting = False
+        if self._is_timing_start and written.status.phase == "Running":
+            self._is_timing_start = False
             self._metrics.record_start(self._clock.monotonic_s() - self._created_s)
         written_version = int(written.metadata.resource_version)
         known_version = int(self._pod.metadata.resource_version)

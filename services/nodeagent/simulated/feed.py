@@ -1,4 +1,4 @@
-"""Watches all scheduled pods for the simulated nodes. Unlike an informer, it caches none."""
+"""Watches all scheduled pods for the simulated nodes. Unlike an informer, it keeps no cache."""
 
 import random
 from collections.abc import Iterable, Set
@@ -13,6 +13,7 @@ from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
 
 SCHEDULED: Final = "spec.nodeName!="
+"""The field selector for pods whose node name is not empty."""
 PAGE_SIZE: Final = 500
 
 log = get_logger("feed")
@@ -48,6 +49,8 @@ class Feed:
         self._handler = handler
         self._rng = rng
         self._cursor = Cursor()
+        # Others wait through `progress` until this process has caught up with a revision. It reads
+        # `name` and `revision`, and checks them again after each `moved()`.
         client.progress.follow(self)
 
     @property

@@ -39,10 +39,14 @@ def set_group(
     read_only: bool = False,
     deep: bool = True,
 ) -> None:
-    """Set the group of a tree; the root comes last, because it marks the tree as done."""
+    """Give the files under `path` the group, and access for that group.
+
+    Without `deep`, only `path` itself is changed. It always comes last, because the policy
+    OnRootMismatch takes a matching root to mean that the whole tree is done.
+    """
     if group is None or not (is_root() or owners.are_recorded):
         return
-    group = nearest_gid(group)
+    group = nearest_gid(group)  # capped at the highest GID of this user namespace
     mode = READ_BITS if read_only else WRITE_BITS
     if deep and path.is_dir():
         for _, subdirectories, files, directory in os.fwalk(path, topdown=False):
@@ -84,7 +88,7 @@ def _set_entry_group(
         return
     try:
         entry_stat = os.fstat(descriptor)
-        fd_path = path_of(descriptor)
+        fd_path = path_of(descriptor)  # /proc/self/fd/N, which a rename cannot redirect
         added = mode | DIRECTORY_BITS if stat.S_ISDIR(entry_stat.st_mode) else mode
         if owners.are_recorded:
             if record := ownership_records.read(fd_path, entry_stat.st_mode):

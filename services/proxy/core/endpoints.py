@@ -17,15 +17,20 @@ _Index = dict[str, list[Backend]]
 
 
 class Endpoints:
-    """The usable endpoints of one port. The `nodes` of a method are those where the client runs.
+    """The usable endpoints of one Service port, as backends: pairs of IP address and port.
+
+    The constructor's `nodes` describes all nodes of the cluster, and supplies their zones. In the
+    other methods, `nodes` names the nodes that count as local to the client.
 
     Kubernetes: `CategorizeEndpoints`.
     """
 
     def __init__(self, port: ServicePort, slices: Iterable[EndpointSlice], nodes: Nodes) -> None:
         self._nodes = nodes
+        # The backends by the node on which they run.
         self._ready: _Index = {}
         self._terminating: _Index = {}
+        # The backends by the node or zone that their topology hints tell them to serve.
         self._for_node: _Index = {}
         self._for_zone: _Index = {}
         all_have_node_hints = all_have_zone_hints = True
@@ -57,7 +62,7 @@ class Endpoints:
 
     @property
     def has_hints(self) -> bool:
-        """Whether `cluster` depends on the client."""
+        """Whether topology hints apply, so that the result of `cluster()` depends on `nodes`."""
         return bool(self._for_node or self._for_zone)
 
     def cluster(self, nodes: Collection[str]) -> Backends:

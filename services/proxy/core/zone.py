@@ -3,6 +3,9 @@
 A Service's records are built at the first query after it changed. A name in `bytes` is in the wire
 format of DNS, and an address in `bytes` is packed. The *apex* is the zone's own name.
 
+`RecordSets` maps each record type of one name to an `Answer`: the records, and any for the
+additional section. `wire.record` encodes a record without its name, so `name + record` is complete.
+
 Differs: namespaces are not watched. `<namespace>.svc` exists only while it has a Service, and pod
 names resolve in any namespace.
 """
@@ -23,10 +26,12 @@ from .localhost import LocalhostNames
 from .records import TTL_S, Answer, RecordSets, address_records, names_of, packed, pointers_of
 
 SCHEMA_VERSION = b"1.1.0"
+"""The version of Kubernetes' DNS specification, served as the TXT record of `dns-version`."""
 SOA_TIMERS_S = (7200, 1800, 86_400, TTL_S)
 """The SOA record's refresh, retry and expire times, and the TTL of negative responses."""
 IPV6_NIBBLES = 32
 HOST_WIRE_NAMES = tuple(map(wire.encode_name, HOST_NAMES))
+"""The names at which pods reach their machine, such as host.docker.internal."""
 
 Key = tuple[str, str]
 """Namespace and name of a Service."""
@@ -60,7 +65,10 @@ class Zone:
         self.soa = b""
         """The SOA record for negative responses."""
         self.responses: dict[bytes, bytes] = {}
-        """UDP query → response, both without their ID. Filled by `answers.decide`, emptied here."""
+        """A cache of UDP responses by query, both without their ID.
+
+        The code that answers queries fills it, and every update of the zone clears it.
+        """
         self.target_of: Callable[[bytes], Target] | None = None
         """Applies users' rules, if there are any. Raises ValueError."""
         self._domain = domain.rstrip(".")
@@ -72,7 +80,7 @@ class Zone:
         self._namespaces: Counter[str] = Counter()
         """The number of Services in each namespace."""
         self._hosts: dict[bytes, dict[str, bool]] = {}
-        """Address → its names, and whether it is the ClusterIP of that name."""
+        """For reverse lookups: each address's names, with True where it is the name's ClusterIP."""
         self._localhost = LocalhostNames()
         self._nodes: Mapping[str, str] = {}
         self._host_address = b""
@@ -82,7 +90,7 @@ class Zone:
     def _fixed_records(self, server_address: str) -> dict[bytes, RecordSets]:
         """Return the names that exist without any Service, with their records."""
         glue = address_records([packed(server_address)])  # accompanies the NS record
-        version = bytes((len(SCHEMA_VERSION),)) + SCHEMA_VERSION
+        version = bytes((len(SCHEMA_VERSION),)) + SCHEMA_VERSION  # TXT data starts with its length
         name_server = wire.record(wire.NS, TTL_S, self._server)
         return {
             self._apex: {
@@ -111,9 +119,9 @@ class Zone:
         self.soa = self._apex + soa
 
     def update_nodes(self, addresses: Mapping[str, str], host_address: str = "") -> None:
-        """Replace the nodes' addresses, and the one at which pods reach the host.
+        """Replace the nodes' addresses by node name, and the address at which pods reach the host.
 
-        A node's name with dots is left to the upstream servers.
+        Only node names without dots are served here; the others are left to the upstream servers.
         """
         self._nodes = addresses
         self._host_address = packed(host_address)
@@ -158,7 +166,7 @@ class Zone:
     def _reverse(self, labels: list[str]) -> RecordSets | Missing:
         """Return the PTR records for a reverse lookup.
 
-        A ClusterIP's name hides those of endpoints.
+        If the address is both a ClusterIP and an endpoint, only the Service's name is returned.
         """
         by_host = self._hosts.get(_address_in(labels), {})
         hosts = [host for host, is_service in by_host.items() if is_service] or sorted(by_host)
@@ -173,7 +181,8 @@ class Zone:
         self._namespaces[namespace] += 1
         fqdn = self._fqdn(key)
         for address, host in pointers_of(*source, fqdn):
-            self._hosts.setdefault(address, {})[host] = host == fqdn
+            is_cluster_ip = host == fqdn
+            self._hosts.setdefault(address, {})[host] = is_cluster_ip
 
     def _remove(self, key: Key) -> None:
         if (source := self._sources.pop(key, None)) is None:

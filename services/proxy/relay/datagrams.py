@@ -1,6 +1,10 @@
 """UDP proxying: each client gets its own socket to its backend, until an idle timeout.
 
 Each such pairing is a flow. A datagram that a socket cannot take immediately is dropped.
+
+A *front* is a socket on which clients reach a Service port, and its `Balancer` chooses among the
+backends. `Load` counts the open flows of each backend. `Outliers` makes the balancers skip a failed
+backend for a while. `Network` creates the sockets, and excludes backends that NetworkPolicies deny.
 """
 
 import asyncio
@@ -19,6 +23,7 @@ from .sockets import HOST, Network, connected_datagram_socket
 IDLE_S: Final = 120.0
 """An idle flow is closed after this long, and its client may then get another backend."""
 SWEEP_S: Final = 10.0
+"""The interval between checks for idle flows."""
 FLOWS_MAX: Final = 8_192
 """Each flow uses a descriptor; beyond this limit the least recently used one is closed."""
 DATAGRAMS_MAX: Final = 64
@@ -155,6 +160,7 @@ class Datagrams:
         return flow
 
     def _touch(self, flow: _Flow) -> None:
+        """Mark a flow as just used, and make sure that a check for idle flows is scheduled."""
         flow.used_s = self._loop.time()
         self._flows.move_to_end((flow.front, flow.client))
         if self._sweep is None:

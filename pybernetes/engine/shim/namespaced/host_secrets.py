@@ -34,7 +34,7 @@ def mount_public(source: str, directory: str) -> str:
     with opened(source) as top, opened(f"{directory}/empty") as bottom, opened(directory) as parent:
         with suppress(PermissionError):  # this user namespace has no groups
             os.setgroups([])
-        users.set_owner(UNUSED_UID)
+        users.set_owner(UNUSED_UID)  # setfsuid and setfsgid
         try:
             mount_overlay([top, bottom], f"{parent}/public", MS.RDONLY)
         finally:
@@ -43,7 +43,7 @@ def mount_public(source: str, directory: str) -> str:
 
 
 def mask(directories: Sequence[str]) -> list[str]:
-    """Cover those directories that are visible with an empty tmpfs, and return them."""
+    """Cover each path that is a real directory with an empty tmpfs, and return these paths."""
     visible = [path for path in directories if os.path.isdir(path) and not os.path.islink(path)]
     for path in visible:
         try:
@@ -61,14 +61,16 @@ def is_masked_only(spec: Spec) -> bool:
 
 def mask_in_new_namespace(directories: Sequence[str]) -> None:
     """Mask directories in a new mount namespace, for a container that `is_masked_only`."""
-    if os.geteuid() != 0:  # this also keeps it from inspecting the processes outside
+    if os.geteuid() != 0:
+        # Without root, mounting needs a new user namespace. That also keeps the container from
+        # inspecting the processes outside.
         users.enter(os.geteuid(), os.getegid())
     namespaces.unshare(namespaces.MOUNT)
-    change("/", MS.REC | MS.SLAVE)
+    change("/", MS.REC | MS.SLAVE)  # so that the masks do not propagate to the host
     mask(directories)
 
 
 @cache
 def can_mask() -> bool:
-    """Return whether the kernel allows `mask_in_new_namespace`."""
+    """Return whether the kernel allows `mask_in_new_namespace`, by trying it in a fork."""
     return namespaces.succeeds(lambda: mask_in_new_namespace(["/tmp"]))

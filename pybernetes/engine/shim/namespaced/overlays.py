@@ -1,4 +1,4 @@
-"""Mounts overlays, whose upper layer keeps a container's writes from the files below.
+"""Mounts overlay file systems, so that a container's writes leave the files below unchanged.
 
 An overlay has a directory of its own, with `upper` and `work`, and is mounted on `root` there.
 For a container's image, that directory is `spec.scratch`. `spec.builder` is set for a step of an
@@ -18,8 +18,9 @@ from .mount_points import DIRECTORY_MODE
 def mount_image(spec: Spec) -> None:
     """Mount the image's layers on `root` in the scratch directory. Raises OSError."""
     store = os.path.commonpath([os.path.dirname(layer) for layer in spec.layers])
-    # An ID-mapped mount of the store is inside the scratch directory, which a tmpfs may cover
-    # below. So the layers are named through an open descriptor.
+    # `store` is the directory that holds all layers. Its ID-mapped mount is inside the scratch
+    # directory, which `move_scratch_to_memory` may cover with a tmpfs. `opened` yields a path in
+    # /proc/self/fd, through which the layers can be reached even then.
     with opened(mount_id_mapped(store, spec.scratch, spec)) as held_store:
         layers = [f"{held_store}/{os.path.relpath(layer, store)}" for layer in spec.layers]
         _create_scratch_directories(spec)
@@ -47,7 +48,7 @@ def mount_writable(
 
 def overlay_options(spec: Spec) -> str:
     """Return the mount options. All have `volatile`, as no write is needed after a reboot."""
-    if not spec.mode.is_host_root:
+    if not spec.mode.is_host_root:  # only the host's root may set the usual `trusted.*` xattrs
         return "volatile,userxattr"
     if spec.builder:  # the upper layer must be whole without references to the lower ones
         return "volatile,index=off,metacopy=off,redirect_dir=off"
@@ -55,7 +56,11 @@ def overlay_options(spec: Spec) -> str:
 
 
 def mount_id_mapped(path: str, directory: str, spec: Spec) -> str:
-    """Return a path under which files keep their owners in the spec's user namespace, if any."""
+    """Make an ID-mapped mount of `path` in `directory`, and return the mount point.
+
+    There, files show their original owners inside the pod's user namespace. For a pod without one,
+    this returns `path` itself.
+    """
     if not spec.userns:
         return path
     target = f"{directory}/lower"
@@ -73,5 +78,6 @@ def move_scratch_to_memory(spec: Spec) -> None:
 def _create_scratch_directories(spec: Spec) -> None:
     for name in ("upper", "work", "root"):
         os.makedirs(f"{spec.scratch}/{name}", DIRECTORY_MODE, exist_ok=True)
-    if spec.first_user:  # the owner of the upper layer is that of the container's /
+    # `first_user` is the host's UID of the pod's root. Whoever owns `upper` owns the container's /.
+    if spec.first_user:
         os.chown(f"{spec.scratch}/upper", spec.first_user, spec.first_user)

@@ -21,6 +21,7 @@ _STANDARD_CLAIMS: Final = {
     "sub": str,
     **dict.fromkeys(("aud", "exp", "nbf", "iat"), object),
 }
+"""The type that `unmarshal` requires of each standard claim; `object` accepts any value."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,10 +36,12 @@ class JwtUser:
 
 def check_standard_claims(issuer: Issuer, claims: Any, now_s: float) -> None:
     """Raise ValueError unless a JWT is from an issuer, for one of its audiences, and current."""
+    # This decodes as Go does: it ignores the case of names, and drops unknown and null claims.
     standard = unmarshal(claims, _STANDARD_CLAIMS, folds_case=True)
     expires_s = _parse_time_s(standard, "exp")
     starts_s = _parse_time_s(standard, "nbf")
     _parse_time_s(standard, "iat")  # unused, but it must be well-formed
+    # A null `iat` is an error too, but it is no longer in `standard`.
     if claims and "iat" in claims and claims["iat"] is None:
         raise ValueError("iat: not a number")
     if standard.get("iss") != issuer.url:
@@ -95,9 +98,10 @@ def user_of(issuer: Issuer, claims: Json) -> JwtUser:
 
 
 def groups_source(issuer: Issuer, claims: Json) -> tuple[str, str] | None:
-    """Return the endpoint and access token of a distributed groups claim. Raises ValueError.
+    """Return the endpoint and access token with which to fetch the user's groups.
 
-    None if the token has the claim itself, or names no endpoint for it.
+    In OIDC, a token may refer to such a "distributed claim" instead of containing it. Returns None
+    if the token has the claim itself, or names no endpoint for it. Raises ValueError.
     """
     claim = issuer.groups.claim
     names = claims.get("_claim_names")
@@ -172,6 +176,7 @@ def _extra(issuer: Issuer, claims: Json) -> Mapping[str, tuple[str, ...]]:
 
 
 def _check_rules(rules: Sequence[Rule], variable: Json, description: str) -> None:
+    """Raise ValueError unless each CEL rule is true for `variable`: the claims or the user."""
     for rule in rules:
         if _evaluate(rule.expression, variable, description) is not True:
             raise ValueError(

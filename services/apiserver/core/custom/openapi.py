@@ -2,6 +2,10 @@
 
 OpenAPI v2 has no anyOf, oneOf or nullable, and older kubectl cannot handle `properties` on an
 object that allows unknown fields, so these are omitted from v2.
+
+`PRESERVE` is the key x-kubernetes-preserve-unknown-fields, and `EMBEDDED` is
+x-kubernetes-embedded-resource. `scheme.load()` describes the built-in API types.
+
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/controller/openapi/{builder,v2}.
 """
 
@@ -27,14 +31,20 @@ _MODEL: Final = "core.v1.ConfigMap"
 def published_kinds(
     served: ResourceType, read: Callable[[], Json], selectable: tuple[str, ...] = ()
 ) -> tuple[Published, Published]:
-    """Return the published kind and list kind; `read` returns a fresh copy of the schema."""
+    """Return the OpenAPI types of a custom resource and of its list.
+
+    Their schemas are built on first use. `read` returns a fresh copy of the CRD version's schema,
+    and `selectable` has the paths of its selectable fields.
+    """
     resource = served.resource
     group = resource.group
     version = resource.version
 
-    def extensions(kind: str) -> Json:
+    def extensions(kind_name: str) -> Json:
         kind_schema: Json = {
-            "x-kubernetes-group-version-kind": [{"group": group, "version": version, "kind": kind}]
+            "x-kubernetes-group-version-kind": [
+                {"group": group, "version": version, "kind": kind_name}
+            ]
         }
         if selectable:
             kind_schema["x-kubernetes-selectable-fields"] = [
@@ -54,9 +64,11 @@ def published_kinds(
     def list_schema() -> Json:
         return _schema_of_list(served, kind) | extensions(served.list_kind)
 
+    # These fields refer to other types, whose schemas the document must then include.
     fields = {"metadata": _standard_field("metadata")}
     kind = Published(group, version, resource.kind, fields, v3_schema, v2_schema)
     list_fields = {"metadata": scheme.load().types[f"{_MODEL}List"].fields["metadata"]}
+    # The list has the same schema in v3 and v2.
     list_kind = Published(group, version, served.list_kind, list_fields, list_schema, list_schema)
     return kind, list_kind
 
@@ -109,6 +121,8 @@ def _expand_extensions(schema: Json) -> Json:
     """Expand the x-kubernetes extensions into standard OpenAPI constructs."""
     _map_subschemas(schema, _expand_extensions)
     if schema.get("x-kubernetes-int-or-string"):
+        # The two types go into `anyOf`. If that is in use for something else, they go into the
+        # first item of `allOf`, unless the CRD's author has already put them there.
         all_of: list[Any] = schema.get("allOf") or []
         is_declared = all_of and all_of[0].get("anyOf") == _INT_OR_STRING
         if not schema.get("anyOf"):

@@ -24,7 +24,7 @@ _OLD: Final = "oldSelf"
 
 @dataclass(frozen=True, slots=True)
 class Compiled:
-    """A CEL expression with its program or compile error."""
+    """A CEL expression with its program or compile error. An absent expression has neither."""
 
     source: str = ""
     program: Program | None = None
@@ -57,19 +57,24 @@ class Rule:
 
 
 def compile_rules(schema: Json, declared: Declared) -> Iterator[Rule]:
-    """Compile the rules of one schema node, including those that fail to compile."""
+    """Yield the compiled rules of one schema node; an invalid rule carries its compile error.
+
+    `declared.type` is the CEL type of the node's values, and so the type of `self`.
+    """
     for rule in schema.get(RULES) or ():
         may_lack_old = bool(rule.get("optionalOldSelf"))
         old = optional_of(declared.type) if may_lack_old else declared.type
         environment = Environment({_SELF: declared.type, _OLD: old}, KUBERNETES)
         text = rule.get("rule") or ""
         static_message = (rule.get("message") or "").strip()
-        message = rule.get("messageExpression") or ""
+        message_expression = rule.get("messageExpression") or ""
         test = _compile_rule(environment, text)
-        has_message = message and test.program is not None
+        has_message = message_expression and test.program is not None
         yield Rule(
             test=test,
-            message=_compile_message(environment, message) if has_message else Compiled(),
+            message=_compile_message(environment, message_expression)
+            if has_message
+            else Compiled(),
             name=static_message or text.strip(),
             detail=static_message or f"failed rule: {text.strip()}",
             path=field_paths.resolve(rule.get("fieldPath") or "", schema) or "",

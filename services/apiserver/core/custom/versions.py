@@ -37,7 +37,10 @@ _SORTED: Final = orjson.OPT_SORT_KEYS
 
 
 class WebhookConverter(Protocol):
-    """The client for conversion webhooks."""
+    """The client for conversion webhooks.
+
+    This module only calls `convert`. The properties are for the code that catches `Unconverted`.
+    """
 
     @property
     def tasks(self) -> Any:
@@ -55,7 +58,7 @@ class WebhookConverter(Protocol):
         ...
 
     async def convert(self, missing: "Sequence[Unconverted]", *, is_list: bool = False) -> None:
-        """Call the webhook to convert objects of one CRD to one version."""
+        """Have the webhook convert objects of one CRD to one version, and cache the results."""
         ...
 
 
@@ -169,4 +172,5 @@ def _parse_object(raw: bytes) -> Json:
 
 
 def _version(api_version: str) -> str:
+    """Return the version without the group: `example.com/v1` gives `v1`."""
     return api_version.rpartition("/")[2]

@@ -20,7 +20,7 @@ _COUNTS: Final = ("disruptionsAllowed", "currentHealthy", "desiredHealthy", "exp
 
 
 class PodDisruptionBudgets(Strategy):
-    """policy/v1 PodDisruptionBudget."""
+    """How the API server validates PDBs, and their columns in `kubectl get`."""
 
     allows_unqualified_finalizers = True
     skips_schema_validation = True
@@ -60,6 +60,7 @@ class PodDisruptionBudgets(Strategy):
             yield checks.invalid(
                 "spec", value, "minAvailable and maxUnavailable cannot be both set"
             )
+        # `at_most_all` limits a percentage to 100%.
         yield from workloads.validate_int_or_percent(
             "spec.minAvailable", min_available, at_most_all=True
         )

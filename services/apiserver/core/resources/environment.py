@@ -1,5 +1,9 @@
 """Validation of a container's environment variables and their sources.
 
+Each validator yields `Causes`, which are field errors. `field` is the path of the validated value,
+such as `spec.containers[0]`. A rule such as `names.env_var_name` returns error messages, which
+`checks.named` turns into field errors; `checks.required_name` also rejects an empty value.
+
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidateEnv, ValidateEnvFrom) and
 pkg/apis/core/pods/helpers.go (ConvertDownwardAPIFieldLabel).
 """
@@ -42,7 +46,7 @@ _KNOWN_FIELDS = frozenset(_ENV_FIELDS) | {
     "spec.schedulerName",
     "status.phase",
 }
-"""All pod fields that the downward API knows. Naming any other is a "conversion" error."""
+"""All pod fields that the downward API knows; any other gives "error converting fieldPath"."""
 _SUBSCRIPTED = ("metadata.annotations", "metadata.labels")
 _HUGEPAGES = ("requests.hugepages-", "limits.hugepages-")
 _SOURCES = ("fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef", "fileKeyRef")
@@ -68,7 +72,8 @@ def validate_environment(container: Json, field: str) -> Causes:
     for index, variable in enumerate(trees.items(container, "env")):
         name = variable.get("name") or ""
         source = variable.get("valueFrom")
-        if names.env_var_name(name):  # it returns errors; only they need the field path built
+        name_errors = names.env_var_name(name)
+        if name_errors:  # checked first, to save building the field path for a valid name
             yield from checks.required_name(f"{field}.env[{index}].name", name, names.env_var_name)
         if source is not None:
             path = f"{field}.env[{index}].valueFrom"
@@ -132,6 +137,7 @@ def validate_resource_reference(reference: Json, field: str, *, is_file: bool = 
     _, _, resource_name = resource.partition(".")
     if resource.startswith(_HUGEPAGES):
         resource_name = "hugepages"
+    # A divisor of zero counts as unset.
     if resource_name in _DIVISORS and quantity.parse(divisor):
         allowed, text = _DIVISORS[resource_name]
         if quantity.canonical(divisor) not in allowed:
@@ -209,6 +215,7 @@ def _validate_env_from(source: Json, item_field: str, list_field: str) -> Causes
         if not name:
             yield checks.required(f"{item_field}.{kind}.name")
         else:
+            # As in Kubernetes, the name is validated as a prefix, so it may end with a hyphen.
             for message in names.dns1123_subdomain(_mask_trailing_hyphen(name)):
                 yield checks.invalid(f"{item_field}.{kind}.name", name, message)
     if not source_count:

@@ -2,6 +2,10 @@
 
 The spec is immutable, and the status is written once. `admission/signers.py` checks who writes it,
 and when.
+
+`STUB` is the path spec.stubPKCS10Request. That field holds a certificate signing request with the
+pod's public key. The validators yield field errors; `invalid_unshown` makes one without the value.
+
 Source: Kubernetes pkg/registry/certificates/podcertificaterequest, pkg/apis/certificates.
 """
 
@@ -37,6 +41,7 @@ class PodCertificateRequests(Strategy):
     needs_resource_version = True
     has_status = True
     status_preserves = OBJECT_METADATA
+    # The fields that field selectors can use.
     field_paths: ClassVar[Mapping[str, str]] = {
         path: path for path in ("metadata.name", _SIGNER, "spec.podName", "spec.nodeName")
     }
@@ -95,7 +100,7 @@ class PodCertificateRequests(Strategy):
             yield checks.invalid_unshown("status", detail)
         elif _state(new) == "Issued":
             yield from issued_certificates.validate(new)
-        elif any(trees.without(status, "conditions").values()):
+        elif any(trees.without(status, "conditions").values()):  # another status field is set
             if _state(new):
                 detail = (
                     "non-condition status fields must be empty when denying or failing the "
@@ -126,6 +131,7 @@ def _validate_conditions(conditions: list[Json]) -> Causes:
             yield checks.invalid(f"{path}.type", kind, detail)
         has_state = True
         yield from checks.unset_or_one_of(f"{path}.status", condition.get("status", ""), ("True",))
+    # `is_declarative` only selects the wording of Kubernetes' declarative validation.
     yield from condition_rules.conditions(_CONDITIONS, conditions, is_declarative=True)
 
 

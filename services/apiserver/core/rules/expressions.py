@@ -3,6 +3,9 @@
 The module first declares the CEL types of the variables that expressions can read. A `Compiler`
 turns the source text into `Expression`s, and a `Run` evaluates them for one request.
 
+`object_of(name, lookup)` declares a CEL object type, whose `lookup` returns the field with a given
+name, or None. `DYN` is the type of a value that is checked only at run time.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/cel.
 """
 
@@ -175,8 +178,9 @@ class Compiler:
     ) -> None:
         """Declare the variables that expressions can read.
 
-        `params` and `composes` declare the variables `params` and `variables`. `types` may give the
-        types of `object`, `oldObject` and `params`, which are otherwise dynamic.
+        With `params`, they can read the policy's parameter object as `params`. With `composes`,
+        they can read the policy's own variables as `variables.NAME`. `types` may give the types of
+        `object`, `oldObject` and `params`, which are otherwise dynamic.
         """
         self._variable_fields: dict[str, Field] = {}
         self.variables: dict[str, Expression] = {}
@@ -186,6 +190,7 @@ class Compiler:
         if params:
             declared["params"] = known_types.get("params", DYN)
         if composes:
+            # The type looks its fields up on demand, so it also has those that `define` adds later.
             declared["variables"] = object_of("kubernetes.variables", self._variable_fields.get)
         authorizer_types = {"authorizer": AUTHORIZER, "authorizer.requestResource": RESOURCE_CHECK}
         self._without_authorizer = Environment(declared, KUBERNETES)
@@ -278,6 +283,8 @@ class Run:
     def evaluate(self, program: Program) -> Any:
         """Return the value of a program. Raises OutOfBudget, EvaluationError and CostExceeded."""
         try:
+            # On the event loop, a costly expression raises InlineBudgetExceeded here, and the
+            # caller then repeats the work in a thread.
             value, cost = inline_budget.evaluate(program, self._values, CALL_BUDGET)
         except (EvaluationError, CostExceeded) as error:
             self._spend(error.cost)
@@ -318,8 +325,8 @@ class _Variables(dict[str, Any]):
 def is_met(conditions: Mapping[str, Expression], run: Run, *, ignores_faults: bool) -> bool:
     """Return whether all match conditions are true.
 
-    If none is false and one fails to evaluate, raises Fault, or returns False with
-    `ignores_faults`.
+    A false condition gives False, even if another one has failed to evaluate. Otherwise such a
+    failure raises Fault, or gives False if `ignores_faults` is set.
     """
     errors = []
     for condition in conditions.values():

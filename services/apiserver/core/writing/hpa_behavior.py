@@ -25,11 +25,14 @@ _RULES: Final = {
     "tolerance": None,
 }
 _FIELDS: Final = {"scaleUp": _RULES, "scaleDown": _RULES}
-"""The fields of a behavior, in Go's order. Each maps to its own fields, or to None."""
+"""The fields of a behavior, in Go's order.
+
+Each maps to its subfields, or to None if it has none.
+"""
 
 
 def with_defaults(behavior: Json) -> Json:
-    """Return a behavior with both directions, and with the defaults of each."""
+    """Return a behavior in which `scaleUp` and `scaleDown` both exist and have their defaults."""
     return {key: copy.deepcopy(rules) | behavior.get(key, {}) for key, rules in _DEFAULTS.items()}
 
 
@@ -46,7 +49,7 @@ def to_v1(value: Any, fields: Any = _FIELDS) -> Any:
 
 
 def to_v2(value: Any, fields: Any = _FIELDS) -> Any:
-    """Read an annotation's value, in whose field names case does not matter."""
+    """Convert the annotation's form back to a behavior. The case of field names is ignored."""
     if fields and isinstance(value, list):
         return [to_v2(item, fields) for item in value]
     if not fields or not isinstance(value, dict):

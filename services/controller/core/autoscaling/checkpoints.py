@@ -23,6 +23,7 @@ from .histogram import Buckets, Histogram
 from .recommender import CPU_CORES, MEMORY_BYTES, Usage
 
 VERSION = "v3"
+"""The version of the checkpoint format."""
 WEIGHT_MAX = 10_000
 """Stored weight of the heaviest bucket; buckets that round to zero are omitted."""
 
@@ -46,6 +47,7 @@ def save_checkpoints(
             continue
         status = tree_of(_status(usage[name], now))
         if old is not None:
+            # Only this controller writes checkpoints, so no resourceVersion precondition is needed.
             yield Patch(
                 old, {"status": status | _histograms_patch(old, status)}, is_versioned=False
             )
@@ -88,6 +90,7 @@ def _status(usage: Usage, now: datetime) -> VerticalPodAutoscalerCheckpointStatu
 
 
 def _histogram_checkpoint(histogram: Histogram) -> HistogramCheckpoint:
+    """Convert a histogram to its stored form, with weights scaled to integers up to WEIGHT_MAX."""
     heaviest = max(histogram.weights.values(), default=1.0)
     shares = {
         str(index): round(weight / heaviest * WEIGHT_MAX)
@@ -101,6 +104,7 @@ def _histogram_checkpoint(histogram: Histogram) -> HistogramCheckpoint:
 
 
 def _load_histogram(checkpoint: HistogramCheckpoint, buckets: Buckets) -> Histogram:
+    """Restore a histogram, scaling the stored integers so that they add up to `total_weight`."""
     total = sum(checkpoint.bucket_weights.values())
     if not total or checkpoint.reference_timestamp is None:
         return Histogram(buckets)

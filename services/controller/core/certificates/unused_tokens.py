@@ -54,7 +54,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
             observed.secret, {"metadata": {"labels": {well_known.TOKEN_INVALID_SINCE: str(today)}}}
         )
     elif invalid_since < cutoff:
-        yield Delete(observed.secret, is_versioned=True)
+        yield Delete(observed.secret, is_versioned=True)  # only if it has not changed meanwhile
         return
     yield RecheckAt(observed.now + CHECK_AFTER)
 
@@ -63,6 +63,7 @@ def _last_use(observed: Observed) -> date:
     """Return the last day on which the token may have been used."""
     meta = observed.secret.metadata
     assert observed.tracked_since is not None
+    # A use before tracking began, or on its first day, may have gone unrecorded.
     days = [observed.tracked_since + timedelta(days=1)]
     if meta.creation_timestamp is not None:
         days.append(meta.creation_timestamp.date())

@@ -21,7 +21,10 @@ from ..actions import Action, Patch, RecheckAt, RecordEvent, tree_of
 from ..ownership import controller_of
 
 DELETION_TIMEOUT = timedelta(minutes=2)
-"""An evicted pod that is not deleted within this time counts again. Source: DeletionTimeout."""
+"""An evicted pod that is not deleted within this time can count as healthy again.
+
+Source: DeletionTimeout.
+"""
 
 STALE_AFTER = timedelta(minutes=2)
 """How long a pod that is not deleted keeps its DisruptionTarget condition."""
@@ -100,7 +103,10 @@ def reconcile(observed: Observation) -> Iterator[Action]:
 
 
 def needs_scales(pdb: PodDisruptionBudget) -> bool:
-    """Whether the PDB needs its controllers' replica counts, not just the number of pods."""
+    """Whether the PDB needs its controllers' replica counts, not just the number of pods.
+
+    It does with maxUnavailable, or with a minAvailable that is a percentage, and so a string.
+    """
     return pdb.spec.max_unavailable is not None or isinstance(pdb.spec.min_available, str)
 
 
@@ -146,7 +152,7 @@ def _count_healthy(observed: Observed, disrupted: Mapping[str, datetime]) -> int
 
 
 def _disrupted_pods(observed: Observed) -> tuple[dict[str, datetime], list[Pod]]:
-    """Return the evicted pods whose deletion is pending, and those whose deletion is overdue.
+    """Return the eviction times of pods that await deletion, by name, and the overdue pods.
 
     Kubernetes: `buildDisruptedPodMap`.
     """
@@ -170,7 +176,7 @@ def _conditions(
     reason = "SufficientPods" if allowed else "InsufficientPods"
     existing = observed.pdb.status.conditions
     old = next((condition for condition in existing if condition.type == ALLOWED), None)
-    status = str(allowed > 0)
+    status = "True" if allowed > 0 else "False"
     since = old.last_transition_time if old is not None and old.status == status else observed.now
     new = Condition(
         type=ALLOWED,
@@ -191,12 +197,12 @@ def _fail(observed: Observed, failure: str) -> Iterator[Action]:
     Kubernetes: `failSafe`.
     """
     old = observed.pdb.status
-    updated = _conditions(observed, 0, old.observed_generation, failure)
+    updated = _conditions(observed, allowed=0, generation=old.observed_generation, failure=failure)
     if old.disruptions_allowed or updated != old.conditions:
         text = f"Failed to calculate the number of expected pods: {failure}"
         yield RecordEvent(observed.pdb, "Warning", "CalculateExpectedPodCountFailed", text)
-        conditions = [_tree(condition) for condition in updated]
-        change = {"disruptionsAllowed": 0, "conditions": conditions}
+        condition_trees = [_tree(condition) for condition in updated]
+        change = {"disruptionsAllowed": 0, "conditions": condition_trees}
         yield Patch(observed.pdb, {"status": change}, subresource="status")
     yield RecheckAt(observed.now + RETRY_AFTER)
 

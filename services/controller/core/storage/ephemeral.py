@@ -1,4 +1,4 @@
-"""Creates a PVC for each generic ephemeral volume; the pod owns it, so it is deleted with it.
+"""Creates a PVC for each generic ephemeral volume. The pod owns the PVC, so both go together.
 
 Source: Kubernetes pkg/controller/volume/ephemeral.
 """
@@ -20,7 +20,7 @@ class Observed:
 
     pod: Pod
     claims: Mapping[str, PersistentVolumeClaim]
-    """The existing PVCs with the names of the pod's ephemeral volumes."""
+    """By name, the existing PVCs that are named `<pod>-<volume>` after an ephemeral volume."""
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
@@ -35,9 +35,12 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         text = f"ephemeral volume {volume.name}"
         pvc = observed.claims.get(name)
         if pvc is None:
+            # `{error}` is a placeholder, which is filled in if the creation fails.
             failed = f"{text}: create PVC {name}: {{error}}"
             # Only a failure gets an Event, so the reason and message for success are empty.
-            events = WriteEvents(pod, "", "", reason_failed="FailedBinding", message_failed=failed)
+            events = WriteEvents(
+                pod, reason="", message="", reason_failed="FailedBinding", message_failed=failed
+            )
             yield Create(PersistentVolumeClaim, _claim(pod, volume, name), events)
             continue
         owner = controller_of(pvc.metadata)

@@ -28,7 +28,7 @@ class Observed:
 
     claim: PersistentVolumeClaim
     pods: Sequence[Pod]
-    """The pods with a volume that has the PVC's name."""
+    """The pods with a volume that refers to a PVC of this name, even an ephemeral volume."""
     now: datetime
 
 

@@ -1,4 +1,8 @@
-"""Wires up the HPA controller, whose decisions are in `core/autoscaling/horizontal.py`."""
+"""Wires up the HPA controller, whose decisions are in `core/autoscaling/horizontal.py`.
+
+For each queued HPA, the `Controller` calls `observe` to gather the inputs, `reconcile` to turn them
+into actions, and `perform` to send each action to the API server.
+"""
 
 from collections.abc import Iterator, Sequence
 from typing import Any
@@ -40,12 +44,14 @@ class HpaObserver:
         self._scales = Scales(context.client, context.discovery)
         self._metrics = MetricsClient(context.client, self._scales)
         self._selections = Selections()
+        """Each HPA's pod selector, to detect several HPAs that select the same pods."""
         self._histories: dict[Key, History] = {}
+        """Each HPA's recent recommendations and scale events."""
         self._settings = _settings(config)
         self._clock = context.clock
 
     async def observe(self, key: Key) -> horizontal.Observed | None:
-        """Read the target's Scale and, if they are needed, the metrics."""
+        """Read the target's Scale and, if needed, the metrics. Return None if the HPA is gone."""
         hpa = self.hpas.get(*key)
         if hpa is None:
             self._histories.pop(key, None)
@@ -61,7 +67,7 @@ class HpaObserver:
             raise
         except errors.ApiError as api_error:
             error = api_error.message
-        release = self._settings.release
+        release = self._settings.release  # the Kubernetes version, which decides feature gates
         if scale is not None and horizontal.uses_metrics(hpa, scale.spec.replicas, release):
             pods = self._select_pods(key, scale.status.selector)
             readings = await self._metrics.read(hpa, scale.status.selector)
@@ -79,11 +85,15 @@ class HpaObserver:
 
     def reconcile(self, observed: horizontal.Observed) -> Iterator[Action]:
         """Reconcile an HPA and store its new history. Kubernetes: `reconcileKey`."""
+        # The generator yields the actions, and its return value is the new history.
         self._histories[key_of(observed.hpa)] = yield from horizontal.reconcile(observed)
 
-    def _select_pods(self, key: Key, text: str) -> Sequence[Pod]:
-        """Record the HPA's selector, and return its pods; none if it is missing or invalid."""
-        selector = selector_of(text)
+    def _select_pods(self, key: Key, selector_text: str) -> Sequence[Pod]:
+        """Record the HPA's selector, and return the matching pods.
+
+        An empty or invalid selector matches no pods.
+        """
+        selector = selector_of(selector_text)
         if selector.is_nothing:
             self._selections.remove(key)
             return ()
@@ -107,6 +117,7 @@ def horizontal_pod_autoscalers(context: ControllerContext, config: Config) -> Lo
         NAME,
         observe=observer.observe,
         reconcile=observer.reconcile,
+        # `Attempts` lets the reconcile go on after an optional write is refused.
         perform=Attempts(Performer(NAME, context.client, events), context.client),
         keys=lambda: map(key_of, hpas.list()),
         needs=needs,
@@ -124,6 +135,7 @@ def horizontal_pod_autoscalers(context: ControllerContext, config: Config) -> Lo
         replicas = 1 if new.spec.replicas is None else new.spec.replicas
         target_key = _target_key(meta.namespace, new.resource.group, new.resource.kind, meta.name)
         for hpa in hpas.by_index("target", target_key):
+            # If the metrics do not decide, a nonzero count is outside the HPA's limits.
             if old is None or (replicas and not horizontal.uses_metrics(hpa, replicas, release)):
                 controller.queue.add(key_of(hpa))
 

@@ -1,4 +1,8 @@
-"""Wires up the VPA controller, whose decisions are in `core/autoscaling/vertical.py`."""
+"""Wires up the VPA controller, whose decisions are in `core/autoscaling/vertical.py`.
+
+For each queued VPA, the `Controller` calls `observe` to gather the inputs, `reconcile` to turn them
+into actions, and `perform` to send each action to the API server.
+"""
 
 from collections.abc import Iterator, Sequence
 from datetime import timedelta
@@ -31,7 +35,7 @@ from .selections import pods_of, selector_of
 
 NAME = "vertical-pod-autoscaler"
 UPDATER = "vpa-updater"
-"""The source component of its Events, as in the upstream VPA."""
+"""The source component of this controller's Events, as in the upstream VPA."""
 CHECKPOINT_PERIOD = timedelta(minutes=1)
 """The checkpoint interval: a restart loses at most this much history."""
 
@@ -55,7 +59,10 @@ class VpaObserver:
         self._clock = context.clock
 
     async def observe(self, key: Key) -> vertical.Observed | None:
-        """Fetch the metrics of the target's pods and add them to the history."""
+        """Add the current metrics to the VPA's history, and return the reconcile's inputs.
+
+        Returns None if the VPA is gone.
+        """
         vpa = self.vpas.get(*key)
         if vpa is None:
             self._histories.pop(key, None)
@@ -66,6 +73,7 @@ class VpaObserver:
         replicas = None
         error = ""
         try:
+            # `replicas` is None for a target without a scale subresource.
             selector, replicas = await self._scales.pods(namespace, target)
         except (errors.Unavailable, errors.Timeout):
             raise
@@ -79,7 +87,7 @@ class VpaObserver:
             for checkpoint in self.checkpoints.by_index("autoscaler", "/".join(key))
         }
         history = self._histories.get(key)
-        if history is None:
+        if history is None:  # this process has not seen the VPA yet: resume from the checkpoints
             history = UsageHistory(
                 {name: usage_of(checkpoint) for name, checkpoint in checkpoints.items()}
             )
@@ -122,6 +130,7 @@ def vertical_pod_autoscalers(context: ControllerContext, config: Config) -> Loop
         NAME,
         observe=observer.observe,
         reconcile=vertical.reconcile,
+        # `Attempts` lets the reconcile go on after a write such as an eviction is refused.
         perform=Attempts(Performer(NAME, context.client, events), context.client),
         keys=lambda: map(key_of, observer.vpas.list()),
         needs=needs,

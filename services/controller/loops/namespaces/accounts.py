@@ -8,10 +8,15 @@ from ...core.namespaces import serviceaccount
 from ..parts import ControllerContext, Loop
 
 PUBLISHER = "root-ca-certificate-publisher"
+"""The controller that creates the ConfigMap kube-root-ca.crt in every namespace."""
 
 
 def service_accounts(context: ControllerContext, config: Config) -> Loop:
-    """Create each namespace's default ServiceAccount, preferably after kube-root-ca.crt."""
+    """Build the controller that creates each namespace's default ServiceAccount.
+
+    If the root CA is published, the controller first waits a limited time for the namespace's
+    ConfigMap kube-root-ca.crt, which pods mount together with their token.
+    """
     caches = context.caches
     is_published = config.cluster_ca is not None and config.is_enabled(PUBLISHER)
 

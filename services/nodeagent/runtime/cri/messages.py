@@ -1,5 +1,8 @@
 """Builds and parses the CRI messages for sandboxes and containers. Pure.
 
+`pb` holds CRI's protobuf types. Types without that prefix, such as `ContainerConfig`, are the node
+agent's own, and `node` is the agent's configuration.
+
 Source: kubelet, pkg/kubelet/kuberuntime (kuberuntime_sandbox.go, security_context.go).
 """
 
@@ -16,13 +19,16 @@ from ...core.pods.security import RUNTIME_DEFAULT, UNCONFINED, Security, user_of
 from ...core.resources.groups import MILLI, PERIOD_US, SHARES_MIN, SHARES_PER_CPU, container_values
 from ..protocol import BoundMount, ContainerConfig, SandboxConfig, exit_reason
 
-# The keys of our labels. CRI's own field for the stop signal is too new for most runtimes.
+# The keys of the labels that we put on sandboxes and containers. The stop signal is kept in a label
+# because CRI's own field for it is too new for most runtimes.
 CLUSTER = "pybernetes.cluster"
 NODE = "pybernetes.node"
 POD = "pybernetes.pod-uid"
 STOP_SIGNAL = "pybernetes.stop-signal"
 IMAGE = "pybernetes.image"
+
 LOG = "log"
+"""The file name of a container's log."""
 PROPAGATION: Final = {
     "": pb.PROPAGATION_PRIVATE,
     "HostToContainer": pb.PROPAGATION_HOST_TO_CONTAINER,
@@ -35,6 +41,7 @@ Profile = pb.SecurityProfile
 
 def labels_of(node: Config, uid: str = "") -> dict[str, str]:
     """Return the labels of everything that belongs to this node, or to one of its pods."""
+    # The name of the pod network's bridge identifies the cluster on this machine.
     labels = {CLUSTER: node.bridge, NODE: node.node_name}
     return {**labels, POD: uid} if uid else labels
 
@@ -42,7 +49,7 @@ def labels_of(node: Config, uid: str = "") -> dict[str, str]:
 def sandbox_config(
     node: Config, pod: SandboxConfig, logs: str, attempt: int
 ) -> pb.PodSandboxConfig:
-    """Build a PodSandboxConfig."""
+    """Build a PodSandboxConfig. `logs` is the pod's log directory."""
     return pb.PodSandboxConfig(
         metadata=pb.PodSandboxMetadata(
             name=pod.name, uid=pod.uid, namespace=pod.namespace, attempt=attempt
@@ -110,7 +117,7 @@ def container_config(
 
 def resources_of(limits: Limits, oom_score: int = 0) -> pb.LinuxContainerResources:
     """Convert limits to CRI resources."""
-    values = container_values(limits)
+    values = container_values(limits)  # in the units of cgroups
     return pb.LinuxContainerResources(
         cpu_shares=values.shares or 0,
         cpu_quota=values.quota_us or 0,
@@ -157,7 +164,9 @@ def run_of(status: pb.ContainerStatus, runtime: str, pid: int, limits: Limits) -
 
 def image_of(image: pb.Image) -> Image:
     """Convert a CRI image to an Image."""
-    is_loaded = bool(image.repo_tags and not image.repo_digests)  # so it cannot be pulled again
+    # An image with tags but no registry digest was loaded locally. It cannot be pulled again, so it
+    # is pinned against garbage collection.
+    is_loaded = bool(image.repo_tags and not image.repo_digests)
     return Image(
         id=image.id,
         names=(*image.repo_tags, *image.repo_digests),

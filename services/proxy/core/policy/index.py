@@ -3,6 +3,8 @@
 A pod is filed under a *term* for each of its labels. A selector is filed under the terms of just
 one of its requirements, since every pod that it matches has one of them. A new pod or selector is
 then compared only with the others under its terms.
+
+For example, a pod labelled `app=web` has the terms ("app", "web"), ("app", None) and `_EVERY_POD`.
 """
 
 from collections import Counter
@@ -19,6 +21,7 @@ V = TypeVar("V")
 Term = tuple[str, str | None]
 """A label's key, and its value or None for any."""
 _EVERY_POD: Term = ("", None)
+"""The term that all pods have. A selector that requires no label is filed under it."""
 
 
 class Index:
@@ -61,7 +64,8 @@ class Index:
         """Start to track a selector, unless that is done already."""
         if selector in self.members:
             return
-        # Any one requirement would do, so take the one with the fewest entries to compare.
+        # Any one requirement would do, so take the cheapest for each purpose: the selector is filed
+        # where the fewest selectors are, and its pods are searched where the fewest pods are.
         choices = list(_required_terms(selector)) or [[_EVERY_POD]]
         filing_terms = min(choices, key=lambda terms: _size(self._selectors_at, terms))
         search_terms = min(choices, key=lambda terms: _size(self._pods_with, terms))
@@ -78,6 +82,7 @@ class Index:
 
     def remove_selector(self, selector: Selector) -> None:
         """Undo `add_selector`."""
+        # The terms that `add_selector` chose are not recorded, so all candidates are tried.
         for terms in (*_required_terms(selector), [_EVERY_POD]):
             for term in terms:
                 discard(self._selectors_at, term, selector)
