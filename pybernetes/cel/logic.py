@@ -1,5 +1,8 @@
 """Compiles CEL's `&&`, `||` and `? :` into closures, for `compiler.py`.
 
+A `Run` is such a closure. It takes a `Frame`, the list that holds the state of one evaluation, and
+returns the expression's value. `FAULTS` are the exception types that count as CEL errors.
+
 An operand is charged only if it is evaluated: its cost is taken from `frame[0]`, the remaining
 budget. Unlike in Python, an error in one operand of `&&` or `||` is dropped if another operand
 decides the result.
@@ -40,7 +43,7 @@ def logic(terms: list[Operand], *, stop_at: bool, is_bool: bool) -> Run:
                 if term_value is stop_at:
                     return stop_at
                 if term_value is not otherwise:
-                    require_bool(term_value)
+                    require_bool(term_value)  # raises, as the value is neither True nor False
             except FAULTS as error:
                 first_error = first_error or error
         if first_error:

@@ -1,6 +1,7 @@
 """The command `pybernetes supervise`, which runs a cluster's supervisor in the foreground.
 
-With --systemd, it takes the cluster over from a supervisor that is already running.
+The supervisor is the process that starts and watches the cluster's components. With --systemd, the
+command takes the cluster over from a supervisor that is already running.
 """
 
 import argparse
@@ -27,20 +28,25 @@ def add_command(commands: Commands) -> None:
 def _supervise(arguments: argparse.Namespace) -> int:
     if arguments.systemd:
         try:
+            # Wait for the data directory's lock, and load the saved environment variables.
             service.enter(data_dir(arguments))
+            # Refuse to start on a machine that is not a full member of its cluster.
             local.require_member(existing_cluster(arguments))
         except ClusterError as error:
             print(hints.for_cluster(f"pybernetes: {error}", data_dir(arguments)), file=sys.stderr)
-            return unit.REFUSED
+            return unit.REFUSED  # the exit code of a service that can never start
     saved = existing_cluster(arguments)
-    if (supervisor := run_dir.locked_by(saved.run)) is not None:
+    if (supervisor_pid := run_dir.locked_by(saved.run)) is not None:
         if not arguments.systemd:
             raise ClusterError(f"{saved.data_dir}: this cluster is already running")
-        launch.hand_over(saved, supervisor)
-        run_dir.end([supervisor], grace_s=0)  # SIGTERM would make the supervisor stop the pods
+        # Save the old supervisor's settings for this one.
+        launch.hand_over(saved, supervisor_pid)
+        # Kill it without a grace period, because SIGTERM would make it stop the pods.
+        run_dir.end([supervisor_pid], grace_s=0)
+    # Choose the cluster's address ranges and ports, which the returned sockets reserve.
     spec, sockets = prepare(spec=saved, saved=saved, overrides={})
     sockets = [control.listen(spec), *sockets]
     os.chdir(spec.data_dir)
     if arguments.systemd:
-        programs.write_to(spec.logs / "supervisor.log")
+        programs.write_to(spec.logs / "supervisor.log")  # redirects stdout and stderr
     return supervise(spec, sockets)

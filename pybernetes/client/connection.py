@@ -20,9 +20,12 @@ class Connection:
     """One user's clients for one cluster."""
 
     client: ObjectsClient
+    """The gRPC client."""
     rest: Rest
     resources: Resources
+    """Looks up the server's resources by kind, plural or short name."""
     access: kubeconfigs.Access
+    """The server address, credentials and default namespace from the kubeconfig."""
 
 
 @asynccontextmanager
@@ -36,8 +39,11 @@ async def open_connection(
 ) -> AsyncIterator[Connection]:
     """Yield the clients for the cluster in a kubeconfig, and close them on exit.
 
-    The options are those of `connect`, and `strict` is that of `kubeconfig.load`. Raises
-    KubeconfigError.
+    The kubeconfig and context default to those that kubectl would use. `timeout_s` is the deadline
+    of each call, except watches.
+
+    Raises KubeconfigError, also for unsupported settings such as exec plugins. If `strict` is
+    False, such settings are ignored for a user with a client certificate and for an http server.
     """
     with temporary_directory(prefix="pybernetes-client-") as scratch:
         access = kubeconfigs.load(scratch, kubeconfig, context, strict=strict)

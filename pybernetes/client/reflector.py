@@ -63,8 +63,8 @@ class Cursor:
     def failed(self, error: errors.ApiError | None) -> None:
         """Process a failed request; None means that the stream ended normally.
 
-        The watch resumes only if the server was unavailable. After any other error the revision may
-        no longer be valid, and a new list is always correct.
+        The watch resumes after a normal end, a timeout or an unavailable server. After any other
+        error the revision may no longer be valid, and a new list is always correct.
         """
         self.failures += 1
         if not isinstance(error, errors.Unavailable | errors.Timeout | None):

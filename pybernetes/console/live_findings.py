@@ -3,6 +3,9 @@
 `Diagnoses` caches the findings for all pages. The rest of this module fetches what no informer
 delivers: the reports of the proxy and the controllers, the Secrets of Ingresses, and the logs of
 failing containers.
+
+A `Finding` is one diagnosed problem. The `Snapshot` holds the cluster state that is diagnosed.
+`Changes` has a version that grows with each `notify`, which tells the open pages to refresh.
 """
 
 import asyncio
@@ -27,7 +30,7 @@ from pybernetes.machinery.errors import ApiError
 from .changes import Changes
 
 TICK_S: Final = 5.0
-"""Findings have grace periods, so they are refreshed this often."""
+"""The shortest interval of periodic refreshes, which notice when a grace period has ended."""
 REPORTS_TICK_S: Final = 15.0
 """How often the components' reports are polled; each poll connects to every component."""
 TICK_MAX_S: Final = 60.0
@@ -54,7 +57,9 @@ class Diagnosis(NamedTuple):
     version: int
     """The `Changes.version` that the findings reflect."""
     computed_s: float
+    """When the findings were computed, on the monotonic clock."""
     cpu_s: float
+    """The CPU time that computing them took."""
 
     @property
     def expires_s(self) -> float:
@@ -148,7 +153,10 @@ class LogTails:
         self._reading: set[tuple[str, str]] = set()
 
     def added_to(self, findings: Sequence[Finding]) -> list[Finding]:
-        """Return the findings with the logs read so far. A change is signalled for each new one."""
+        """Return the findings with the cached logs attached, and start reading the missing logs.
+
+        `Changes` is notified whenever such a read ends.
+        """
         log_requests = dict.fromkeys(finding.wants_log for finding in findings if finding.wants_log)
         logs = {
             request: self._lines(request) for request in list(log_requests)[: evidence.LOGS_MAX]
@@ -163,7 +171,7 @@ class LogTails:
     def _lines(self, request: LogRequest) -> tuple[str, ...]:
         """Return the cached lines of a log, and start reading it if they are missing or old."""
         pod = self._snapshot.get(Pod, request.namespace, request.pod)
-        if request.sealed:  # the saved log of a deleted pod
+        if request.sealed:  # the request carries a deleted pod's log, encrypted
             key = (request.sealed, f"{request.namespace}/{request.pod}")
             run = _Run(restart_count=0, has_ended=True)
         elif pod is None:
@@ -186,7 +194,7 @@ class LogTails:
             lines = ()
             is_final = False
         self._reading.remove(key)
-        self._tails.pop(key, None)
+        self._tails.pop(key, None)  # so that the key moves to the end, as the newest
         self._tails[key] = _Tail(run, lines, inf if is_final else time.monotonic() + LOG_REFRESH_S)
         if len(self._tails) > CACHED_LOGS_MAX:
             del self._tails[next(iter(self._tails))]

@@ -108,7 +108,8 @@ def _illegal_at(text: str) -> int:
         return end
     padding = "=" * (4 - group_length)
     if rest.startswith(padding):
-        return end + len(padding)
+        return end + len(padding)  # the padding is complete, but more text follows
+    # Only one of two "=" is there: either the text ends early, or another character follows.
     return len(text) if len(rest) == 1 else end
 
 

@@ -83,7 +83,8 @@ def _lay_over(files: str, view: str, directory: str) -> None:
     replaced = {path for path in ours if os.path.isfile(path) and os.path.isfile(files + path)}
     new = ours - merged - replaced
     if new or not ours:  # an empty directory of ours is a volume, which the command may write to
-        # Mount points must not be created on the host, so a tmpfs gets all the entries.
+        # A new entry needs a mount point, which must not be created on the host. So cover the
+        # directory with a tmpfs, and bind both the host's entries and ours into that.
         _mount("tmpfs", view + directory, 0, b"tmpfs")
         names = os.listdir(directory) if os.access(directory, os.R_OK) else ()
         for path in ({directory + name for name in names} | ours) - new:
@@ -102,7 +103,7 @@ def _enter_view(directory: str) -> None:
     cwd = os.getcwd()
     view = f"{directory}/view"
     os.makedirs(view, exist_ok=True)
-    _mount("", "/", MS_REC | MS_SLAVE)
+    _mount("", "/", MS_REC | MS_SLAVE)  # keeps the following mounts from reaching the host
     _mount("/", view, MS_BIND | MS_REC)
     _mount("", view, MS_UNBINDABLE)  # or it would contain itself
     _lay_over(f"{directory}/files", view, "/")
@@ -130,7 +131,7 @@ def _isolate(directory: str, descriptor: str, ports: str) -> None:
     _enter_view(directory)
     if ports:
         any_socket = socket.socket()
-        ifreq = struct.pack("16sH22x", b"lo", IFF_UP)
+        ifreq = struct.pack("16sH22x", b"lo", IFF_UP)  # interface name, flags, padding
         _check(_libc.ioctl(any_socket.fileno(), SIOCSIFFLAGS, ifreq), "set lo up")
         # Allow ports below 1024, as container runtimes do. The setting is this network's own.
         if os.access(FIRST_PORT, os.W_OK, effective_ids=True):
@@ -145,6 +146,7 @@ def _isolate(directory: str, descriptor: str, ports: str) -> None:
 
 
 def _main(directory: str, descriptor: str, ports: str, *command: str) -> None:
+    # Import reaper.py from this directory, without importing the Pybernetes package.
     sys.path.append(os.path.dirname(__file__))
     reaper = __import__("reaper")
     try:

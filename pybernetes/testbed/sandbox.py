@@ -57,6 +57,8 @@ def can_isolate() -> bool:
     ours, theirs = socket.socketpair()
     with ours, theirs, temporary_directory() as directory:
         host_path(directory, SERVICE_ACCOUNT_DIR).mkdir(parents=True)
+        # Port "0" requests a network namespace. Without a command, the script only sets up and
+        # exits.
         command = (*PYTHON, SCRIPT, directory, str(theirs.fileno()), "0")
         trial = subprocess.run(
             command, pass_fds=[theirs.fileno()], capture_output=True, timeout=START_S, check=False
@@ -72,8 +74,9 @@ class Sandbox:
     ) -> None:
         """Prepare a sandbox in `directory`.
 
-        `kubeconfig` is that of the fault proxy. `ports` are those that the operator listens on,
-        which are not taken for the API server.
+        `kubeconfig` points at the fault proxy. `ports` are the ports that the operator listens on.
+        Inside the sandbox, the API server is reachable on port 443 and on the proxy's port, unless
+        the operator uses that port itself.
         """
         self._directory = directory
         self._kubeconfig = kubeconfig
@@ -94,7 +97,9 @@ class Sandbox:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def _write_account(self) -> int:
-        """Write the ServiceAccount's files with the proxy's current token; return its port."""
+        """Write the ServiceAccount's files with the proxy's current token; return the proxy's
+        port.
+        """
         tree: Any = yaml_text.read(self._kubeconfig, strict=False)
         cluster = tree["clusters"][0]["cluster"]
         account = host_path(self._directory, SERVICE_ACCOUNT_DIR)
@@ -151,7 +156,8 @@ class Sandbox:
 
     async def _relay_to_proxy(self, channel: socket.socket) -> None:
         """Receive the listeners of a new network, and relay their connections to the proxy."""
-        # No listener comes with the host's network, or from a reaper that reports a failure.
+        # The reaper sends no listeners if it uses the host's network or has failed. The wait then
+        # ends with a ConnectionError when the channel closes.
         with suppress(ConnectionError), ExitStack() as stack:
             listeners = [
                 stack.enter_context(await _receive_socket(channel)) for _ in self._api_ports

@@ -34,7 +34,7 @@ S = TypeVar("S")
 """The type of the state that a controller observes for one key."""
 
 UNSETTLED_RECHECK_S = 1.0
-"""The requeue delay while a key waits for its cache. A stored write's event requeues it sooner."""
+"""The requeue delay for a key that is not settled. The write's watch event requeues it sooner."""
 
 COOLDOWN_S_PER_OBJECT = 100e-6
 """The pause between two reconciles of a key, for each object that a reconcile reads.
@@ -135,11 +135,17 @@ class Controller(Generic[K, S]):
         self._clock = clock
         self._request_progress = request_progress
         self._writes: Writes[K] = Writes()
+        """Each key's successful writes that the caches must show before its next reconcile."""
         self._uncertain_writes: UncertainWrites[K] = UncertainWrites(request_progress, clock)
+        """Each key's writes that failed with a 5xx error, and so may have been stored anyway."""
         self._log = get_logger(name)
 
     def left(self) -> Iterator[str]:
-        """Describe the pending keys for `Progress`; one that keeps failing is marked `Blocked`."""
+        """Yield a description of each pending key, for `Progress`.
+
+        If a key keeps failing and only waits for its next retry, its description is a `Blocked`
+        string.
+        """
         for key in self.queue.left():
             name = _format_key(key)
             failure = self.queue.failure(key)
@@ -149,10 +155,11 @@ class Controller(Generic[K, S]):
             yield Blocked(text) if is_blocked and self.queue.is_delayed(key) else text
 
     async def request_bookmark_if_overdue(self, key: K) -> None:
-        """Advance the caches for a key that keeps finding them too old.
+        """Request a watch bookmark if a key has been retried often because the caches were too old.
 
-        The awaited event may never come, a broken watch loses a requested bookmark, and the next
-        periodic one takes a minute.
+        A bookmark advances the caches' resourceVersion even if no object changes. The request is
+        repeated on each retry: a broken watch can lose the bookmark, and the next periodic one
+        takes a minute.
         """
         if self.queue.retries(key) >= RETRIES_BEFORE_BOOKMARK:
             await self._request_progress()
@@ -179,7 +186,7 @@ class Controller(Generic[K, S]):
             key = await self.queue.get()
             try:
                 if await self._sync(key):
-                    self.queue.forget(key)
+                    self.queue.forget(key)  # resets the key's backoff
             except _RACES as error:
                 self._log.debug("requeueing", key=key, reason=error.reason)
                 if self.queue.retries(key) >= RACES_TOLERATED:
@@ -228,7 +235,7 @@ class Controller(Generic[K, S]):
             return True
         cooldown_s = self._size(observed) * COOLDOWN_S_PER_OBJECT
         if cooldown_s >= COOLDOWN_MIN_S:
-            self.queue.rest(key, cooldown_s)
+            self.queue.rest(key, cooldown_s)  # no worker gets this key during the cooldown
         for action in self._reconcile(observed):
             if isinstance(action, RecheckAt):
                 wait = action.when - self._clock.now()

@@ -19,7 +19,11 @@ if TYPE_CHECKING:
 
 
 class StoreMetrics:
-    """One member's metrics, collected on each scrape."""
+    """One member's metrics, collected on each scrape.
+
+    `store.node` is the member's Raft node, and `store.machine` is the state machine that holds the
+    keys. `hub` serves the watches, and `journal` is the write-ahead log.
+    """
 
     def __init__(self, store: Store, hub: Hub, journal: Journal, rpc: RpcServer) -> None:
         self._store = store
@@ -73,6 +77,10 @@ class StoreMetrics:
         )
 
     def _member_id(self) -> str:
+        """Return this member's ID in hexadecimal.
+
+        A response header for any revision contains it.
+        """
         return f"{self._store.header(0).member_id:x}"
 
     def _proposal_metrics(self) -> "Iterator[Metric]":
@@ -138,6 +146,7 @@ class StoreMetrics:
             for prefix in ("etcd_mvcc", "etcd_debugging_mvcc"):
                 yield counter(f"{prefix}_{name}_total", f"{name} operations seen here.", value)
         gauges = {
+            # In etcd's API, the range from "\0" to "\0" means all keys.
             "keys_total": (mvcc.count(b"\0", b"\0"), "Keys."),
             "current_revision": (mvcc.revision, "Revision of the store."),
             "compact_revision": (mvcc.compact_revision, "Revision of the last compaction."),

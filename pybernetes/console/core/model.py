@@ -62,7 +62,7 @@ class Model:
     def set_readable(self, kind: type[Any], namespaces: Iterable[str]) -> None:
         """Record the namespaces in which a kind has been listed; the empty one means all."""
         self._readable[kind] = set(namespaces)
-        # Forget the namespaces that were recorded before.
+        # Marking the kind as unreadable first clears the namespaces that were recorded before.
         self.snapshot.mark_unreadable(kind)
         for namespace in self._readable[kind]:
             self.snapshot.mark_read(kind, namespace)
@@ -70,6 +70,7 @@ class Model:
     def forget_kind(self, kind: type[Any]) -> None:
         """Record that a kind is no longer served."""
         self._readable.pop(kind, None)
+        # Clear the kind's readable namespaces, but do not leave it listed as unreadable.
         self.snapshot.mark_unreadable(kind)
         self.snapshot.unreadable.discard(resource_name(kind.resource))
 
@@ -92,7 +93,7 @@ class Model:
         return self._pod_states.get(namespace, {})
 
     def add_resources(self, resources: Iterable[Resource]) -> bool:
-        """Record resources, which owner references name by kind. Return whether any is new."""
+        """Add resources to the table in which `ref` looks up kinds. Return whether it changed."""
         before = self._resources
         self._resources = before | {
             (resource.group, resource.kind): resource for resource in resources
@@ -121,9 +122,11 @@ class Model:
                 counts[state] += delta
                 if delta < 0 and not counts.total():
                     del self._pod_states[namespace]
+        # For an added or deleted pod there is only one change, so these two are the same.
         _, old_state, _ = changes[0]
         _, new_state, _ = changes[-1]
         has_same_state = old_state == new_state
+        # `replace_pod` updates the pod in place; it returns False if the owner or labels differ.
         if old and new and has_same_state and self.workloads.replace_pod(old, new, new_state):
             return
         if old is not None:

@@ -27,6 +27,7 @@ def check(workload: Any, *, is_available: bool) -> Iterator[Cause]:
     ref = Ref.of(workload)
     state = auto_rollback.state_of(workload.metadata.annotations)
     if not is_rolled_back(workload):
+        # A notice records why a failed release was not rolled back.
         if state.notice is not None and not is_available:
             summary = f"The latest release of {ref.title} failed, but the previous one cannot run."
             next_steps = steps.advise("Fix the release, or what it depends on")
@@ -43,6 +44,7 @@ def check(workload: Any, *, is_available: bool) -> Iterator[Cause]:
     last_rollback = state.last
     log = None
     if last_rollback is not None and last_rollback.log:
+        # The annotation holds the end of the failed container's log, encrypted ("sealed").
         log = LogRequest(
             ref.namespace,
             last_rollback.failure.pod,
@@ -61,6 +63,7 @@ def check(workload: Any, *, is_available: bool) -> Iterator[Cause]:
         summary = f"{ref.title} has a template that was rolled back, and waits to be tried again."
         next_steps = steps.advise("Fix the template") + changes.retry_rollout(workload)
     elif last_rollback is not None and last_rollback.changed:
+        # These ConfigMaps and Secrets have changed since the restored revision was rolled out.
         changed = ", ".join(last_rollback.changed)
         next_steps = steps.advise(
             f"{advice}. Until then, new pods start with the changed {changed}"

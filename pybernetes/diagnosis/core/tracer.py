@@ -6,6 +6,9 @@ for example. There are two signs that a container has hit such a limit:
 
 - The node agent has recorded a `TracerLimit` event.
 - A `NotIsolated` event shows that the container is traced, and its log has a typical error.
+
+A *run* is one execution of a container. An `Inquiry` gives access to the cluster's objects and
+events. A `Finding` is a diagnosed problem, and `Steps` are the advice that is printed with it.
 """
 
 import re
@@ -26,9 +29,12 @@ _WORD: Final = r"(?<![\w/.-])"
 """The start of a word that is not part of a path."""
 _DENIED: Final = r".*(not permitted|permission denied|must be (root|superuser))"
 _LIMITS: Final = {
+    # For example "must be run as PID 1".
     "is not PID 1": r"(must|only|to) (be |run )+(as )?pid ?1\b|explicit --user argument required",
     "cannot use io_uring": r"io_uring.*(not implemented|ENOSYS)",
+    # For example "mount: /mnt: permission denied".
     "cannot mount or unshare": rf"{_WORD}(u?mount|unshare|setns|pivot_root)([:(]| failed){_DENIED}",
+    # For example "RTNETLINK answers: Operation not permitted".
     "cannot change the network or its hostname": (
         rf"{_WORD}(ip6?tables(-\w+)?|RTNETLINK|sethostname)[:( ]{_DENIED}"
     ),
@@ -73,6 +79,7 @@ def with_log(finding: Finding, log: Sequence[str]) -> Finding:
     limit, and advises how to avoid the tracer.
     """
     finding = replace(finding, log=tuple(log))
+    # `wants_log` is the finding's request for this log.
     traced_because = finding.wants_log.traced_because if finding.wants_log else None
     if traced_because is None:
         return finding

@@ -4,8 +4,11 @@ A container with namespaces sees the real owners. Where the host forbids namespa
 emulates the container with ptrace. Then one user owns every file, and the container sees the owners
 that are recorded in extended attributes (`linux.ownership_records`).
 
-A program detects the way once, at its start, and passes the value on. So a node agent's containers
-agree with its files until the agent restarts, even if the host's settings change meanwhile.
+A program calls `detect_owner_keeping` once, at its start, and passes the result on. So a node
+agent's containers agree with its files until it restarts, even if the host's settings change.
+
+`restrictions.restriction(network=False)` returns what forbids a container's namespaces on this
+host, or None. It does not test network namespaces.
 """
 
 import os
@@ -49,8 +52,9 @@ def become_root_if_possible() -> None:
 def gain_access_to_container_files() -> None:
     """Enter a user namespace, if that is needed to read and own the files of all container users.
 
-    Unlike `become_root_if_possible`, this does not call `user_namespace.record_entry`, so new
-    layers are not named as having owners. This process must have only one thread. Raises OSError.
+    Unlike `become_root_if_possible`, this does not tell the rest of the engine that the process
+    has entered the namespace. So new image layers do not get the `-owners` suffix, which marks
+    layers with real owners. This process must have only one thread. Raises OSError.
     """
     if os.geteuid() == 0:
         return
@@ -61,7 +65,10 @@ def gain_access_to_container_files() -> None:
 
 
 def detect_owner_keeping() -> OwnerKeeping:
-    """Return the way that the process runtime needs on this host. Without root, a fork probes."""
+    """Return whether this host needs real or recorded owners, as an `OwnerKeeping`.
+
+    Unless this process is root, it forks a child that tries to create namespaces.
+    """
     if is_root():
         return REAL_OWNERS
     from . import restrictions  # Linux only

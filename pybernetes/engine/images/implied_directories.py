@@ -1,7 +1,8 @@
-"""Gives the directories that a layer uses, but does not list, their owner and mode from below.
+"""Copies the owner and mode of an image layer's implied directories from the lower layers.
 
-A layer may have `tmp/file` without `tmp/`. An overlay shows the topmost directory's owner and mode,
-so /tmp would otherwise become writable only by root.
+A directory is implied if the layer's archive uses it without listing it, as with `tmp/file` but no
+`tmp/`. An overlay shows the topmost directory's owner and mode, so /tmp would otherwise become
+writable only by root.
 """
 
 import os
@@ -45,8 +46,9 @@ def _open_directory(layer: Path, path: str, descriptors: ExitStack) -> int:
 
 def _copy_metadata(source: int, target: int, owners: OwnerKeeping) -> None:
     info = os.fstat(source)
-    with suppress(PermissionError):  # rootless, all files may have the same owner
+    with suppress(PermissionError):  # without root, changing the owner may be impossible
         os.fchown(target, info.st_uid, info.st_gid)
     os.fchmod(target, stat.S_IMODE(info.st_mode))
+    # On a host that forbids user namespaces, owners are recorded in extended attributes.
     if owners.are_recorded and (ownership := ownership_records.read(source, info.st_mode)):
         ownership_records.write(target, ownership)

@@ -1,23 +1,27 @@
 """The unpacked layers of images, which all clusters of a user may share.
 
-- `layers/CHAIN/`: a layer's files, named by `kind` and chain ID; rootless, the user owns them all
-- `layers/CHAIN-owners/`: the same with their owners, which are subordinate IDs of the user
-- `layers/LAYER-UID-GID/`: a copy with one owner, which is kept only while it is in use
-- `making/LAYER/`: a layer that is being unpacked or removed
-- `seals/LAYER`: its `Seal`, a digest of its files' metadata that reveals damage. Up to version
-  0.3.0 there were none, and names had no `kind`
-- `flushed/LAYER`: exists once the layer is on disk; it has the layer's size and time of last use
-- `clusters/HASH`: a symlink to the image records of a cluster, whose layers are kept
-- `images/`, `names/`: images whose layers are kept too: a private store's cluster's, or else
-  those that the user has built without a cluster (`built.py`)
-- `builds/`: the build cache (`builder/cache.py`), whose layers expire like those of no cluster
+LAYER is a layer's name, which has one of the three forms under `layers/`. CHAIN is a letter for who
+unpacked the layer (see `kind`), followed by its OCI chain ID.
+
+- `layers/CHAIN/`: a layer's files. If they were unpacked without root, the user owns them all.
+- `layers/CHAIN-owners/`: the same files, with their owners mapped to the user's subordinate IDs.
+- `layers/LAYER-UID-GID/`: a copy with one owner, which is kept only while it is in use.
+- `making/LAYER/`: a layer that is being unpacked or removed.
+- `seals/LAYER`: the layer's `Seal`, a digest of its files' metadata that reveals damage. Up to
+  version 0.3.0 there were no seals, and names lacked the first letter.
+- `flushed/LAYER`: exists once the layer is on disk; it has the layer's size and time of last use.
+- `clusters/HASH`: a symlink to the image records of a cluster, whose layers are kept.
+- `images/`, `names/`: more images whose layers are kept. If the store is private to one cluster,
+  they are that cluster's images. In a shared store, the user has built them without a cluster.
+- `builds/`: the build cache. Its layers expire like the layers that no cluster refers to.
 
 A layer's life: `begin` gives it a staging directory, `finish` seals it and moves it into place,
 and `flush` lets it survive a reboot. `sweep`, or a failed `check`, discards it: one rename takes it
 back to `making/`, where its files are removed. So `layers/` never has a partial layer.
 
-Every user of a layer, such as a container's shim, holds a shared lock on its directory, and removal
-requires an exclusive lock. There are no reference counts that a crash could corrupt.
+Every process that uses a layer holds a shared lock on its directory, and removal requires an
+exclusive lock. There are no reference counts that a crash could corrupt. A `descriptor` parameter
+is the open directory that holds such a lock. An attempt to lock gives None if the lock is taken.
 
 A *record* is the JSON file of one image, which lists its layers. Root also *mirrors* a layer while
 sealing it: it sets each overlay xattr under both `trusted.` and `user.`, so that every kind of
@@ -109,7 +113,7 @@ def is_machine_root() -> bool:
 
 
 def is_recorded(layer: Path) -> bool:
-    """Return whether a layer has records of its owners, which its file system may not allow."""
+    """Return whether a layer's owners are recorded in xattrs; some file systems have no xattrs."""
     is_traced = layer.name.startswith(TRACED_KIND)
     return is_traced and ownership_records.STAT in xattr_names(str(layer))
 
@@ -145,12 +149,13 @@ class LayerStore:
                 flushed.update(record["layers"])
         self._discard_unlocked(self.names() - flushed)
         if self.is_shared:
-            # These are in use, so there was no reboot: the user has tried to delete the store.
+            # The remaining unflushed layers are locked, so there was no reboot. Instead, the user
+            # has tried to delete the store, and these layers may be incomplete.
             for name in self.names() - flushed:
                 self._discard(name)
 
     def exclusive(self) -> AbstractContextManager[object]:
-        """Exclude other changes to the records of all clusters, and the removal of layers."""
+        """Return the store-wide lock, which guards changes to image records and layer removal."""
         return directory_locks.locked(self.path / "layers", directory_locks.EXCLUSIVE, wait=True)
 
     def register(self, directory: Path) -> None:
@@ -186,7 +191,7 @@ class LayerStore:
             self.abandon(staging)
             return self.begin(layer)
         self._flush_marker(layer).unlink(missing_ok=True)  # the layer was deleted by hand
-        # Every layer and every file of a build starts here, also in a store that has an ACL.
+        # Keep the new files from inheriting a default ACL from the store's directory.
         stop_inheritance(path)
         path.chmod(0o755)
         return staging
@@ -220,15 +225,15 @@ class LayerStore:
     def check(self, layer: str, descriptor: int) -> bool:
         """Return whether a locked layer is intact, and otherwise discard it; this may be slow.
 
-        Containers that already run on it keep its files. An older release's layer is sealed as it
-        is first found.
+        Containers that already run on a discarded layer keep its files. An older release's layer
+        that has no seal is assumed to be intact, and is sealed in its current state.
         """
         stored = self.seal(layer)
         if os.fstat(descriptor).st_uid != os.geteuid():  # root must change nothing for another user
             return stored is None or stored.matches(seals.compute(descriptor))
         try:
             current = seals.compute(descriptor, mirror=_needs_mirroring(stored))
-        except PermissionError:  # only the user namespace that can use its files can list them
+        except PermissionError:  # it can only be checked inside the user namespace of its owners
             return True
         except FileNotFoundError:  # its files are being deleted
             self._discard_damaged(layer, descriptor)
@@ -339,8 +344,9 @@ class LayerStore:
     def _choose_for_removal(self, released: Collection[str], keep_bytes: int) -> set[str]:
         """Return the unreferenced layers that are not worth caching, or that exceed `keep_bytes`.
 
-        The build cache's layers are worth it. A shared store also caches other layers for later
-        clusters, except copies, and those that the removal of an image has just `released`.
+        The build cache's layers are always worth caching. A shared store also caches other layers
+        for later clusters, except single-owner copies and `released`, the layers of an image that
+        was just removed.
         """
         unreferenced = self.names() - self._collect_references()
         if not keep_bytes:

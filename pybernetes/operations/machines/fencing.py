@@ -4,6 +4,10 @@ A cluster's epoch is a number that grows with each restore or recovery. Control-
 exchanging their epochs, with each other and with the machines from before a restore. The side with
 the lower epoch is fenced: it stops its control plane, and keeps its pods and its data until it
 rejoins.
+
+`ClusterSpec` is this machine's configuration, which is saved in cluster.json. The supervisor is the
+process that runs the machine's components; `run_dir.locked_by` returns its PID, or None. A `server`
+is the `host:port` of a machine's gRPC service, which is called Machines.
 """
 
 import os
@@ -47,6 +51,8 @@ class Fence:
 
     def __init__(self, spec: ClusterSpec) -> None:
         self._spec = spec
+        # On a fenced machine, `fenced_epoch` is the higher epoch and `fenced_by` is its server.
+        # Otherwise they are 0 and "".
         self.known = pb.Epoch(
             number=max(spec.epoch, spec.fenced_epoch),
             server=spec.fenced_by or local.own_server(spec),
@@ -61,9 +67,10 @@ class Fence:
         return pb.FenceReply(epoch=self.known)
 
     async def exchange(self, servers: Iterable[str], removed: Iterable[str]) -> set[str]:
-        """Call all these addresses concurrently, and return those that acknowledge this epoch.
+        """Exchange epochs with all these addresses concurrently.
 
-        The machines at the addresses in `removed` are also told that the cluster has removed them.
+        Return the addresses that reply with this machine's own epoch. The machines at the addresses
+        in `removed` are also told that the cluster has removed them.
         """
         reached: set[str] = set()
 
@@ -98,7 +105,8 @@ class Fence:
             return
         log.error("the cluster was restored elsewhere; stopping the control plane", at=epoch.server)
         try:
-            current = load(spec.data_dir) or spec  # `up` may have changed the backup schedule
+            # Reload the spec, because `pybernetes up` may have changed its backup schedule.
+            current = load(spec.data_dir) or spec
             save_fence(current, epoch.server, epoch.number)
         except OSError as error:  # a read-only disk must not leave a second cluster running
             log.error("cannot record that; killing the supervisor", error=str(error))
@@ -121,7 +129,7 @@ class Fenced(MachinesServicer):
     async def _refuse(self, request: Any, context: Context) -> Any:
         raise Unavailable(f"the cluster was restored elsewhere, at {self._fence.known.server}")
 
-    Join = Sync = Leave = List = _refuse
+    Join = Sync = Leave = List = _refuse  # the service's other RPCs
 
 
 def enforce(spec: ClusterSpec) -> None:

@@ -1,7 +1,10 @@
 """The ValidatingAdmissionPolicy and MutatingAdmissionPolicy admission plugins.
 
-The matching resources are computed when a policy changes, so other requests skip these plugins. CEL
-is imported when the first policy appears.
+The admission chain remembers the results of `handles` until a policy or binding changes, so a
+request that no policy matches skips these plugins. CEL is imported when the first policy appears.
+
+A `Summary` caches a value that is computed from all objects of a resource, both the stored ones and
+those in manifest files. Here, its `get()` simply returns the list of those objects.
 """
 
 from collections.abc import Iterable
@@ -62,7 +65,7 @@ class ValidatingAdmissionPolicy:
         await self._evaluator.validate(attributes)
 
     def cache_key(self, _: Attributes) -> None:
-        """Not cacheable: a policy's result may differ each time."""
+        """Return None, which forbids caching: a policy's result may differ each time."""
 
     @cached_property
     def _evaluator(self) -> "PolicyEvaluator":
@@ -92,7 +95,7 @@ class MutatingAdmissionPolicy:
         await self._mutator.mutate(attributes)
 
     def cache_key(self, _: Attributes) -> None:
-        """Not cacheable: a policy's result may differ each time."""
+        """Return None, which forbids caching: a policy's result may differ each time."""
 
     @cached_property
     def _mutator(self) -> "PolicyMutator":

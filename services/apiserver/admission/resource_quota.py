@@ -6,7 +6,7 @@ can never miss a newly created object.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/resourcequota.
 
-Differs: Kubernetes charges the quota first, so an object that fails to be stored counts for a
+Kubernetes differs: it charges the quota first, so an object that fails to be stored counts for a
 while.
 """
 
@@ -58,8 +58,9 @@ class ResourceQuota:
         namespace = attributes.namespace or trees.namespace_of(attributes.new)
         if attributes.new is None or not self._has_quotas(namespace):
             return
-        # Writes in one namespace charge its quotas one at a time. `charge` holds the lock until the
-        # transaction has ended, and then passes each quota's new state to `_record_write`.
+        # Writes in one namespace charge its quotas one at a time. `attributes.charge` carries the
+        # quota updates into this request's transaction. It holds the lock until the transaction has
+        # ended, and then passes each quota's new state to `_record_write`.
         lock = self._locks.setdefault(namespace, asyncio.Lock())
         await attributes.charge.begin(lock, self._record_write)
         try:
@@ -80,7 +81,7 @@ class ResourceQuota:
         assert attributes.new is not None
         quotas_by_name = {trees.name_of(tree): (key, tree) for key, tree in self._quotas(namespace)}
         group_resource = (attributes.resource.group, attributes.resource.plural)
-        usage = None
+        usage = None  # `charging.charge` then computes the usage from the object
         if group_resource == quota.DEVICE_CLAIMS:
             usage = self._claim_usage(namespace, attributes)
         changed = charging.charge(
@@ -95,6 +96,7 @@ class ResourceQuota:
         attributes.charge.updates = {}
         for tree in changed:
             key, before = quotas_by_name[trees.name_of(tree)]
+            # The update is conditional on the revision at which the quota was read.
             revision = int(trees.text(before, "metadata.resourceVersion"))
             attributes.charge.updates[key] = KeyValue(key, value_of(tree), revision)
 
@@ -130,8 +132,10 @@ class ResourceQuota:
         return None if any(_pod_of(other.tree()) == owner for other in others) else pod
 
     def cache_key(self, attributes: Attributes) -> str | None:
-        """Return "" if the result may be cached, which needs a namespace without quotas; else
-        None.
+        """Return the key under which this plugin's result may be cached, or None to forbid caching.
+
+        Only the result for a namespace without quotas may be cached. It is always the same, so its
+        key is "".
         """
         return None if self._has_quotas(attributes.namespace) else ""
 

@@ -2,6 +2,9 @@
 
 This module keeps a graph of what each node's pods refer to in step with the watch caches. The
 decisions are in `core/auth/node_authorizer.py`.
+
+A `Feed` queues the changes of one resource until they are taken. It `needs_resync` before its first
+use and after it has lost changes. Its next `take` then yields all objects, to build a new graph.
 """
 
 import asyncio
@@ -106,12 +109,17 @@ class Nodes:
         return self._graph
 
     def _wake(self) -> None:
+        """Schedule a graph update, unless one is pending.
+
+        The feeds call this when they get a change.
+        """
         if not self._has_changes:
             self._has_changes = True
             asyncio.get_running_loop().call_later(BATCH_DELAY_S, self._apply_pending)
 
     def _apply_pending(self) -> None:
         """Apply pending changes even without requests from nodes, so that they do not pile up."""
+        # A full rebuild is left to the next request from a node.
         if not any(feed.needs_resync for feed, _ in self._feeds):
             self._update_graph()
 
@@ -123,7 +131,7 @@ class Nodes:
             if is_known and not any(mark in entry.raw for mark in _MUTABLE_REFERENCES):
                 return  # the pod's other references are immutable
             if b'"nodeName"' not in entry.raw:
-                return
+                return  # the pod is not bound to a node yet
         self._graph.set_pod(entry.namespace, entry.name, _tree(change))
 
     def _on_volume(self, change: ObjectChange) -> None:
@@ -136,4 +144,5 @@ class Nodes:
 
 
 def _tree(change: ObjectChange) -> Json | None:
+    """Return the changed object as JSON; None if it was deleted."""
     return None if change.is_gone else change.entry.tree()

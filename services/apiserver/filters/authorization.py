@@ -28,8 +28,8 @@ class Filters:
         Raises Forbidden, BadRequest.
 
         With `accounts_first`, the plain `impersonate` permission on a ServiceAccount is checked
-        before the constrained modes. That is a shortcut for the controllers, which use it for every
-        call.
+        before the permissions of Kubernetes' constrained impersonation. That is a shortcut for the
+        controllers, which impersonate a ServiceAccount in every call.
         """
         impersonation_headers = impersonation.pairs_of(headers)
         if not impersonation_headers:

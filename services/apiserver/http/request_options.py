@@ -48,6 +48,7 @@ def write_options(request: Request) -> Options:
     elif request.header("content-type").startswith(PatchType.APPLY.value):
         manager = ""  # an apply gets no default, and is rejected later
     else:
+        # The default is the client's name: "kubectl" for the User-Agent "kubectl/v1.36.0".
         manager = request.header("user-agent").partition("/")[0][:NAME_CHARS_MAX] or UNKNOWN
     validation = query.text("fieldValidation")
     if validation not in _VALIDATIONS:

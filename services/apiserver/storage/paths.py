@@ -31,6 +31,7 @@ def key(resource: Resource, namespace: str, name: str) -> str:
 
 def is_stored(served: ResourceType) -> bool:
     """Return whether a resource is persisted in this version, rather than computed."""
+    # Computed resources, such as TokenReviews, cannot be watched.
     return "watch" in served.verbs and convert.storage_of(served.resource) == served.resource
 
 
@@ -53,6 +54,7 @@ class Layout:
         parts = key[len(ROOT) :].split("/", 2)
         if len(parts) < 2 or not (key.isascii() or _is_utf8(key)):
             return None
+        # The key starts with GROUP/PLURAL, or with just PLURAL for the core group.
         first = parts[0]
         second = parts[1]
         built_in = (first, second) if first in self._groups else ("", first)

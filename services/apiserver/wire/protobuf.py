@@ -23,6 +23,10 @@ _MAP_VALUE = 2
 MAGIC = wire.PREFIX
 """The prefix of every body in this encoding."""
 
+_Fields = dict[int, tuple[bool, Type | None, bool]]
+"""By field number: whether it counts as a value, its message type, and whether it is a map."""
+_UNKNOWN_FIELD = (False, None, False)
+
 
 def decode(body: bytes, type_: Type) -> Json:
     """Return the object in a request body. Raises WireError if it is malformed or too large.
@@ -44,7 +48,8 @@ def decode(body: bytes, type_: Type) -> Json:
 def decode_any(body: bytes, *, is_response: bool = False) -> Json:
     """Return the object in a body, of any kind. Raises WireError as `decode` does.
 
-    For an unknown kind, only apiVersion and kind are returned.
+    For an unknown kind, only apiVersion and kind are returned. With `is_response`, the number of
+    values is not limited.
     """
     envelope = wire.unwrap(body)
     tree: Json = {"kind": envelope.kind, "apiVersion": envelope.api_version}
@@ -57,14 +62,15 @@ def decode_any(body: bytes, *, is_response: bool = False) -> Json:
 
 
 def _check_values(type_: Type, raw: bytes) -> None:
-    """Raise WireError for a message with too many values, without building any of them.
+    """Raise WireError for a message with more than `NODES_MAX` values, without building them.
 
-    Only objects and the items of lists and maps are counted, so never more than in its JSON. The
-    loop walks through nested messages without recursion: `end` and `fields` belong to the current
-    message, and `enclosing` is a stack of those of the messages around it.
+    Only objects and the items of lists and maps are counted, so a message never has more values
+    than its JSON form. The loop walks through nested messages without recursion: `end` and `fields`
+    belong to the current message, and `enclosing` is a stack of these pairs for the messages around
+    it.
     """
     if len(raw) <= NODES_MAX * NODE_BYTES_MIN:
-        return
+        return  # the message is too short to hold that many values
     count = 0
     offset = 0
     end = len(raw)
@@ -88,14 +94,11 @@ def _check_values(type_: Type, raw: bytes) -> None:
             enclosing.append((end, fields))
             size, offset = read_varint(raw, offset)
             end = offset + size
+            # A map's entry was counted above, so the message that is its value does not count
+            # again.
             fields = {_MAP_VALUE: (False, message_type, False)} if is_map else _fields(message_type)
     except IndexError:
         raise WireError("unexpected EOF") from None
-
-
-_Fields = dict[int, tuple[bool, Type | None, bool]]
-"""By field number: whether it counts as a value, its message type, and whether it is a map."""
-_UNKNOWN_FIELD = (False, None, False)
 
 
 @cache
@@ -104,6 +107,8 @@ def _fields(type_: Type) -> _Fields:
 
 
 def _is_value(field: Field) -> bool:
+    """Return whether each occurrence of a field counts toward `NODES_MAX`."""
+    # A message is not a JSON object if it is inlined, or has a special form such as a timestamp.
     is_object = field.type is not None and not (field.inline or field.type.json)
     return is_object or field.repeated or field.map
 

@@ -81,7 +81,11 @@ class Patch:
     def apply_to(
         self, old: Json, validation: FieldValidation, strategy: Strategy, manager: str
     ) -> Decoded:
-        """Return a patched and normalised copy of `old`. Raises BadRequest or Invalid."""
+        """Return a patched copy of `old`, normalised to its stored form, with any warnings.
+
+        `strategy` has the rules that are specific to the resource, and `manager` is the request's
+        field manager. Raises BadRequest or Invalid.
+        """
         is_strategic = self._type is PatchType.STRATEGIC
         merged = self._merge_into(old)
         managed_fields = trees.at(old, _MANAGED_FIELDS)
@@ -108,7 +112,7 @@ class Patch:
         if is_custom_resource:
             _check_custom_version(patched, self._schema)
         try:
-            patched = tree_of(patched, self._schema)
+            patched = tree_of(patched, self._schema)  # checks that it is an object of this kind
         except BadRequest as error:
             raise make_error(error.message) from None
         strict_errors = () if validation is FieldValidation.IGNORE else self._strict_errors
@@ -122,7 +126,8 @@ class Patch:
             unchanged=unchanged,
         )
         if is_strategic and decoded.warnings:
-            # Kubernetes sorts its unknown fields. The duplicates stay first, in their own order.
+            # Kubernetes sorts the warnings about unknown fields. The warnings about duplicate
+            # fields stay first, in their original order.
             duplicates = {error.message for error in strict_errors}
             decoded.warnings.sort(key=lambda text: "" if text in duplicates else text)
         if keeps_managed_fields:
@@ -186,7 +191,7 @@ def unchanged_members(new: Any, old: Json) -> list[str]:
 def _copy(patched: Any) -> Json:
     """Return a deep copy. Raises BadRequest if the tree is too deep."""
     try:
-        encoded = json_bodies.check(patched, 0)
+        encoded = json_bodies.check(patched, size=0)  # size 0 skips the limit on the value count
     except JsonError as error:
         raise BadRequest(str(error)) from None
     # To test the depth, `check` has encoded the tree inside this many pairs of brackets.
@@ -215,6 +220,7 @@ def _parse_patch(request: PatchRequest) -> tuple[Any, list[StrictError]]:
     if not isinstance(changes, expected):
         actual = json_bodies.go_type(changes)
         raise BadRequest(f"{prefix}json: cannot unmarshal {actual} into Go value of type {go_type}")
+    # The other candidates are errors only if the schema turns out to lack the field.
     duplicates = [error for error in candidates if error.is_certain]
     if not is_json_patch:
         return changes, duplicates

@@ -1,6 +1,9 @@
 """A common interface to cgroup v1 and cgroup v2.
 
 A cgroup is named by its path below the hierarchy's root, such as `/kubepods/burstable/podUID`.
+`Values` are the limits that a cgroup should have. `settings_v1` and `settings_v2` translate them
+into `Setting`s, each of which is a text to write to one file of a controller. `READ_V1` and
+`READ_V2` list the files from which the usage is computed.
 """
 
 import errno
@@ -84,7 +87,8 @@ class Hierarchy(Protocol):
     def usage(self, group: str, only: Container[str] = ()) -> Usage | None:
         """Return a cgroup's resource usage, or None if it does not exist.
 
-        If `only` names files, the values of the others are zero.
+        If `only` is not empty, just the cgroup files that it names are read. The values that come
+        from other files are then zero.
         """
         ...
 
@@ -137,7 +141,9 @@ class V2:
     def _enable(self, path: Path, controller: str) -> None:
         """Enable a controller for child cgroups.
 
-        The cgroup of a container or a systemd scope must be emptied first.
+        The kernel refuses this while the cgroup itself has processes, except in the host's root
+        cgroup. So if the mounted cgroup belongs to a container or a systemd scope, its processes
+        are first moved into a child cgroup, whose name is `LEAF`.
         """
         # Every cgroup but the host's root has the file `cgroup.type`.
         must_be_empty = path == self._mount.path and (path / "cgroup.type").exists()
@@ -192,7 +198,7 @@ class V2:
     def of(self, pid: int) -> str:
         for line in (read_proc_file(pid, "cgroup") or "").splitlines():
             number, _, path = line.split(":", 2)
-            if number == "0":
+            if number == "0":  # the line of cgroup v2 is `0::/path`
                 return _relative(self._mount, path)
         return ""
 
@@ -297,6 +303,8 @@ def find(mountinfo: str) -> Hierarchy:
             v1_mounts |= {name: Mount(Path(path), root) for name in names}
     if "memory" in v1_mounts or "cpu" in v1_mounts:
         if v2_mount:
+            # The host mounts both versions. No limits are set in the v2 hierarchy, but its cgroups
+            # are listed and removed with the others.
             v1_mounts["unified"] = v2_mount
         return V1(v1_mounts)
     if v2_mount is None:
@@ -327,6 +335,7 @@ def _write(path: Path, setting: Setting) -> None:
 
 
 def _read(path: Path) -> str:
+    """Return the text of a cgroup's file; "" if the file or the cgroup does not exist."""
     try:
         return read_kernel_file(path)
     except (FileNotFoundError, NotADirectoryError):

@@ -22,7 +22,8 @@ from ..volumes import files as volumes
 from .settings import read_settings
 from .stopping import stop_pods
 
-if IS_LINUX:  # not on demand, so that a supervisor preloads it
+# This runtime is imported eagerly, so that the cluster's supervisor process preloads it.
+if IS_LINUX:
     from ..runtime.process import runtime as process
 
 log = get_logger("runtime")
@@ -63,13 +64,17 @@ async def cleanup(config: Config, clock: Clock) -> None:
 
 
 async def power_off(config: Config, clock: Clock) -> None:
-    """Stop all pods of this node as a shutdown does: only their records and files remain."""
+    """Carry out `--stop-pods`: stop all pods of this node, but keep their records and files."""
     await _end_pods(config, clock, partial(stop_pods, config.data_dir))
     await in_thread(volumes.unmount_all, config.data_dir)
 
 
 async def _end_pods(config: Config, clock: Clock, end_pods: EndPods) -> None:
-    """End the pods in every runtime that the node has used; remove their network and cgroups."""
+    """End the pods in every runtime that the node has used; remove their network and cgroups.
+
+    `end_pods` either removes or only stops the pods of one runtime. A runtime that was used has
+    left a subdirectory in the data directory; the process runtime's is `pods`.
+    """
     if (config.data_dir / "pods").is_dir():
         await process.cleanup(config, clock, end_pods)
     if await _needs_docker_cleanup(config):
@@ -80,7 +85,9 @@ async def _end_pods(config: Config, clock: Clock, end_pods: EndPods) -> None:
         from ..runtime.cri import runtime as cri
 
         await cri.cleanup(config, clock, end_pods)
-    await in_thread(open_groups(config, read_settings(config.config)).remove_all)
+    cgroups = open_groups(config, read_settings(config.config))
+    await in_thread(cgroups.remove_all)
+    # Earlier releases recorded the choice of `--runtime auto` in this file.
     (config.data_dir / LEGACY_CHOICE_FILE).unlink(missing_ok=True)
 
 
@@ -88,6 +95,7 @@ async def _needs_docker_cleanup(config: Config) -> bool:
     """Return whether a reachable Docker engine may have containers of this node."""
     if (config.data_dir / "docker").is_dir():  # the node has run pods in Docker
         return (await detect_runtime(START_TIMEOUT_S)).engine_answered
+    # The runtime that `auto` has chosen for the cluster is recorded in the image store.
     recorded = recorded_runtime(_image_store(config)) if config.runtime == "auto" else None
     runtime = recorded.runtime if recorded else config.runtime
     if runtime not in ("auto", "docker"):

@@ -38,7 +38,11 @@ def create_message_file(
     others: Iterable[BoundMount],
     owners: OwnerKeeping,
 ) -> list[BoundMount]:
-    """Create a run's termination message file; return its mount, if one is needed."""
+    """Create a run's termination message file, and delete the files of old runs.
+
+    Return a list with the file's mount. The list is empty if the container has no
+    terminationMessagePath, or if another mount already uses that path.
+    """
     target = container.termination_message_path
     if not target or target in {other.target for other in others}:
         return []
@@ -62,7 +66,11 @@ def mark_interrupted(root: Path, runs: Iterable[ContainerRun]) -> None:
 
 
 def correct_for_reboot(root: Path, pod: Pod, observed: Observed) -> Observed:
-    """Return a pod's state with the runs that a reboot has interrupted or lost."""
+    """Return a pod's observed state, corrected for the effects of a reboot.
+
+    A completed run that has a shutdown marker becomes a failed run. A run that the runtime has lost
+    is rebuilt from the pod's status.
+    """
     marked = (
         run for run in reboot.completed_runs(pod, observed) if _marker_path(root, run).exists()
     )
@@ -73,7 +81,7 @@ def correct_for_reboot(root: Path, pod: Pod, observed: Observed) -> Observed:
 async def read_messages(
     runtime: ContainerRuntime, root: Path, pod: Pod, observed: Observed, cached: dict[str, str]
 ) -> dict[str, str]:
-    """Return the termination message of each exited run; `cached` holds earlier results."""
+    """Return each exited run's termination message, by run ID. `cached` is an earlier result."""
     by_run: dict[str, str] = {}
     for container in all_containers(pod):
         for run in observed.runs.get(container.name, ()):

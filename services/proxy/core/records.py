@@ -24,7 +24,7 @@ TOLERATE_UNREADY = "service.alpha.kubernetes.io/tolerate-unready-endpoints"
 
 
 class Answer(NamedTuple):
-    """The records of one name and type, each without its owner name."""
+    """The records of one name and type, each encoded without the name that normally starts it."""
 
     records: tuple[bytes, ...]
     additional: tuple[bytes, ...] = ()
@@ -63,6 +63,7 @@ def names_of(
             continue
         names[encoded] = sets
         if name != fqdn:
+            # The parent must exist too, such as `_tcp.FQDN` for `_http._tcp.FQDN`.
             names.setdefault(wire.parent_of(encoded), {})
     return names
 
@@ -160,7 +161,7 @@ def _srv(targets: list[_Target]) -> Answer:
         host: wire.encode_name(host) for host in dict.fromkeys(target.host for target in targets)
     }
     distinct = dict.fromkeys((target.host, target.port) for target in targets)
-    weight = max(1, 100 // len(distinct))
+    weight = max(1, 100 // len(distinct))  # each target gets an equal percentage
     priority = 0
     records = (
         wire.record(wire.SRV, TTL_S, struct.pack(">HHH", priority, weight, port) + hosts[host])

@@ -59,7 +59,7 @@ class ResponseSink(Protocol):
         """Send the request on a new connection."""
 
     def not_connected(self, error: OSError) -> None:
-        """Try another endpoint."""
+        """Handle a failure to connect to a backend, by trying another endpoint."""
 
     def response_head(self, response: Response, body: bytes, is_end: bool) -> None:
         """Receive the head of a response, and the part of its body that has arrived."""
@@ -80,14 +80,18 @@ class ResponseSink(Protocol):
         """Resume reading from the client."""
 
     def disconnected(self, *, is_reused: bool, is_unprocessed: bool) -> None:
-        """Retry or fail. `is_unprocessed`: the backend has certainly not acted on the request."""
+        """Handle the loss of the backend connection, by retrying or failing the request.
+
+        `is_reused` says that the connection came from the pool. `is_unprocessed` says that the
+        backend has certainly not acted on the request.
+        """
 
     def fail(self, error: HttpError) -> None:
         """Respond with an error, or abort a response that has started."""
 
 
 class Peer(Protocol):
-    """The destination of a message body."""
+    """What `Client` and `Upstream` have in common: sending a body, and flow control."""
 
     def send(self, data: bytes) -> None:
         """Send a chunk of the body."""

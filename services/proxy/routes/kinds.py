@@ -44,7 +44,7 @@ class _Spec(msgspec.Struct):
 class _Crd(CrdMetadata, frozen=True):
     """A CRD without its schemas, which are large."""
 
-    metadata_only = False
+    metadata_only = False  # unlike the base class, fetch the whole object
     spec: _Spec | None = None
     status: Json = msgspec.field(default_factory=dict)
 
@@ -55,7 +55,12 @@ class Kinds:
     def __init__(
         self, proxy: Proxy, lookups: Lookups, writer: Writer, changed: Callable[[Key], None]
     ) -> None:
-        """`changed` is called with the (kind, namespace, name) of each object that changes."""
+        """Start to watch the CRDs.
+
+        `changed` is called with the (kind, namespace, name) of each object that changes.
+        `lookups.follow` subscribes such a callback to an informer. `writer` runs queued API calls
+        in the background.
+        """
         self.informers: dict[str, Informer[Object]] = {}
         """The running informers by kind."""
         self._proxy = proxy

@@ -11,7 +11,8 @@ The work has three stages:
 3. `save` writes the entries in `_unsaved` to disk. After a restart, `restore` serves them before
    the API server has answered.
 
-A node's "claims" are the host ports of its pods, which it lists in an annotation.
+A node's "claims" are the host ports of its pods, which it lists in an annotation. A "machine" is a
+host, which can run several nodes. A `Key` is a Service's (namespace, name).
 """
 
 import asyncio
@@ -63,7 +64,7 @@ BY_SERVICE = "proxy-service"
 """Index of EndpointSlices by namespace/name of their Service."""
 
 Refused = Callable[[Refusal], None]
-"""Reports something that the routing table refuses to serve."""
+"""Reports a route that a Service or pod has requested, but that cannot be served."""
 
 log = get_logger("follower")
 
@@ -71,7 +72,8 @@ log = get_logger("follower")
 class Follower:
     """Keeps the listeners and DNS in sync with the API server's last known state."""
 
-    name = "table"  # for `Progress`, which also calls `left`
+    name = "table"
+    """Identifies this object in `Progress`, the registry of the process's pending work."""
 
     def __init__(
         self,
@@ -88,6 +90,7 @@ class Follower:
         """Set once a table built from fully synced informers is being served."""
         self._services: Informer[Service] = informers.of(Service)
         self._slices: Informer[EndpointSlice] = informers.of(EndpointSlice)
+        # The selector `MACHINES` leaves out simulated nodes, which receive no traffic.
         self._nodes: Informer[Node] = informers.of(Node, label_selector=MACHINES)
         self._compiler = compiler
         self._zone = zone
@@ -97,6 +100,7 @@ class Follower:
         self._data_dir = data_dir
         self._served: dict[Key, Entry] = {}
         self._served_nodes = Observed()
+        """The node state in use. `save` detects a new one by its identity."""
         self._synced_claims: list[NodeClaims] = []
         """This machine's host ports at the last node sync, served or rejected."""
         self._dirty: set[Key] = set()
@@ -116,7 +120,7 @@ class Follower:
         progress.add(self)
 
     def left(self) -> Iterator[str]:
-        """Yield a description if there are changes that are not served yet."""
+        """Tell `Progress` about pending work: yield a description if a change is not served yet."""
         if self._changed.is_set() or not self.synced.is_set():
             yield "of services and their endpoints"
 
@@ -148,7 +152,7 @@ class Follower:
         self._serve(update)
         self._syncs.end()
         self.synced.set()
-        self._progress.moved()
+        self._progress.moved()  # wakes the tasks that wait for pending work to finish
         if self._data_dir is not None:
             self._unsaved.update((entry.key, entry) for entry in update.entries)
             self._to_save.set()
@@ -166,13 +170,14 @@ class Follower:
             self._to_save.clear()
             started_s = loop.time()
             nodes = self._served_nodes
-            update = Update(tuple(self._unsaved.values()), None if nodes is saved_nodes else nodes)
+            changed_nodes = None if nodes is saved_nodes else nodes
+            update = Update(tuple(self._unsaved.values()), changed_nodes)
             self._unsaved = {}
             saved_nodes = nodes
             try:
                 if writer.can_append:
                     await asyncio.to_thread(writer.append, update)
-                else:
+                else:  # the file is new or too large, or a failed write may have damaged it
                     await asyncio.to_thread(writer.rewrite, list(self._served.values()), nodes)
             except OSError as error:
                 if str(error) != last_error:
@@ -209,7 +214,7 @@ class Follower:
     def _has_new_claims(self, node: Node) -> bool:
         """Return whether a node has host ports on this machine that the last sync did not see.
 
-        After `pybernetes up`, its address can become local without any change to the Node.
+        `pybernetes up` can add a node's address to this machine without any change to the Node.
         """
         return any(claims not in self._synced_claims for claims in local_claims([node]))
 
@@ -233,14 +238,16 @@ class Follower:
         """Apply an update to the routing table, the DNS zone and the listeners."""
         if (nodes := update.nodes) is not None:
             self._served_nodes = nodes
+            # A table that an earlier release saved has only each node's address, as a string.
             infos = {
-                name: NodeInfo(info) if isinstance(info, str) else info  # a str is from an old file
+                name: NodeInfo(info) if isinstance(info, str) else info
                 for name, info in nodes.nodes.items()
             }
             pods = self._compiler.networks.pods
             if self._compiler.networks.services.is_loopback:  # a rootless cluster
                 infos = {name: _in_pod_network(info, pods) for name, info in infos.items()}
             self._compiler.update_nodes(infos, nodes.host_ports, nodes.machine)
+            # DNS resolves host.docker.internal to this address.
             host = self._host_address_override or host_address.of_nodes(
                 infos.values(), nodes.machine, pods
             )
@@ -299,6 +306,7 @@ def _in_pod_network(info: NodeInfo, pods: IPv4Network) -> NodeInfo:
 
     That range can change while the cluster is down, but a Node's podCIDR cannot.
     """
+    # A rootless node has a loopback address, and a CIDR with a dot is IPv4.
     if info.address.startswith("127.") and "." in info.pod_cidr:
         return msgspec.structs.replace(info, pod_cidr=relocate_subnet(info.pod_cidr, pods))
     return info
@@ -310,7 +318,7 @@ def node_addresses(nodes: Iterable[Node]) -> dict[str, str]:
 
 
 def machine(nodes: Iterable[Node]) -> tuple[str, ...]:
-    """Return this machine's addresses on which its nodes' ports are served."""
+    """Return the IPs that serve node ports here: loopback, and the local ExternalIPs of nodes."""
     external_ips = sorted({external_ip(node) for node in nodes} - {""})
     return (LOOPBACK, *(ip for ip in external_ips if is_local_address(ip)))
 

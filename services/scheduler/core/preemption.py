@@ -8,6 +8,11 @@ The search is cut shorter in a large cluster, and for a pod whose victims can on
 rerunning the filter plugins (`Victims.is_slow`). If no node helps, the reasons are counted by node
 for the pod's "0/N nodes are available" message.
 
+`PodInfo.pod` and `NodeInfo.node` are the API objects; the latter is None while only the node's pods
+have been observed. `PodInfo.alike` (a `Likeness`) is a pod's namespace, labels and whether it is
+terminating. `Unschedulable` is the result of a failed scheduling attempt, with each node's
+`Rejection`. A rejection `is_final` if evicting pods cannot resolve it.
+
 Source: kube-scheduler framework/preemption, plugins/defaultpreemption.
 """
 
@@ -31,7 +36,7 @@ from .victims import Victims
 
 NAME = "DefaultPreemption"
 PREEMPTED = "preempted before it was bound"
-"""Why a pod that is still pending is no longer assumed."""
+"""The reason given for a victim that had been assigned to a node, but was not bound yet."""
 REASON = "PreemptionByScheduler"
 
 NO_VICTIMS = Rejection(NAME, ("No preemption victims found for incoming pod",))
@@ -94,6 +99,7 @@ class PreemptionEvaluator:
         self._cluster = cluster
         self._nominations = nominations
         self._rng = rng
+        # With `needs_labels`, an empty selector or a pod without labels matches nothing.
         self.pdbs = PdbIndex(needs_labels=True)
         self._last_fruitless_search: tuple[Unschedulable, Declined] | None = None
         """The last fruitless search: its input, and its result."""
@@ -114,14 +120,15 @@ class PreemptionEvaluator:
 
         Kubernetes: `findCandidates`, `DryRunPreemption`.
         """
-        if profile.preemption is None:
+        if profile.preemption is None:  # preemption is disabled
             return Declined("")
         if ineligible := self._ineligibility_reason(pod, unschedulable):
             return Declined(ineligible, keeps_nomination=True)
         if self._last_fruitless_search is not None:
             last_unschedulable, declined = self._last_fruitless_search
+            # Equivalent pods share one `Unschedulable` object while the cluster is unchanged.
             if last_unschedulable is unschedulable:
-                return declined  # an equivalent pod in an unchanged cluster
+                return declined
         node_count = len(unschedulable.rejections)
         if unschedulable.is_for_all:  # a PreFilter has rejected the pod, whatever the node
             return Declined(format_fit_error(Counter({NOT_HELPFUL: node_count})))
@@ -300,7 +307,8 @@ class PreemptionEvaluator:
         excesses = victims.find_excesses(node, evictable)
         if isinstance(excesses, Rejection):
             return excesses
-        if not self.pdbs and not victims.is_slow:  # other pods would be reprieved anyway
+        if not self.pdbs and not victims.is_slow:
+            # A pod that contributes to no excess would be spared anyway, so leave it out early.
             evictable = [
                 other for other in evictable if any(excess.held(other) for excess in excesses)
             ]
@@ -342,7 +350,8 @@ def declined_message(
     """Return the message for a pod that no PostFilter plugin helps.
 
     It reads like "0/3 nodes are available: ... preemption: 0/3 nodes are available: ...". `claims`
-    is the text of the DynamicResources plugin, and `preemption` that of this one.
+    is the message of the DynamicResources plugin, and `preemption` is the message of preemption.
+    `profile.deallocates` says whether DynamicResources runs as a PostFilter plugin.
     """
     texts = [claims] if profile.deallocates else []
     if profile.deallocates and unschedulable.is_for_all:

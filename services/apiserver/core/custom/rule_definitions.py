@@ -4,6 +4,10 @@ The rules must compile, and the schema's defaults must satisfy them. Their estim
 too. A rule's cost is that of one evaluation, multiplied by its cardinality: the largest number of
 values in one object that it can apply to.
 
+`bounded` caps a cost at the number that stands for "unlimited". In a compiled `Rule`, `test` is the
+`rule` expression and `message` is the `messageExpression`. `RULES` is the schema key
+`x-kubernetes-validations`. A `Cause` is one validation error, and `field` is a path within the CRD.
+
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/validation,
 validation.go and cel_validation.go.
 """
@@ -60,7 +64,7 @@ class _Costs:
 
     def add(self, cost: int, location: str) -> None:
         self.total = bounded(self.total + cost)
-        if cost >= SCHEMA_COST_MAX // 100:
+        if cost >= SCHEMA_COST_MAX // 100:  # a rule below 1 % of the limit is never blamed
             self.most_expensive.append((cost, location))
             self.most_expensive.sort(key=itemgetter(0), reverse=True)
             del self.most_expensive[_MOST_EXPENSIVE_MAX:]
@@ -143,6 +147,7 @@ def _check_node(
         )
         yield Cause(field, "InternalError", f"Internal error: {detail}")
         return
+    # If the schema sets no bound, assume as many values as fit into the largest request.
     cardinality = declared.times_max if location.cardinality is None else location.cardinality
     for index, rule in enumerate(compile_rules(schema, declared)):
         spec = schema[RULES][index]
@@ -220,6 +225,6 @@ def _invalid_rule(path: str, spec: Json, detail: str) -> Cause:
         "OptionalOldSelf": spec.get("optionalOldSelf"),
     }
     text = json.dumps(go_rule, ensure_ascii=False, separators=(",", ":"))
-    for character in "<>&\u2028\u2029":
+    for character in "<>&\u2028\u2029":  # Go's JSON encoder escapes these
         text = text.replace(character, f"\\u{ord(character):04x}")
     return Cause(path, "FieldValueInvalid", f"Invalid value: {text}: {detail}")

@@ -1,5 +1,10 @@
 """Dynamic Resource Allocation (DRA): DeviceClass, ResourceClaim and ResourceClaimTemplate.
 
+Each `Strategy` has one kind's defaults, validation and table columns. It `skips_schema_validation`
+because its own checks cover the schema's. Validators yield their errors (`Causes`). `trees.members`
+and `trees.items` return the object or list at a dotted path, or an empty one; `trees.indexed`
+yields each item of a list with its field path.
+
 Source: Kubernetes pkg/registry/resource, pkg/apis/resource/validation.
 """
 
@@ -49,7 +54,7 @@ class ResourceClaims(Strategy):
 
     skips_schema_validation = True
     has_status = True
-    status_preserves = OBJECT_METADATA
+    status_preserves = OBJECT_METADATA  # a status update cannot change labels, finalizers and so on
     columns = (
         cols.NAME,
         cols.computed(
@@ -130,7 +135,10 @@ def _default_requests(spec: Json) -> None:
 
 
 def _validate_reserved_for(new: Json, old: Json) -> Causes:
-    """Only an allocated ResourceClaim may have consumers, and a deleted one no new ones."""
+    """Validate status.reservedFor, the list of a ResourceClaim's consumers.
+
+    Only an allocated claim may have consumers. A claim that is being deleted may not gain any.
+    """
     field = "status.reservedFor"
     consumers = trees.items(new, field)
     yield from device_rules.validate_list(

@@ -1,5 +1,10 @@
 """Validation of device requests, names and taints in Dynamic Resource Allocation (DRA).
 
+Each validator yields its errors (`Causes`); `path` or `field` is the field path that they name.
+`trees.members`, `trees.items` and `trees.text` return the object, list or string at a dotted path,
+or an empty one. `checks.named` checks a string against a name format, and `checks.driver` against
+the format of driver names. An "alternative" is a subrequest in `firstAvailable`.
+
 Source: Kubernetes pkg/apis/resource/validation.
 """
 
@@ -99,7 +104,7 @@ def validate_selectors(field: str, items: list[Any]) -> Causes:
         from pybernetes.cel import device_selectors  # lazy: CEL is slow to import
 
         match device_selectors.fault(expression):
-            case "":
+            case "":  # the expression is valid
                 return
             case device_selectors.TOO_EXPENSIVE as detail:
                 yield checks.forbidden(field, detail)
@@ -279,6 +284,7 @@ def _validate_constraint(path: str, constraint: Json, request_names: RequestName
         if constraint.get(key) is not None:
             yield from validate_attribute_name(f"{path}.{key}", constraint[key], needs_domain=True)
             return
+    # Neither field is set here, although the message speaks of multiple fields.
     yield checks.required(
         path,
         'exactly one of "matchAttribute" or "distinctAttribute" is required, but multiple fields '

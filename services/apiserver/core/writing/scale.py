@@ -5,6 +5,10 @@ A Scale is never stored. `view` derives it from its workload, and `apply` writes
 
 Throughout, `obj` is the workload, also called the Scale's *parent*, and `served` is its resource
 type. A custom resource keeps its replica counts and selector at the `Paths` that its CRD declares.
+
+`trees.at`, `trees.count` and `trees.members` return the value, integer or object at a dotted JSON
+path; if it is missing, they return None, 0 and {}. `entries` converts managedFields to and from
+`Managers`, a dictionary from each field manager to what it owns (`Owned`: a field set and a time).
 """
 
 from dataclasses import replace
@@ -68,7 +72,10 @@ def view(obj: Json, served: ResourceType) -> Json:
 
 
 def read(obj: Json, served: ResourceType) -> Json:
-    """Return the Scale of an object. Raises Internal if its replicas field is unset."""
+    """Return `view` for a client's read.
+
+    Raises Internal if a custom resource has no replica count.
+    """
     scale_view = view(obj, served)
     paths = _custom_paths(served)
     if paths is not None and scale_view["spec"].get("replicas") == UNSET_REPLICAS:
@@ -113,7 +120,9 @@ def _scale_resource_type() -> ResourceType:
 
 
 def with_managers(obj: Json, served: ResourceType) -> Json:
-    """Return an object's Scale, managed by those who manage its replicas."""
+    """Return a workload's Scale, with a managedFields entry for each manager of the replica
+    count.
+    """
     managers = {
         replace(key, api_version=SCALE.api_version): Owned(_SCALE_REPLICAS, owned.time)
         for key, owned in _managers(obj).items()
@@ -133,8 +142,9 @@ def parent_managers(obj: Json, of_scale: list[Json], served: ResourceType) -> li
     entry of `helm`, and `kubectl` gets a new entry with only that field. As in Kubernetes, a new
     entry has no time.
 
-    Differs: if an Update entry keeps the replicas, Kubernetes splits it into two of the same name,
-    and the next write drops one. Kubernetes: `ToParent`.
+    Kubernetes: `ToParent`. There is one difference. If an Update entry keeps the replicas,
+    Kubernetes splits it into two entries of the same name, and the next write drops one of them.
+    Here, the entry stays whole.
     """
     replicas = _replicas_field(served)
     version = served.resource.api_version
@@ -149,14 +159,16 @@ def parent_managers(obj: Json, of_scale: list[Json], served: ResourceType) -> li
         scale_manager = replace(manager, api_version=version)
         is_apply = manager.operation == APPLY
         had_replicas = other_fields != owned.fields
-        # An applier counts even if its entry in the Scale does not have the replicas.
+        # A manager that uses server-side apply counts even if its entry in the Scale does not have
+        # the replicas.
         manages_scale = scale_manager in scale_managers and (
             scale_managers[scale_manager] or is_apply
         )
         if not manages_scale:  # it loses the replicas, if it had them
             managers[manager] = Owned(other_fields, owned.time)
         elif had_replicas and (other_fields or is_apply):
-            del scale_managers[scale_manager]  # its entry stays as it is
+            # Its entry stays as it is, so `added` below must not replace it.
+            del scale_managers[scale_manager]
     # The remaining managers of the Scale get an entry with only the replicas.
     added = {key: Owned(replicas, "") for key, fields in scale_managers.items() if fields}
     return entries.write(managers | added)
@@ -173,14 +185,18 @@ def _replicas_field(served: ResourceType) -> Fields:
     """
     paths = _custom_paths(served)
     path = paths.replicas if paths else ".spec.replicas"
-    fields = LEAF
+    fields = LEAF  # the innermost `{}`
     for name in reversed(path.split(".")[1:]):
         fields = {fieldsets.member_step(name): fields}
     return fields
 
 
 def check_patched_uid(metadata: Json, obj: Json, served: ResourceType) -> None:
-    """Take the UID out of a patched Scale. Raises Conflict if it is not the workload's."""
+    """Remove the UID from `metadata`, which belongs to a patched Scale.
+
+    Raises Conflict if that UID differs from a built-in workload's. For a custom resource, the UID
+    is not checked.
+    """
     uid = metadata.pop("uid", None)
     resource = served.resource
     if _custom_paths(served) is None:

@@ -1,5 +1,9 @@
 """Evaluates each metric of an HPA to a replica count, or to the reason why it has none.
 
+Two things are called a target: `Target` is the workload that is scaled, and `MetricTarget` is the
+value that a metric should have. The module `replicas` does the arithmetic: `group_pods` sorts the
+pods into ready, unready and missing, and the `for_*` functions return a desired replica count.
+
 Source: Kubernetes pkg/controller/podautoscaler/horizontal.go (computeStatusFor...).
 """
 
@@ -142,10 +146,12 @@ def _propose(metric: MetricSpec, reading: Reading, target: Target) -> Proposal:
             reading,
             target,
         )
-        part = ContainerResourceMetricStatus(
+        container_status = ContainerResourceMetricStatus(
             name=container_source.name, container=container_source.container, current=current
         )
-        return Proposal(desired, name, MetricStatus(type=metric.type, container_resource=part))
+        return Proposal(
+            desired, name, MetricStatus(type=metric.type, container_resource=container_status)
+        )
     if metric.pods is not None:
         return _propose_pods(metric.pods, reading, target)
     if metric.object is not None:
@@ -159,6 +165,8 @@ def _propose_resource(
 ) -> tuple[int, str, MetricValueStatus]:
     """Return the replica count, the metric's description and its value. Raises MetricError.
 
+    `container` is "" for a metric of the whole pod.
+
     Kubernetes: `computeStatusForResourceMetricGeneric`.
     """
     is_utilization = metric_target.average_value is None
@@ -169,26 +177,26 @@ def _propose_resource(
         groups = replicas.group_pods(
             target.pods, reading.samples, resource, target.readiness_delays, target.now
         )
-        milli = {pod: sample.milli for pod, sample in groups.samples.items()}
+        milli_by_pod = {pod: sample.milli for pod, sample in groups.samples.items()}
         if metric_target.average_value is not None:
             average = replicas.Average(quantity.milli(metric_target.average_value))
             desired = replicas.for_pods(target.spec_replicas, groups, average, target.tolerance)
             value = MetricValueStatus(
-                average_value=_format_quantity(resource, average.average(milli))
+                average_value=_format_quantity(resource, average.average(milli_by_pod))
             )
             return desired, f"{resource} resource", value
         requested = replicas.requests(target.pods, resource, container)
         utilization = replicas.Utilization(metric_target.average_utilization or 0, requested)
         desired = replicas.for_pods(target.spec_replicas, groups, utilization, target.tolerance)
-        matched = {pod: used for pod, used in milli.items() if pod in requested}
+        matched = {pod: used for pod, used in milli_by_pod.items() if pod in requested}
         value = MetricValueStatus(
-            average_utilization=utilization.percent(milli),
+            average_utilization=utilization.percent(milli_by_pod),
             average_value=_format_quantity(resource, replicas.Average.average(matched)),
         )
     except MetricError as error:
         raise MetricError(f"{error_prefix}{error}") from None
-    part = "container resource" if container else "resource"
-    return desired, f"{resource} {part} utilization (percentage of request)", value
+    source_kind = "container resource" if container else "resource"
+    return desired, f"{resource} {source_kind} utilization (percentage of request)", value
 
 
 def _propose_pods(source: PodsMetricSource, reading: Reading, target: Target) -> Proposal:
@@ -225,7 +233,7 @@ def _propose_object(source: ObjectMetricSource, reading: Reading, target: Target
     if reading.error:
         # Before 1.37, Kubernetes had the separators of this message in the wrong places.
         text = "unable to get metric {} on {} {}/{}: {}"
-        if target.release.disables("1.37"):
+        if target.release.disables("1.37"):  # the emulated release is older than 1.37
             text = "unable to get metric {}: {} on {} {}/{}"
         where = (object_ref.kind, target.namespace, object_ref.name)
         raise MetricError(text.format(name, *where, reading.error))
@@ -290,7 +298,10 @@ def samples_of(metrics: Iterable[PodMetrics], resource: str, container: str) -> 
 
 
 def _format_quantity(resource: str, milli: int) -> str:
-    """Format milli-units as a Kubernetes quantity, with binary suffixes for memory."""
+    """Format milli-units as a Kubernetes quantity, with binary suffixes for memory.
+
+    `resource` is "" for a custom or external metric.
+    """
     return quantity.format_like(Decimal(milli) / 1000, "1Ki" if resource == "memory" else "1")
 
 

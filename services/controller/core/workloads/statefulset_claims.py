@@ -1,5 +1,8 @@
 """A StatefulSet's PVCs: created before their pod, and owned as the retention policy says.
 
+Throughout, `owner` is the StatefulSet. Nothing here writes to the API server: the caller performs
+the returned actions (`Create`, `Patch`, `RecordEvent`). `tree_of` converts a typed object to JSON.
+
 Source: Kubernetes pkg/controller/statefulset (createPersistentVolumeClaims, isClaimOwnerUpToDate).
 """
 
@@ -41,10 +44,10 @@ def are_terminating(owner: StatefulSet, ordinal: int, existing: Claims) -> bool:
 
     Kubernetes: `PodClaimIsStale`.
     """
-    former = pod_name(owner, ordinal)
+    old_pod_name = pod_name(owner, ordinal)
     return any(
         pvc.metadata.deletion_timestamp is not None
-        or any(_refers_to(ref, Pod, former) for ref in pvc.metadata.owner_references)
+        or any(_refers_to(ref, Pod, old_pod_name) for ref in pvc.metadata.owner_references)
         for name in names(owner, ordinal)
         if (pvc := existing.get(name)) is not None
     )
@@ -53,10 +56,10 @@ def are_terminating(owner: StatefulSet, ordinal: int, existing: Claims) -> bool:
 def sync_owners(
     owner: StatefulSet, ordinal: int, pod: Pod | None, existing: Claims
 ) -> Iterator[Patch | RecordEvent]:
-    """Set the ownerReferences of a pod's PVCs according to the retention policy.
+    """Yield the actions that make the ownerReferences of a pod's PVCs match the retention policy.
 
-    A PVC with another controller, or with a stale reference to an earlier set or pod, is left
-    alone. `pod` is None if it was just created.
+    A PVC with another controller loses its references to the set and the pod. A PVC that refers to
+    an earlier set or pod of the same name is left alone. `pod` is None if the pod was just created.
 
     Kubernetes: `UpdatePodClaimForRetentionPolicy`, `updateClaimOwnerRefForSetAndPod`.
     """
@@ -78,17 +81,17 @@ def sync_owners(
             continue
         has_conflict = desired_owner is not None and any(ref.controller for ref in others)
         is_pod_new = pod is None or pod.status.phase in ("", "Pending")
-        # The conflict lasts, so it is reported only when our reference is removed or the pod
-        # starts.
+        # Every reconcile finds the same conflict. To avoid repeating the event, report it only when
+        # the reference to the set or pod is removed, or while the pod is starting.
         if has_conflict and (set_or_pod_refs or is_pod_new):
             yield _conflict_event(owner, name)
         new_owner = None if has_conflict else desired_owner
         if _is_owned_by(new_owner, set_or_pod_refs):
             continue
-        trees = [tree_of(ref) for ref in others]
+        new_refs = [tree_of(ref) for ref in others]
         if new_owner is not None:
-            trees.append(controller_reference(new_owner))
-        yield Patch(pvc, {"metadata": {"ownerReferences": trees or None}})
+            new_refs.append(controller_reference(new_owner))
+        yield Patch(pvc, {"metadata": {"ownerReferences": new_refs or None}})
 
 
 def are_to_be_released(owner: StatefulSet, ordinal: int, existing: Claims) -> bool:

@@ -92,8 +92,9 @@ class ContainerRun:
     is_lost: bool = False
     """The runtime has no record of this run, which was rebuilt from the pod's status."""
     tracer_limit: str = ""
-    """A warning for a failed run if the system call tracer, which runs images where there are no
-    namespaces, has refused it something.
+    """For a failed run, a warning that names what the tracer has refused to do; otherwise empty.
+
+    The tracer emulates containers with ptrace on hosts that forbid namespaces.
     """
 
     @property
@@ -168,7 +169,10 @@ class Observed:
         return Observed(self.sandbox, {name: runs for name, runs in recent.items() if runs})
 
     def with_runs(self, runs: Iterable[ContainerRun]) -> "Observed":
-        """Return a copy in which these runs are added, or replace those of the same attempt."""
+        """Return a copy in which these runs are added, or replace those of the same attempt.
+
+        Only the last two attempts of each container are kept.
+        """
         merged = dict(self.runs)
         for run in runs:
             by_attempt = {other.attempt: other for other in (*merged.get(run.name, ()), run)}

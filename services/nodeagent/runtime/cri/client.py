@@ -56,6 +56,7 @@ class CriClient:
         except RpcError as error:
             if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
                 raise
+            # A runtime without this RPC shows the setting in its verbose status.
             return '"SystemdCgroup":true' in status.info.get("config", "")
         return bool(response.linux.cgroup_driver == pb.SYSTEMD)
 
@@ -66,7 +67,9 @@ class CriClient:
         return (await self.stub.ListPodSandbox(request, timeout=CALL_TIMEOUT_S)).items
 
     async def containers(self, uid: str = "", name: str = "") -> Sequence[pb.Container]:
-        """Return this node's containers, those of a pod, or the runs of one of its containers."""
+        """Return this node's containers, running or not, optionally filtered by pod UID and
+        name.
+        """
         selector = pb.ContainerFilter(label_selector=labels_of(self._config, uid))
         request = pb.ListContainersRequest(filter=selector)
         containers = (await self.stub.ListContainers(request, timeout=CALL_TIMEOUT_S)).containers
@@ -90,7 +93,7 @@ class CriClient:
             self._pids.pop(id, None)
         limits = limits_of(response.status.resources.linux)
         run = run_of(response.status, self.runtime, self._pids.get(id, 0), limits)
-        return with_verified_pid(run, id)
+        return with_verified_pid(run, id)  # drops a PID that is not a process of this container
 
     async def has_terminal(self, id: str) -> bool:
         """Return whether a container has a TTY."""

@@ -1,6 +1,7 @@
 """The log files that a CRI runtime writes, in the same format as the process runtime's.
 
-The path is LOGS/uid/container/attempt/log; rotated files are log.1, log.2 and so on.
+The path is ROOT/uid/container/attempt/log; rotated files are log.1, log.2 and so on. A *run* is one
+execution of a container, which the pod's UID, the container's name and the attempt identify.
 """
 
 import asyncio
@@ -44,6 +45,7 @@ class Logs:
         """Yield a log's lines, or the last `tail`; with `follow`, until the container exits."""
         with closing(LogReader(self._path(uid, name, attempt), tail)) as reader:
             if not follow:
+                # Stop at the log's current size, even if the container keeps writing.
                 for line in reader.read(reader.present_bytes):
                     yield line
                 return
@@ -80,6 +82,8 @@ class Logs:
             rotate_files(path, self._settings.container_log_max_files)
             request = pb.ReopenContainerLogRequest(container_id=run.id)
             await self._client.stub.ReopenContainerLog(request, timeout=CALL_TIMEOUT_S)
+            # The run's log may also have a hard link at the path that the kubelet would use. That
+            # link leads to the rotated file, so point it at the new one.
             run_key = run.labels[POD], run.metadata.name, run.metadata.attempt
             for link in log_links.find(self.root.parent, *run_key):
                 log_links.renew(link, path)

@@ -35,6 +35,7 @@ class Session:
         self._reader = reader
         self._writer = writer
         self._spdy = Connection(is_server=False)
+        """The protocol state, which does no I/O: `take` returns the bytes that are to be sent."""
         kinds = ["error", "stdout"]
         if stdin:
             kinds.append("stdin")
@@ -73,6 +74,7 @@ class Session:
             if not data:
                 break
             for event in self._spdy.receive(data):
+                # An event about the whole connection has no stream, and gets the kind "".
                 kind = names.get(getattr(event, "stream", 0), "")
                 if isinstance(event, DataReceived):
                     if kind == "error":
@@ -83,7 +85,8 @@ class Session:
                         open_kinds.discard(kind)
                 elif isinstance(event, StreamReset):
                     open_kinds.discard(kind)
-            # No drain: a command that is blocked on its output never makes room in its stdin.
+            # Send the protocol's replies without `drain`, which could deadlock: a command that
+            # waits for us to read its output does not read its stdin.
             if not self._writer.is_closing():
                 self._writer.write(self._spdy.take())
         if message := failure(self._status):
@@ -104,7 +107,7 @@ class Session:
             self._writer.transport.abort()
 
     async def begin(self) -> None:
-        """Open the streams."""
+        """Send the frames that open the streams, which `__init__` has queued."""
         await self._flush()
 
     async def _read(self) -> bytes:
@@ -132,7 +135,7 @@ class ExecSession(Session):
     """An exec session, whose command is killed when the session closes."""
 
     end: Callable[[], Awaitable[None]]
-    """Kills the command; called if it may still be running."""
+    """Kills the command. The caller of `connect` must set this attribute."""
 
     async def close(self) -> None:
         """Kill the command if it is still running, and close the connection."""
@@ -143,10 +146,10 @@ class ExecSession(Session):
             await super().close()
 
 
-Kind = TypeVar("Kind", bound=Session)
+SessionT = TypeVar("SessionT", bound=Session)
 
 
-async def connect(kind: type[Kind], url: str, *, tty: bool, stdin: bool) -> Kind:
+async def connect(kind: type[SessionT], url: str, *, tty: bool, stdin: bool) -> SessionT:
     """Open a session at the runtime's streaming URL. Raises StartError."""
     parts = urlsplit(url)
     path = f"{parts.path}?{parts.query}" if parts.query else parts.path

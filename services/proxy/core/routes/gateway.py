@@ -3,8 +3,12 @@
 The controller (`routes/gateways.py`) calls `compile_gateway`, starts to serve the resulting ports,
 and then calls `gateway_status` with their addresses.
 
-A `Problem` is a condition's reason and message. `condition` makes the status True if there is no
-problem, or if `holds` is set.
+A `Problem` is a condition's reason and message. `condition(type, generation, problem)` builds a
+condition whose status is False if there is a problem, and True otherwise. `holds=True` makes the
+status True in spite of a problem.
+
+A listener's `refused`, `conflict` and `unresolved` are the problems, if any, for its conditions
+Accepted, Conflicted and ResolvedRefs. `Cluster` looks up referenced objects, such as Secrets.
 """
 
 from collections.abc import Iterable
@@ -76,7 +80,7 @@ class Compiled:
     ports: tuple[Port, ...]
     """The compiled ports, not yet bound to addresses."""
     parents: dict[tuple[str, str, str], list[Json]]
-    """This Gateway's entries in the `status.parents` of each route, by `Route.key`."""
+    """This Gateway's entries in each route's `status.parents`, by (kind, namespace, name)."""
 
 
 def owner_of(namespace: str, name: str) -> str:
@@ -104,7 +108,7 @@ def compile_gateway(
 ) -> Compiled:
     """Compile a Gateway with the routes that name it as a parent."""
     try:
-        with errors_as_invalid():
+        with errors_as_invalid():  # even an unexpected exception only fails this one Gateway
             return _compile(gateway, gateway_class, routes, cluster)
     except Invalid as error:
         return Compiled(
@@ -129,9 +133,11 @@ def _compile(
         refused = Problem("Invalid", f"spec: {error}")
     listeners = validate(gateway, spec.listeners, cluster)
     parents: dict[tuple[str, str, str], list[Json]] = {}
+    # The oldest route comes first, because it wins a conflict.
     for route in sorted(routes, key=lambda route: route.age):
         for parent in route.parents:
             if parent.gateway == (meta.namespace, meta.name):
+                # `attach` adds the route to the `routes` of each listener that accepts it.
                 problem = attach(route, parent.ref, gateway, listeners, cluster)
                 parent_status = _parent_status(route, parent.tree, problem)
                 parents.setdefault(route.key, []).append(parent_status)
@@ -165,18 +171,20 @@ def _unsupported_feature(spec: GatewaySpec) -> Problem | None:
     """Return the first feature of a spec that we do not support, or None."""
     if spec.infrastructure.parameters_ref is not None:
         return Problem("InvalidParameters", "infrastructure.parametersRef is not supported")
-    # the annotation would take effect with the proxy's permissions
+    # This annotation publishes ports on the host. It would take effect with the proxy's
+    # permissions, not with those of the Gateway's author.
     if published_ports.ANNOTATION in spec.infrastructure.annotations:
         return Problem("Invalid", f"the annotation {published_ports.ANNOTATION} is not supported")
     if any(address.value or address.type != "IPAddress" for address in spec.addresses):
         return Problem("UnsupportedAddress", "addresses are assigned, and cannot be chosen")
-    if spec.allowed_listeners.namespaces.source != "None":
+    if spec.allowed_listeners.namespaces.source != "None":  # `source` is the API's field `from`
         return Problem("Invalid", "allowedListeners (ListenerSet) is not supported")
     return None
 
 
 def _parent_status(route: Route, ref: Json, refused: Problem | None) -> Json:
     """Return one entry of a route's `status.parents`; `refused` is why it did not attach."""
+    # `invalid` has an error for each dropped rule. A route `is_valid` if any rule remains.
     rule_errors = "; ".join(route.invalid)
     if refused is None and not route.is_valid:
         refused = Problem("UnsupportedValue", rule_errors)
