@@ -24,7 +24,7 @@ from .settings import ISOLATED, LOOPBACK, SETTINGS, ClusterSettings, flag_of
 FORMAT = 1
 """Version of cluster.json."""
 FORMAT_WITHOUT_OWN_STORE = 2
-"""The version with several machines or an external etcd.
+"""The version of cluster.json for a cluster with several machines or an external etcd.
 
 Earlier releases must refuse it, because they would start a store of their own.
 """
@@ -196,8 +196,9 @@ class ClusterSpec(ClusterSettings):
         return self.control_address_of(os.getuid())
 
     def control_address_of(self, uid: int) -> str:
-        """Return `control_address` for a user's ID on the host, which differs in a user
-        namespace.
+        """Return the `control_address` of the user who has this UID on the host.
+
+        Inside a user namespace, `os.getuid()` does not return that UID.
         """
         digest = hashlib.sha256(str(self.data_dir).encode()).hexdigest()
         return f"\0pybernetes-{uid}-{digest[:16]}"
@@ -225,7 +226,7 @@ class ClusterSpec(ClusterSettings):
         return self.node_ip(1) if has_bridge and is_loopback else self.api_address
 
     def unless_patched(self, flag: str) -> tuple[str, ...]:
-        """Return a tuple of one --flag=value, or an empty one if a kind config sets that flag.
+        """Return `(flag,)` for a `--flag=value`, or `()` if a `pybernetes kind` config sets it.
 
         A kind config sets a service's flag through its environment variable, which the command
         line would override.
@@ -363,7 +364,9 @@ def _with_fence_marker(spec: ClusterSpec) -> ClusterSpec:
 
 
 def marked_nodes(directory: Path, suffix: str = "") -> tuple[int, ...]:
-    """Return the numbers N of the files node-N that have this suffix."""
+    """Return the numbers N of the marker files in a directory that are named `node-N` +
+    `suffix`.
+    """
     files = (file for file in directory.glob("node-*") if file.suffix == suffix)
     return tuple(sorted(int(file.stem.removeprefix("node-")) for file in files))
 

@@ -38,7 +38,7 @@ class Block:
             # Some public CAs have the serial number 0, about which cryptography warns.
             with warnings.catch_warnings(action="ignore"):
                 certificate = x509.load_der_x509_certificate(self.der)
-                _ = certificate.extensions
+                _ = certificate.extensions  # parsed on first access, which raises if malformed
                 return certificate if certificate.serial_number >= 0 else None
         except (ValueError, *errors):
             return None

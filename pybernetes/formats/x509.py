@@ -121,6 +121,7 @@ def validity_of(certificate: bytes) -> tuple[datetime, datetime]:
 
 
 def _parse_time(value: _Value, verb: str) -> datetime:
+    """Parse a UTCTime or GeneralizedTime. `verb` is "begins" or "ends", for the error message."""
     text = _decode(value.content, "ascii")
     if value.tag == _UTC_TIME:  # two digits of a year from 1950 to 2049
         text = ("19" if text >= "50" else "20") + text
@@ -157,6 +158,7 @@ def _alternatives(extensions: _Value) -> Iterator[str]:
     """Yield the alternative names of the subject."""
     extension_list = _expect(_next(extensions.parts(), "extensions"), _SEQUENCE, "extensions")
     for extension in extension_list.parts():
+        # An extension is its OID, an optional "critical" flag, and its value.
         fields = list(_expect(extension, _SEQUENCE, "extension").parts())
         if not fields or fields[0].content != _ALTERNATIVE_NAME:
             continue

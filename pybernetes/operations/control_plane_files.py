@@ -42,7 +42,7 @@ KEYS = (
 )
 """The paths, in the data directory, of all keys and certificates that may be shared."""
 COPIES = "settings"
-"""The directory for copies of the files that settings name."""
+"""The directory for copies of the files to which settings refer, such as an audit policy."""
 _COPY = re.compile(rf"{COPIES}/\w+")
 _PATH_LENGTH_MAX = 255
 """A longer value is not looked up as a file, because the lookup could fail with ENAMETOOLONG."""
@@ -85,6 +85,7 @@ def collect(spec: ClusterSpec, services: Iterable[str] = SERVICES) -> Shared:
         files[f"{COPIES}/{name}"] = path.read_bytes()
         return f"{COPIES}/{name}"
 
+    # The launch record has the variables with which the cluster was started.
     variables = {**spec.environment, **launch.read(spec).settings}
     environment = {
         name: attach_file(name, value)
@@ -127,7 +128,8 @@ def install(spec: ClusterSpec, shared: Shared) -> ClusterSpec:
     """
     check(shared)
     if "pki/ca.key" in shared.files:
-        # What a rotation of this machine's earlier keys has left does not fit the new keys.
+        # Delete the state and the cross-signed certificates of an earlier key rotation on this
+        # machine, because they do not fit the new keys.
         for name in KEYS:
             if name.endswith((ROTATION, CROSS_SIGNED)) and name not in shared.files:
                 (spec.data_dir / name).unlink(missing_ok=True)

@@ -28,8 +28,9 @@ Word = str | float | os.PathLike[str]
 Selector = str | Mapping[str, Any] | LabelSelector
 
 _FREE_NAMES = ("rbac.authorization.k8s.io", "certificates.k8s.io")
-"""The groups in which a name may look like a flag or a selector."""
-# Two mistakes that would also be valid label selectors, and would silently select nothing.
+"""The API groups whose objects may have names that look like a flag or a selector."""
+# Two mistakes that are also valid label selectors, and would silently select nothing: a field
+# selector such as `status.phase=Running`, and an object such as `deploy/web`.
 _FIELD_SELECTOR = re.compile(r"(^|,)(metadata\.name|spec\.nodeName|status\.phase)!?=")
 _KIND_AND_NAME = re.compile(
     r"(po|pod|deploy|deployment|sts|statefulset|ds|daemonset|job)s?/[^=, ]+"
@@ -42,7 +43,10 @@ def invalid(argument: str, value: object, advice: str) -> ValueError:
 
 
 def kind_of(kind: Any) -> Resource | str:
-    """Return the resource of a class, or else the name to look up."""
+    """Return the resource of an API class such as `Pod`.
+
+    A name such as "deploy" is only checked.
+    """
     if isinstance(getattr(kind, "resource", None), Resource):
         resource: Resource = kind.resource
         return resource
@@ -66,6 +70,7 @@ def target(kind: Any, name: Any) -> tuple[Any, Any]:
 
 def name_of(resource: Resource, name: Any) -> str:
     """Return `name` if it names one object, and does not look like a flag, selector or wildcard."""
+    # No name has a slash. Most also have no leading "-", and no "=", ",", "*" or whitespace.
     pattern = r"[^/]+" if resource.group in _FREE_NAMES else r"(?!-)[^/=,*\s]+"
     if not isinstance(name, str) or not re.fullmatch(pattern, name):
         several = f'for several, loop over pyb.list("{resource.plural}", "app=web")'
@@ -78,7 +83,7 @@ def selector_of(selector: Selector | None) -> str:
     advice = 'must select labels, such as "app=web,tier!=db" or {"app": "web"}'
     try:
         text = _selector_text(selector)
-        labels.parse(text or "")
+        labels.parse(text or "")  # only to check the syntax
     except BadRequest as error:
         raise invalid("selector", selector, f"{advice}: {error.message}") from None
     if text is None or _KIND_AND_NAME.fullmatch(text):
@@ -104,6 +109,7 @@ def _selector_text(selector: object) -> str | None:
 
 
 def _is_word(value: object) -> bool:
+    """Return whether a value is a `Word`: a string, a number or a path."""
     return isinstance(value, str | int | float | os.PathLike) and not isinstance(value, bool)
 
 
@@ -147,7 +153,7 @@ def seconds(timeout: object) -> float:
     if isinstance(timeout, int | float):
         return timeout
     try:
-        return durations.parse(str(timeout)) / 1e9
+        return durations.parse(str(timeout)) / 1e9  # from nanoseconds
     except ValueError:
         raise invalid("timeout_s", timeout, 'must be a number or a duration: 90, "2m"') from None
 
@@ -196,6 +202,7 @@ def _with_usage(name: str, method: Callable[..., Any]) -> Callable[..., Any]:
         except TypeError as error:
             _self, *parameters = signature.parameters.values()
             bare = [parameter.replace(annotation=parameter.empty) for parameter in parameters]
+            # A caller who passed `namespace=` is shown how to reach another namespace.
             owner = "pyb.cluster.in_namespace(name)." if "namespace" in kwargs else ""
             usage = f"{owner}{name}{inspect.Signature(bare)}"
             raise TypeError(f"{name}: {error}; use {usage}") from None

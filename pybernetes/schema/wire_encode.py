@@ -6,6 +6,7 @@ structs) are written even when empty, pointer fields only when set.
 Each type gets one encoder, a closure that is built on first use. It holds a list with the encoding
 of each field when absent, copies that list, and overwrites the entries of the fields that are
 present. A head is what precedes a field's value: its tag, and in `_heads` also its length.
+`delimited` puts the length in front of bytes. A `single` field is neither a list nor a map.
 
 For example, a type with the non-pointer strings `name = 1` and `value = 2` has the list
 `[0a 00, 12 00]`: two tags, each with the length 0. Encoding `{"value": "x"}` replaces the second
@@ -130,9 +131,9 @@ def _encode_absent(type_: Type, field: Field) -> bytes:
 
 
 _ZERO_FORMS: Final[Mapping[str, bytes]] = {
-    "quantity": b"\x0a\x010",
-    "intorstring": b"\x08\0\x10\0\x1a\0",
-    "duration": b"\x08\0",
+    "quantity": b"\x0a\x010",  # the string "0"
+    "intorstring": b"\x08\0\x10\0\x1a\0",  # type 0, intVal 0, strVal ""
+    "duration": b"\x08\0",  # 0 nanoseconds
     "time": b"",
     "microtime": b"",
     "raw": b"",
@@ -146,6 +147,7 @@ _ZERO_ITEMS: Final[Mapping[Scalar, Callable[[int], bytes]]] = {
     Scalar.INT64: lambda number: tag(number, VARINT) + b"\0",
     Scalar.DOUBLE: lambda number: tag(number, FIXED64) + bytes(8),
 }
+"""For each scalar type, a function from a field number to that field with its zero value."""
 
 
 def _field_encoder(field: Field) -> _Encoder:

@@ -10,7 +10,10 @@ from pybernetes.machinery.resource import Json, Resource
 from pybernetes.rules.service_accounts import groups_of, user_of
 
 FIELD_MANAGER = "pybernetes-pytest"
-"""The field manager of both `pyb` and scenarios, so that each can apply the other's objects."""
+"""The field manager that the `pyb` pytest fixture and scenario files share.
+
+So each can apply objects that the other has created, without a conflict.
+"""
 TOKEN_S = 24 * 3600
 
 _ACCOUNTS = Resource("", "v1", "ServiceAccount", "serviceaccounts", namespaced=True)
@@ -83,11 +86,11 @@ def _certificate_user(ca_dir: Path, directory: Path, name: str, namespace: str) 
     from pybernetes.cluster.pki.issuer import issue, make_ca  # slow to import
 
     files = issue(
-        make_ca(ca_dir),
-        user_of(namespace, name),
-        groups_of(namespace),
-        (),
-        directory,
+        authority=make_ca(ca_dir),  # loads the existing CA
+        name=user_of(namespace, name),
+        organizations=groups_of(namespace),
+        sans=(),
+        directory=directory,
         file_name=f"{namespace}.{name}",
     )
     return {"client-certificate": str(files.cert), "client-key": str(files.key)}

@@ -10,11 +10,11 @@ from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.tls import TlsFiles
 
 SYNCHRONOUS_COMPONENTS = ("store-", "apiserver")
-"""Components that have no pending work once they have responded to a request."""
+"""The name prefixes of the processes that have no pending work once they have responded."""
 
 
 async def components_of(spec: ClusterSpec, held: AsyncExitStack) -> Components:
-    """Return the components of a local cluster, connected until `held` closes."""
+    """Connect to a local cluster's components. They stay connected until the stack `held` exits."""
     administrator = TlsFiles.of_admin(spec.pki)
     # The nodes that the autoscaler has added are left out, since they may be gone by now.
     addresses = {

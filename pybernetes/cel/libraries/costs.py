@@ -1,8 +1,12 @@
-"""Costs of functions that traverse or copy their whole first argument.
+"""Computes the costs of CEL functions that read or copy their whole first argument.
 
-An overload has an actual cost and an estimate. The `_cost` functions here compute the first from a
-call's result and arguments. The `_estimate` functions compute the worst case at compile time, from
-the arguments' size limits.
+The `_cost` functions compute a call's actual cost from its result and arguments. Reading one
+character costs TRAVERSAL (0.1). `traversal(text, factor)` is `len(text) * factor`, rounded up, and
+the factor defaults to TRAVERSAL.
+
+The `_estimate` functions compute the worst case at compile time. `size.most` is the largest size
+that an argument can have, and `size.times(factor)` multiplies that size by the factor. `bounded`
+caps a cost at the number that stands for "unbounded".
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library/cost.go.
 """
@@ -53,7 +57,7 @@ def read_estimate(text: Argument, *_more: Argument) -> Estimate:
 
 def rewrite_estimate(text: Argument, *_more: Argument) -> Estimate:
     """Return the worst-case cost of building a string of the same length."""
-    return Estimate(text.size.times(TRAVERSAL), text.size)
+    return Estimate(cost=text.size.times(TRAVERSAL), size=text.size)
 
 
 def copy_cost(_result: Any, text: str, *_more: Any) -> int:
@@ -74,7 +78,7 @@ def scan_cost(_result: Any, items: Any, *_more: Any) -> int:
 def scan_estimate(items: Argument, *_more: Argument) -> Estimate:
     """Return the worst-case cost of visiting each item of a list, or character of a string."""
     item = items.item
-    if item is None:
+    if item is None:  # the argument is not a list
         return Estimate(items.size.times(TRAVERSAL))
     item_cost = 1 + (item.size.times(TRAVERSAL) if item.type.kind in ("string", "bytes") else 0)
     return Estimate(bounded(items.size.most * item_cost))

@@ -1,7 +1,8 @@
 """gRPC channels to other services: TLS, keepalive, message sizes, fast reconnection.
 
-A channel comes from one of two implementations, each called a `Pair`: h2, which is our own
-`pybernetes.transport`, or grpcio. Both have the interface of `grpc.aio.Channel`.
+There are two implementations of gRPC: h2, which is our own `pybernetes.transport`, and grpcio. The
+enum `Pair` (a client and server pair) selects one. The channels of both have the interface of
+`grpc.aio.Channel`.
 """
 
 import ssl
@@ -68,7 +69,10 @@ def dial(
 
 
 def renew(channel: grpc.aio.Channel) -> None:
-    """Make later calls use the current certificate. A grpcio channel checks that at each call."""
+    """Make an h2 channel's later calls use the client certificate that is on disk.
+
+    A grpcio channel has no `connector`, and checks for a new certificate at each call.
+    """
     if (connector := getattr(channel, "connector", None)) is not None:
         connector.renew()
 

@@ -11,12 +11,16 @@ REVEALING_CHARS_MIN = 8
 """The shortest value to look for in annotations; one like `admin` may be there by chance."""
 
 _MANIFEST = re.compile(r"""\b(data|stringData)\\?["']?\s*:""")
-"""Recognizes a copy of the manifest, which tools besides kubectl keep. It may have old values."""
+"""Matches a `data:` or `stringData:` key in YAML, JSON or escaped JSON.
+
+An annotation with such a key is taken for a copy of the manifest, which may have old values.
+"""
 
 
 def hide_values(secret: Json) -> Json:
     """Return a Secret without its values, in `data` or in annotations."""
     data: dict[str, str] = secret.get("data") or {}
+    # An annotation could repeat a value either in base64 or decoded.
     texts = [*data.values(), *(entry["value"].strip() for entry in values(secret))]
     revealing = [text for text in texts if len(text) >= REVEALING_CHARS_MIN]
 

@@ -5,6 +5,8 @@ module also reports sync errors: the failed reconciles that our controllers list
 
 A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One with
 `fallback_for` is shown only if no better cause affects that object.
+A `Ref` identifies an object, and `Ref.to_all` all objects of a resource. `snapshot.look_up` returns
+the JSON of the objects by their refs.
 """
 
 from collections.abc import Iterator
@@ -62,6 +64,8 @@ def check(inquiry: Inquiry, ref: Ref, obj: Json) -> Iterator[Cause]:
         yield from deletion.check_untyped(inquiry, ref, obj)
         return
     yield from _check_migration(ref, obj)
+    # Take the newest Warning events. Leave out failed webhook calls, and the events of an earlier
+    # object with the same name.
     events = [
         event
         for event in sorted(inquiry.snapshot.events_of(ref), key=last_seen, reverse=True)

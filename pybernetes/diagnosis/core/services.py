@@ -7,6 +7,8 @@ and reports each such listener as a route.
 A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One with
 `fallback_for` is shown only if no better cause affects that object. Harmless states are reported
 only if the user asked about that object (`wants_details`).
+Until its `report_after` time, a cause is shown only on request, since related objects may still
+be on their way. A `waiting_cause` describes a state that is not a fault.
 """
 
 from collections.abc import Iterator
@@ -60,9 +62,9 @@ def check(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
 def _check_listeners(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
     """Yield the addresses on which the proxy cannot listen.
 
-    A rootless proxy may not listen below port 1024. That is expected, and reported only on request,
-    for a Service without a selector, such as `kubernetes`, and for a port that its node port still
-    serves.
+    A rootless proxy is not permitted to listen below port 1024. That error is harmless if the
+    Service has no selector (such as `kubernetes`), or if the port is still reachable through its
+    node port. It is then reported only if the user asked about this Service.
     """
     ref = Ref.of(service)
     routes = inquiry.snapshot.routes.get(f"{ref.namespace}/{ref.name}", ())
@@ -141,10 +143,11 @@ def _check_scaled_to_zero(
 def workloads_of(inquiry: Inquiry, service: Service) -> list[Any]:
     """Return the outermost workloads whose pods a Service selects, even if they have none."""
     selector = service.spec.selector
+    # Controllers add PER_POD_LABELS to each pod, so no pod template has them.
     template_selector = {key: value for key, value in selector.items() if key not in PER_POD_LABELS}
     namespace = service.metadata.namespace
     pod_name = selector.get(well_known.POD_NAME)
-    if pod_name and not template_selector:
+    if pod_name and not template_selector:  # it selects one pod of a StatefulSet, such as web-0
         stateful_set_name, _, _ordinal = pod_name.rpartition("-")
         owner = inquiry.snapshot.get(StatefulSet, namespace, stateful_set_name)
         return [owner] if owner else []
@@ -168,6 +171,7 @@ def _explain_missing_pods(inquiry: Inquiry, service: Service) -> Iterator[Cause]
     if workloads := workloads_of(inquiry, service):
         yield from _check_scaled_to_zero(inquiry, service, workloads)
         return
+    # Unlike `pods_behind`, `selected_by` includes finished and terminating pods.
     if next(inquiry.snapshot.selected_by(ref.namespace, selector), None) is not None:
         if inquiry.wants_details:
             yield waiting_cause(ref, f"All pods of {ref.title} have finished or are terminating.")

@@ -15,6 +15,7 @@ from typing import Final
 from pybernetes.cluster.networks import PREFIX_BITS
 
 _DOTTED: Final = rb"\d+(?:\.\d+){3,}"
+"""Four or more numbers with dots. A longer run is matched whole, and then fails `_is_address`."""
 _TOKEN: Final = re.compile(
     rb"(?<!\d)(?:"
     rb"(%b)"  # an address,
@@ -38,6 +39,7 @@ CONTEXT_BYTES: Final = 300
 """How far before a token `_EMBEDDED` looks: enough for the name of an image."""
 
 Report = Callable[[str], object]
+"""Receives a token that was left unchanged, but may be wrong in the copy."""
 
 
 class Moves:
@@ -74,8 +76,10 @@ class Moves:
         original = match[0]
         token = original.decode()
         first, prefix_length, last = (group.decode() for group in match.groups(b""))
-        ends = [end for end in (first, last) if end]  # a wildcard has none
-        is_in_old_network = any(end.startswith(tuple(self._prefixes)) for end in ends or [token])
+        addresses = [address for address in (first, last) if address]  # a wildcard has none
+        is_in_old_network = any(
+            end.startswith(tuple(self._prefixes)) for end in addresses or [token]
+        )
         is_wide_cidr = bool(prefix_length) and int(prefix_length) < PREFIX_BITS
         if not (is_in_old_network or is_wide_cidr):
             return original
@@ -83,7 +87,8 @@ class Moves:
         before = match.string[max(0, match.start() - CONTEXT_BYTES) : match.start()]
         next_byte = match.string[match.end() : match.end() + 1]
         is_part_of_word = _EMBEDDED.search(before) or next_byte.isalpha()
-        if not first or is_part_of_word or not all(map(_is_address, ends)):
+        # Wildcards, parts of longer words and invalid addresses never move.
+        if not first or is_part_of_word or not all(map(_is_address, addresses)):
             if is_in_old_network:
                 report(token)
             return original
@@ -118,7 +123,8 @@ def _is_in_one_network(first: str, last: str, *, has_length: bool) -> bool:
     """Return whether an address or a range is certain to lie in one /16."""
     if last:
         return _prefix(first) == _prefix(last)
-    # No pod or Service has these addresses. They bound a range whose size is stated elsewhere.
+    # No pod or Service has the address x.y.0.0 or x.y.255.255. Without a prefix length, such an
+    # address is taken for the bound of a range whose size is stated elsewhere.
     return has_length or first.removeprefix(_prefix(first)) not in ("0.0", "255.255")
 
 

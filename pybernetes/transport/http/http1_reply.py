@@ -1,4 +1,9 @@
-"""Writes HTTP/1.1 responses. `reply.py` documents the methods, as `Reply` and `Duplex`."""
+"""Writes HTTP/1.1 responses.
+
+A handler sends a whole response with `respond`, or streams one with `start`, `write` and `end`.
+`upgrade` instead turns the connection into a two-way byte stream. The classes implement the
+protocols `Reply` and `Duplex` of `reply.py`.
+"""
 
 import asyncio
 from collections.abc import Iterable
@@ -34,9 +39,16 @@ class _Connection(Protocol):
 
     @property
     def owner(self) -> _Server: ...
-    async def writable(self) -> None: ...
-    def throttle(self) -> None: ...
-    def allow_pauses(self) -> None: ...
+
+    async def writable(self) -> None:
+        """Wait until the write buffer is below its limit. Raises Disconnected."""
+
+    def throttle(self) -> None:
+        """Pause or resume reading, depending on how much input is unread."""
+
+    def allow_pauses(self) -> None:
+        """Wait longer than usual for the client to read the current response."""
+
     def switch_to_duplex(self) -> "Http1Duplex": ...
     def abort(self) -> None: ...
 
@@ -173,7 +185,8 @@ class Http1Reply:
     def keep_handler(self) -> None:
         """Let the handler read up to EOF after an upgraded client has disconnected."""
         self._connection.keeps_handler = True
-        # At EOF, uvloop drops the TLS records that it has read ahead while reading was paused.
+        # At EOF, uvloop drops the TLS records that it has read ahead while reading was paused. So
+        # keep it from reading ahead.
         if limit_read_ahead := getattr(self._connection.transport, "set_read_buffer_limits", None):
             limit_read_ahead(1, 0)  # the high and the low mark, in bytes
 
@@ -242,6 +255,7 @@ class Http1Duplex:
         self.unread_bytes = len(data)
 
     async def read(self) -> bytes:
+        """Wait for input and return all that has arrived; b"" means EOF."""
         while not self._chunks and not self._is_ended:
             self._waiter = asyncio.get_running_loop().create_future()
             try:

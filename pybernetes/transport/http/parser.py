@@ -20,6 +20,7 @@ class RequestParser:
     """Parses the requests of one connection incrementally."""
 
     def __init__(self, limits: HttpLimits, peer: Peer, flow: Flow) -> None:
+        """Take the client's identity, and the connection's flow-control callbacks for bodies."""
         self.requests: deque[Request] = deque()
         """The queue of requests whose headers are complete; their bodies may still be arriving."""
         self.error: HttpError | None = None
@@ -29,7 +30,7 @@ class RequestParser:
         self.held: bytearray | None = None
         """The bytes that follow an upgrade request; None if there was none."""
         self.unread_bytes = 0
-        """Buffered body bytes that no handler has read yet."""
+        """Buffered bytes that no handler has read yet. The connection subtracts what is read."""
         self._limits = limits
         self._peer = peer
         self._flow = flow
@@ -51,7 +52,7 @@ class RequestParser:
         if self.is_over:
             return
         reader = self._reader
-        reader.pending = data
+        reader.pending = data  # `read_head` and `read_body` remove what they consume
         try:
             while reader.pending:
                 if self.held is not None:
@@ -80,7 +81,7 @@ class RequestParser:
     def take_held(self) -> bytes:
         """Return the buffered bytes of the upgraded protocol, and stop parsing HTTP."""
         buffered = bytes(self.held or b"")
-        self.held = bytearray()
+        self.held = bytearray()  # not None, so that `feed` parses no further requests
         return buffered
 
     def close(self, error: HttpError) -> None:
@@ -112,6 +113,7 @@ class RequestParser:
         reader = self._reader
         if len(reader.target) > self._limits.target_bytes_max:
             raise HttpError(414, "request target too long")
+        # Repeated headers are joined with commas, so this also rejects a second Host header.
         if b"," in reader.consumed.get(b"host", b""):
             raise HttpError(400, "malformed Host header")
         fields = (*reader.consumed.items(), *reader.headers)

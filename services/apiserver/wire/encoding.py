@@ -1,7 +1,13 @@
-"""The response encodings of a resource's objects; each is computed once per object and shared.
+"""Encodes stored objects for responses, as JSON or protobuf.
 
-An `Encoding` has `of`, which returns a cached object (an `Entry`) as an item of a list, and the
-`separator` that goes between items. `Entry.form` keeps an encoded object under a name.
+An `Entry` is an object in the watch cache, and `entry.raw` is its stored JSON.
+`entry.form(name, convert)` returns `convert(entry.raw)` and caches the result under that name, so
+that all responses share it. `served` is the resource in the API version that the client asked for.
+`versions.written` converts stored JSON to that version, and `versions.json_of` does so for an
+entry, with caching.
+
+Each class here implements the protocol `Encoding`: `of` encodes an entry as an item of a list, and
+`separator` goes between the items.
 """
 
 from functools import cache
@@ -29,7 +35,7 @@ class StoredJson:
 
 @dataclass(frozen=True, slots=True)
 class ServedJson:
-    """JSON in a served version that may differ from storage; lists cache it per resource."""
+    """JSON in an API version that may differ from the stored one."""
 
     served: ResourceType
 
@@ -50,7 +56,7 @@ def json_of(served: ResourceType) -> Encoding:
 
 
 def rest_json_of(entry: Entry, served: ResourceType) -> bytes:
-    """Return an object's JSON as REST serves it, with its nulls; cached."""
+    """Return `rest_json` of an object in the served version. The result is cached."""
     if not nulls.has_nulls(served.type):
         return versions.json_of(entry, served)
     return entry.form(
@@ -61,6 +67,7 @@ def rest_json_of(entry: Entry, served: ResourceType) -> bytes:
 
 def rest_json(raw: bytes, served: ResourceType) -> bytes:
     """Add the nulls that Kubernetes' JSON has for some unset fields, and that are not stored."""
+    # The watch verb marks a stored resource, whose empty lists may also have to become nulls.
     return nulls.in_json(served.type, raw, is_stored="watch" in served.verbs)
 
 
@@ -75,7 +82,7 @@ class JsonItems:
         self._head = f'{{"kind":"{resource.kind}","apiVersion":"{resource.api_version}",'.encode()
 
     def of(self, entry: Entry) -> bytes:
-        """Return an object's JSON without kind and apiVersion, which are stored first.
+        """Return an object's JSON without kind and apiVersion, which are always its first keys.
 
         Not cached.
         """
@@ -101,7 +108,7 @@ class Protobuf:
         self._name = f"{served.resource.api_version} protobuf"
 
     def message(self, entry: Entry) -> bytes:
-        """Return an object's message."""
+        """Return an object's bare protobuf message."""
         return entry.form(self._name, self._encode)
 
     def of(self, entry: Entry) -> bytes:
@@ -109,7 +116,9 @@ class Protobuf:
         return wire.list_item(self.message(entry))
 
     def body(self, entry: Entry) -> bytes:
-        """Return an object in its envelope."""
+        """Return the response body for one object: its message, wrapped with its kind and
+        version.
+        """
         resource = self._served.resource
         return wire.wrap(resource.api_version, resource.kind, self.message(entry))
 

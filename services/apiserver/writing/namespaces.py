@@ -14,14 +14,21 @@ IMMORTAL = ("default", "kube-system", "kube-public")
 
 
 def is_certainly_active(raw: bytes) -> bool:
-    """Fast check of a namespace's raw JSON: True if it is active; if False, use `check_open`."""
+    """Return whether a namespace's JSON shows, without being parsed, that it is active.
+
+    False is inconclusive, since a label may contain these words. `check_open` then decides.
+    """
     return b"deletionTimestamp" not in raw and b"Terminating" not in raw
 
 
 def check_open(
     resource: Resource, name: str, namespace: str, namespace_object: Json | None
 ) -> None:
-    """Raise unless the namespace `namespace_object` (None if missing) accepts new objects."""
+    """Raise NotFound or Forbidden unless a namespace accepts new objects.
+
+    `resource` and `name` identify the new object. `namespace_object` is None if the namespace does
+    not exist.
+    """
     if namespace_object is None:
         raise errors.not_found(NAMESPACES, namespace)
     is_deleted = trees.text(namespace_object, "metadata.deletionTimestamp")

@@ -33,6 +33,7 @@ from .stats import StatsProvider
 from .streams import Streams
 
 Drain = Callable[[float], Awaitable[None]]
+"""Waits for the requests in flight, for at most the given number of seconds."""
 
 
 async def serve(
@@ -59,13 +60,13 @@ async def serve(
     if tls is None:
         await rpc.start()
         return rpc.drain
-    requests = Requests()
+    request_metrics = Requests()
     client_metrics = partial(client.requests.metrics, config.apiserver)
     own_metrics = OwnMetrics(
         actions=actions,
         pods=pods.pods,
         evictions=evictions.counts,
-        requests=requests,
+        requests=request_metrics,
         client_metrics=client_metrics,
         credentials=credentials,
         clock=clock,
@@ -78,20 +79,21 @@ async def serve(
             config, statistics, pods.pods, clock, shares_network=runtime.shares_network
         ),
         claims=PvcMetrics(runtime, pods.pods),
+        # Each check returns what is wrong, or "" if it passes.
         health=HealthChecks({"ping": lambda: "", "log": lambda: "", "syncloop": pods.fault}),
         configuration=configuration(config, settings),
         own_metrics=own_metrics.collect,
         probes=counts.probes,
         relay=Relay(metrics_targets.parse(config.metrics_targets), tls.ca),
     )
-    callers = Callers(client, clock, _websocket_token)
+    callers = Callers(client, clock, other_token=_websocket_token)  # authenticates and authorizes
     server = KubeletServer(
         node_name=config.node_name,
         rpc=rpc,
         tls=tls,
         callers=callers,
         routes=api.routes,
-        requests=requests,
+        requests=request_metrics,
         tasks=tasks,
         clock=clock,
     )
@@ -124,4 +126,5 @@ def _add_grpc_service(
 
 
 def _websocket_token(request: Request) -> str:
+    """Return the bearer token in a WebSocket handshake, or "" if there is none."""
     return sockets.bearer(request) if sockets.is_websocket_request(request) else ""

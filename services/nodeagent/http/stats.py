@@ -66,9 +66,9 @@ class StatsProvider:
         now = self._clock.now()
         machine = measure(self._config)
         traffic = self._traffic(pods, measurement)
-        usage: dict[str, dict[str, Usage]] = {}
+        usage_by_pod: dict[str, dict[str, Usage]] = {}
         for run, run_usage in measurement.usage.items():
-            usage.setdefault(run.uid, {})[run.container] = run_usage
+            usage_by_pod.setdefault(run.uid, {})[run.container] = run_usage
         node = Usage(
             cpu_ns=round(measurement.node.cpu_s * NANOS),
             memory_bytes=measurement.node.memory_bytes,
@@ -78,7 +78,7 @@ class StatsProvider:
             Group(labels=NODE_LABELS, usage=node, started_at=_booted_at(), traffic=traffic[""])
         ]
         for pod in pods:
-            if container_usage := usage.get(pod.metadata.uid):
+            if container_usage := usage_by_pod.get(pod.metadata.uid):
                 pod_usage = self._statistics.usage_of_pod(pod) or total(container_usage.values())
                 pod_traffic = traffic.get(pod.metadata.uid, ())
                 groups += groups_of(pod, container_usage, pod_usage, pod_traffic, now)
@@ -88,8 +88,8 @@ class StatsProvider:
                 *disk_metrics(groups, _block_devices()),
                 *machine_metrics(
                     machine.cpus,
-                    machine.memory_kib << 10,
-                    machine.swap_kib << 10,
+                    machine.memory_kib * 1024,
+                    machine.swap_kib * 1024,
                     machine.kernel,
                     machine.os_image,
                 ),
@@ -99,7 +99,11 @@ class StatsProvider:
     def _traffic(
         self, pods: Iterable[Pod], measurement: Measurement
     ) -> dict[str, Sequence[Traffic]]:
-        """Return interface counters by UID for pods with their own network; "" is the node."""
+        """Return the interface counters of the pods that have their own network, by pod UID.
+
+        The key "" has the node's counters. Any one process of a network namespace shows its
+        counters.
+        """
         uids = {pod.metadata.uid for pod in pods if not pod.spec.host_network}
         pids = {}
         if not self._shares_network:

@@ -4,6 +4,9 @@ Usage comes from each container's cgroup. Without cgroups it is summed over the 
 misses commands started by `exec`. A node with a *size* (--node-cpu or --node-memory) reports the
 usage of its pods as its own; any other node reports the whole machine's. A *run* is one execution
 of a container.
+
+A `Reading` has the cumulative CPU times at one moment, so a CPU rate takes two readings. `Usage`
+has all counters of a cgroup or process tree; `MeasuredUsage` has the rate and the working set.
 """
 
 import asyncio
@@ -81,7 +84,7 @@ class Meter:
         self._runtime = runtime
         self._cached = cached
         self._clock = clock
-        self._groups = groups or PodGroups()
+        self._cgroups = groups or PodGroups()
         self._readings = Readings()
         self._measuring = asyncio.Lock()
         self._latest = Reading(0.0, 0.0, {})
@@ -89,6 +92,7 @@ class Meter:
     async def measure(self, uids: AbstractSet[str]) -> Measurement:
         """Measure the node and these pods."""
         async with self._measuring:
+            # The baseline for the rates is a recent reading, if there is one.
             previous = self._readings.before(self._clock.monotonic_s())
             if previous is None:
                 previous = (await self._take_snapshot()).reading
@@ -98,7 +102,7 @@ class Meter:
             snapshot = await self._take_snapshot()
         now = snapshot.reading
         memory_bytes = usage.node_memory_bytes(meminfo())
-        if self._groups.size.memory_bytes:
+        if self._cgroups.size.memory_bytes:
             memory_bytes = await asyncio.to_thread(self._memory_of_pods, snapshot)
         node = MeasuredUsage(usage.nanocores(now, previous), memory_bytes, now.node_cpu_s)
         trees = {run: pids for run, pids in snapshot.process_trees.items() if run.uid in uids}
@@ -117,7 +121,7 @@ class Meter:
 
     def cgroup_usage(self) -> Usage | None:
         """Return the usage of the cgroup of all pods; None if they are not in one."""
-        return self._groups.usage_of_all() if self._runtime.uses_pod_cgroups else None
+        return self._cgroups.usage_of_all() if self._runtime.uses_pod_cgroups else None
 
     def _memory_of_pods(self, snapshot: _Snapshot) -> int:
         trees = _usage_of(snapshot.process_trees, snapshot.reading.cpu_s)
@@ -125,7 +129,8 @@ class Meter:
         return pods.working_set_bytes
 
     def _node_cpu_s(self, cpu_s: Mapping[Run, float]) -> float:
-        if not self._groups.size.cpu_milli:
+        """Return the node's cumulative CPU time, given the CPU time of each run."""
+        if not self._cgroups.size.cpu_milli:
             return usage.node_cpu_ticks(cpu_stat()) / TICKS_PER_S
         pods = self.cgroup_usage()
         return pods.cpu_ns / NANOS if pods else usage.accumulated_cpu_s(self._latest, cpu_s)
@@ -144,7 +149,7 @@ class Meter:
 
     def _read_counters(self, runs: Mapping[Run, ContainerRun]) -> _Snapshot:
         """Read each run's counters from its cgroup, or else from its processes. Blocks."""
-        all_usage = {run: self._groups.usage(container) for run, container in runs.items()}
+        all_usage = {run: self._cgroups.usage(container) for run, container in runs.items()}
         cgroup_usage = {
             run: run_usage for run, run_usage in all_usage.items() if run_usage is not None
         }

@@ -90,7 +90,7 @@ class Plugins:
         """The plugin behind each socket; None if its type has no handler."""
         self._data_dir = config.data_dir.absolute()
         self._short_dir = self._short_data_dir = ""
-        """Short aliases of the plugin directory and the data directory, for socket paths."""
+        """Short aliases of both directories, since a socket's path has at most 107 bytes."""
 
     async def run(self) -> None:
         """Watch the directory until cancelled."""
@@ -111,7 +111,7 @@ class Plugins:
                 wait_s = doubled_s(failures, initial_s=RETRY_S, max_s=RETRY_MAX_S)
                 try:
                     async with asyncio.timeout(wait_s if failures else None):
-                        entries = await watcher.changed()
+                        entries = await watcher.changed()  # all paths in the directory
                 except TimeoutError:
                     log.debug("retrying plugin registration", failures=failures)
                 failures = 0 if await self._reconcile(entries) else failures + 1
@@ -152,10 +152,10 @@ class Plugins:
     async def _register(self, path: Path) -> _Registration | None:
         """Call GetInfo on a plugin, and notify it of its registration status.
 
-        Raises ConfigError if a plugin of a known type is refused.
+        Returns None if its type has no handler. Raises ConfigError if the handler refuses it.
         """
         short_socket = f"{self._short_dir}/{path.name}"
-        async with dial(f"unix:{short_socket}", None) as channel:
+        async with dial(f"unix:{short_socket}", tls=None) as channel:
             stub = pb_grpc.RegistrationStub(channel)
             info = await stub.GetInfo(pb.InfoRequest(), timeout=TIMEOUT_S)
             registration = None
@@ -183,8 +183,8 @@ class Plugins:
     def _locate(self, endpoint: str) -> str:
         """Return the host's path of the endpoint that a plugin reports.
 
-        For a plugin in a pod, /var/lib/kubelet is in the node's data directory. A plugin outside a
-        pod means the host's path itself.
+        A plugin in a pod reports a path below /var/lib/kubelet, which on the host is in the node's
+        data directory. If the socket is not there, the endpoint is returned unchanged.
         """
         path = kubelet_dir.on_host(Path(endpoint), self._data_dir)
         if path == Path(endpoint) or not os.path.exists(path):

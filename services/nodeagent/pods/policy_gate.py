@@ -59,7 +59,7 @@ class PolicyGate:
         self._runtime = runtime
         self._client = client
         table_name = policy_table.name(IPv4Network(config.cluster_cidr))
-        self._table = _text_attribute(NFTA_TABLE_NAME, table_name)
+        self._table_attribute = _text_attribute(NFTA_TABLE_NAME, table_name)
 
     def annotations(self) -> dict[str, str]:
         """Return the Node annotation that says whether policies are enforced, or why not.
@@ -85,7 +85,7 @@ class PolicyGate:
         await self._client.patch(
             Pod, meta.name, patch, meta.namespace, patch_type=PatchType.MERGE, subresource="status"
         )
-        query = self._table + _pod_query(ip, meta.uid)
+        query = self._table_attribute + _pod_query(ip, meta.uid)
         loop = asyncio.get_running_loop()
         polls = 0
         deadline_s = loop.time() + WAIT_S
@@ -95,6 +95,7 @@ class PolicyGate:
             pause_s = doubled_s(polls, initial_s=POLL_INITIAL_S, max_s=POLL_MAX_S)
             await asyncio.sleep(pause_s)
             polls += 1
+            # In a long wait, check whether the policies have been deleted meanwhile.
             if pause_s >= POLL_MAX_S and not await self._is_needed(pod):
                 return
 
@@ -104,18 +105,19 @@ class PolicyGate:
         The proxy's table shows that policies are in use. Without it the API server is asked, since
         the proxy may not have seen the cluster's first NetworkPolicy yet.
         """
-        if self._exists(GET_TABLE, self._table):
+        if self._exists(GET_TABLE, self._table_attribute):
             return True
         pages = self._client.pages(NetworkPolicy, pod.metadata.namespace, limit=1)
         try:
             async with aclosing(pages):
                 return bool((await anext(pages)).items)
-        # a third-party API server, so there is no Pybernetes proxy either
         except (Forbidden, NotFound):
+            # The API server is a third party's, so there is no Pybernetes proxy to wait for.
             return False
 
     @cached_property
     def _rootless_network(self) -> RootlessNetwork | None:
+        """The network namespace of a rootless cluster's pods; None if it has none of its own."""
         config = self._config
         return RootlessNetwork.find(
             config.rootless_network, config.cluster_cidr, config.service_cidr
@@ -132,13 +134,13 @@ class PolicyGate:
         if not self._runtime.uses_bridge:
             return "the container runtime has its own CNI configuration"
         try:
-            self._exists(GET_TABLE, self._table)
+            self._exists(GET_TABLE, self._table_attribute)  # only to see whether nftables responds
         except OSError as error:
             if error.errno in NO_NFTABLES:
                 return f"nftables is not available: {error.strerror}"
         return ""
 
-    def _exists(self, kind: int, attributes: bytes) -> bool:
+    def _exists(self, request_type: int, attributes: bytes) -> bool:
         """Query nftables for one object. Blocks for microseconds. Raises OSError."""
         body = struct.pack(">BBH", socket.AF_INET, 0, 0) + attributes  # struct nfgenmsg
         size = netlink.NLMSGHDR.size + len(body)
@@ -149,7 +151,9 @@ class PolicyGate:
                 socket.SOCK_RAW, family=socket.AF_NETLINK, protocol=NETLINK_NETFILTER
             )
         with kernel:
-            kernel.send(netlink.NLMSGHDR.pack(size, kind, netlink.NLM_F_REQUEST, 0, 0) + body)
+            kernel.send(
+                netlink.NLMSGHDR.pack(size, request_type, netlink.NLM_F_REQUEST, 0, 0) + body
+            )
             message_type, content = next(
                 netlink.messages_in(kernel.recv(netlink.RESPONSE_BYTES_MAX))
             )

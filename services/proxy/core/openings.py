@@ -35,6 +35,7 @@ ICMP_PROTOCOL: Final = 1
 
 _TAG: Final = re.compile(r"pybernetes(-\d+){4}-[0-9a-f]{8}")
 _UNCONDITIONAL: Final = r"-A \S+( -m (comment|limit) .*)? -j "
+"""Matches a rule up to its target, if it has no match or begins with a comment or rate limit."""
 _DENIES: Final = re.compile(_UNCONDITIONAL + r"(DROP|REJECT)\b")
 """Matches an iptables rule that denies every packet."""
 _CATCH_ALL: Final = re.compile(
@@ -62,7 +63,7 @@ class Opening(NamedTuple):
     is_last: bool = False
     """Whether the host's own rules come first."""
     drops: bool = False
-    """Instead, it drops the connections that `source` opens to the outside. Only for iptables."""
+    """Whether it drops the connections from `source` to the outside instead. Only for iptables."""
 
     @property
     def iptables(self) -> str:
@@ -199,6 +200,8 @@ def allows_egress(listing: Sequence[str], pods: IPv4Network, bridge: str) -> boo
     """Return whether a rule of the host lets pods pass its kill switch."""
     chain = egress_chain(listing, bridge).replace("FORWARD", "(FORWARD|ufw-user-forward)")
     sources = "|".join(map(re.escape, (f"-s {pods}", f"-i {ANY_BRIDGE}", f"-i {bridge}")))
+    # For example, `-A FORWARD -s 10.244.0.0/16 -j ACCEPT`. A rule for packets to our own bridges
+    # (`-o pyb...`) does not count.
     rule = re.compile(rf"-A {chain} ({sources}) (?!-o pyb)(.* )?-j ACCEPT")
     return any(rule.fullmatch(line) and not _tag_in(line) for line in listing)
 
@@ -207,6 +210,7 @@ def _egress_limits(
     listing: Sequence[str], pods: IPv4Network, openings: Sequence[Opening]
 ) -> list[Opening]:
     """Return the rules that apply a kill switch to pods, in reverse order of evaluation."""
+    # For example, {"+": True, "wg0": False}: every interface ("+") is denied, except wg0.
     denies = kill_switch.denied_interfaces(listing) if openings else {}
     if not denies:
         return []
@@ -329,7 +333,11 @@ def nftables_changes(
 
 
 def guard(table: str, pods: IPv4Network, openings: Iterable[Opening]) -> list[nft.Message]:
-    """Return a table that limits pods to the `openings`, where firewalld trusts their bridge."""
+    """Return the messages that create a table which limits pods' access to this host.
+
+    It is needed where firewalld trusts the pods' bridge. It lets only replies, ICMP and the INPUT
+    `openings` through.
+    """
     accept = nft.verdict(nft.ACCEPT)
     inputs = [opening for opening in openings if opening.hook == nft.INPUT]
     bridge = inputs[0].interface_in
@@ -369,19 +377,24 @@ def _tag_in(text: str) -> str:
     return match[0] if (match := _TAG.search(text)) else ""
 
 
-def _catch_all_index(tags: Sequence[str], is_ending: Sequence[bool]) -> int:
+def _catch_all_index(tags: Sequence[str], is_catch_all: Sequence[bool]) -> int:
     """Return the index of a chain's trailing catch-all rules, which log or deny."""
     host_rules = [index for index, tag in enumerate(tags) if not tag]
-    trailing = takewhile(lambda index: is_ending[index], reversed(host_rules))
+    trailing = takewhile(lambda index: is_catch_all[index], reversed(host_rules))
     return min(trailing, default=len(tags))
 
 
 def _is_up_to_date(
-    tags: Sequence[str], end: int, pods: IPv4Network, desired: Sequence[Opening]
+    tags: Sequence[str], catch_all_index: int, pods: IPv4Network, desired: Sequence[Opening]
 ) -> bool:
-    """Whether a chain has exactly the desired rules, with the `is_last` ones right before `end`."""
+    """Return whether a chain has exactly the desired rules, with the `is_last` ones in place.
+
+    No rule of the host may be between those and the catch-all rules.
+    """
     our_tags = sorted(tag for tag in tags if tag.startswith(_tag_prefix(pods)))
     if our_tags != sorted(_tag(pods, opening) for opening in desired):
         return False
-    tags_before_end = set(takewhile(bool, reversed(tags[:end])))  # back to the last host rule
+    tags_before_end = set(
+        takewhile(bool, reversed(tags[:catch_all_index]))
+    )  # back to the last host rule
     return all(_tag(pods, opening) in tags_before_end for opening in desired if opening.is_last)

@@ -4,6 +4,11 @@ A relayed connection has two *sides*, the client's socket and the backend's. Onc
 connected, `streams` copies the data. All sockets are in one epoll, which the asyncio loop watches;
 the handling of one batch of its events is a *turn*.
 
+`streams.pump(side)` relays what a side has received to the other side, its `peer`. What a side
+cannot send yet waits in its `pending` buffer or in a pipe (`piped_bytes`), until `streams.flush`.
+Closing or resetting a side removes it from `_sides` and sets its `peer` to None. Its socket stays
+open until `streams.close_sockets`, which also sets `streams.idle` when no side is left.
+
 A listener's *chooser* picks the backend for each client. `Load` counts the open connections of each
 backend, and `Outliers` ejects backends that fail. Nothing is read from a client before a backend
 has accepted the connection, so a backend that refuses or times out is replaced transparently.
@@ -51,6 +56,7 @@ STREAM_EVENTS = IN | OUT | RDHUP | select.EPOLLET
 
 _EXHAUSTED = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
 _LOCAL_ERRORS = _EXHAUSTED | {errno.EADDRNOTAVAIL, errno.EADDRINUSE, errno.EAGAIN}
+"""Connect errors that are this host's fault, and so do not count against the backend."""
 
 log = get_logger("engine")
 
@@ -103,7 +109,7 @@ class Engine:
         self.open_transparent(sock, lambda _: chooser)
 
     def open_transparent(self, sock: socket.socket, chooser_of: ChooserOf) -> None:
-        """As `open`, with a chooser for each connection."""
+        """Like `open`, but call `chooser_of` with each accepted socket to get its chooser."""
         self._listeners[sock.fileno()] = Listener(sock, chooser_of)
         self._epoll.register(sock.fileno(), IN)
 
@@ -163,8 +169,10 @@ class Engine:
             if not events & OUT:
                 return
             self._on_connected(side)
+        # Before EOF, the read below reports an error, after the buffered data. After EOF, nothing
+        # reads the socket any more.
         if events & ERR and side.is_at_eof:
-            self._streams.reset(side)  # otherwise a read reports the error, after the buffered data
+            self._streams.reset(side)
             return
         if events & OUT and (side.pending is not None or side.piped_bytes):
             self._streams.flush(side)
@@ -292,7 +300,7 @@ class Engine:
             if side.peer is None:  # the connection has ended
                 continue
             if side.is_connected:
-                # enabled lazily: most connections end before keepalive matters
+                # Keepalive is enabled only here, since most connections end before it matters.
                 keep_alive(side.sock)
             elif self._has_alternative(side.peer, now_s):
                 side.peer.timed_out = side.backend

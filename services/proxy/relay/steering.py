@@ -3,8 +3,9 @@
 Service addresses are local, so a socket bound to 10.96.0.20:80 would conflict with any server of
 the host, or any hostNetwork pod, on 0.0.0.0:80. Instead, each listener is bound to an address that
 no packet has, and an eBPF `sk_lookup` program selects it by destination address and port. The
-kernel removes a closed socket from the map, and the program when this process exits. It also
-refuses the connections to a Service without endpoints, which such a server would otherwise get.
+kernel removes a closed socket from the program's map, and detaches the program when this process
+exits. The program also refuses the connections to a Service without endpoints, which a server on
+0.0.0.0 would otherwise get.
 
 The program has two maps, which `Steering` fills. In Python, it would read:
 
@@ -109,7 +110,10 @@ class Steering:
         self._numbers = itertools.count(1)
 
     def covers(self, address: str) -> bool:
-        """Return whether an address is steered. Node ports must conflict with host servers."""
+        """Return whether an address is in the Service network, and is therefore steered.
+
+        Node addresses are not: a node port is meant to conflict with a host server on that port.
+        """
         return IPv4Address(address) in self._services
 
     def listen(self, address: str, port: int, sock: socket.socket | None = None) -> socket.socket:
@@ -135,14 +139,14 @@ class Steering:
     def set_refused(self, address: str, port: int, *, is_refused: bool) -> None:
         """Start or stop refusing the connections to an address that has no listener of ours."""
         key = _key(address, port)
-        value = ctypes.c_uint8()
+        value = ctypes.c_uint8()  # unused: only the presence of the key matters
         try:
             if is_refused:
                 _map_update(self._refused_map, key, value)
             else:
                 _map_delete(self._refused_map, key)
         except OSError as error:
-            if error.errno != errno.ENOENT:
+            if error.errno != errno.ENOENT:  # ENOENT: there was no entry to delete
                 log.warning("cannot refuse connections", address=address, error=str(error))
 
 
@@ -249,6 +253,7 @@ def _load(code: bytes) -> int:
         ctypes.addressof(license_buffer),
         ATTACH_SK_LOOKUP,
     )
+    # `44x` leaves the optional fields between the license and the attach type zero.
     return _bpf(PROG_LOAD, "IIQQ44xI", *fields)
 
 

@@ -70,10 +70,11 @@ class Watchers:
     """
 
     def __init__(self) -> None:
-        self._keys: dict[bytes, Group] = {}
-        self._ranges: dict[tuple[bytes, bytes], Group] = {}
+        self._keys: dict[bytes, Group] = {}  # the watches of a single key
+        self._ranges: dict[tuple[bytes, bytes], Group] = {}  # by start and end
         self._boundaries: SortedList = SortedList()
         self._segments: dict[int, tuple[Group, ...]] = {}
+        """The groups that cover each segment, by the number of boundaries up to its start."""
 
     def join(self, watcher: Watcher) -> None:
         """Add a watcher to the synced set."""
@@ -160,6 +161,6 @@ def catch_up(mvcc: Mvcc, watcher: Watcher) -> list[KeyValue]:
         last_revision = record.mod_revision
         if covers(watcher.key, watcher.end, record.key) and watcher.wants(record):
             events.append(record)
-            size += len(record.wire)
+            size += len(record.wire)  # its encoded size
     watcher.next_revision = mvcc.revision + 1
     return events

@@ -18,6 +18,8 @@ def without_known_entries(append: Append, journal: Journal, commit_index: int) -
     entries = append.entries
     if previous_index < commit_index:
         match_index = commit_index
+        # Committed entries are skipped. This loop only asserts that the leader agrees on them;
+        # `term_at` is None for an entry that is no longer in the log.
         previous_entry = [(b"", previous_index, append.previous_term)] if previous_index else []
         for _, index, term in (*previous_entry, *entries[: match_index - previous_index]):
             assert journal.term_at(index) in (None, term), f"committed entry {index} differs"
@@ -62,7 +64,7 @@ def batch_end(journal: Journal, acknowledged: int, sent: int) -> int:
     size = 0
     for command, index, _ in journal.entries(sent + 1, count):
         size += len(command)
-        if size > limits.append_bytes and end > sent:
+        if size > limits.append_bytes and end > sent:  # the first entry may have any size
             break
         end = index
     return end

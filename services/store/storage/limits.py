@@ -16,8 +16,10 @@ class LogLimits:
     snapshot_entries: int = 100_000
     snapshot_bytes: int = 64 << 20
     snapshot_share: float = 0.25
-    """Snapshot when the log exceeds `snapshot_entries`, or in bytes both `snapshot_bytes` and this
-    fraction of the last snapshot, so that a large store is not rewritten for small changes.
+    """A snapshot is taken when the log has more than `snapshot_entries` entries.
+
+    One is also taken when the log's size exceeds both `snapshot_bytes` and this fraction of the
+    last snapshot's size. The fraction keeps a large store from being rewritten for small changes.
     """
 
     keep_entries: int = 1_000
@@ -37,6 +39,8 @@ class LogLimits:
     """Maximum size of the entries in one message, unless a single entry is larger."""
 
     append_entries: int = 256
+    """Maximum number of entries in one message."""
+
     window_entries: int = 1_024
     window_bytes: int = 16 << 20
     """The replication window: unacknowledged data in flight to one follower."""

@@ -8,7 +8,10 @@ from pybernetes.primitives.dataclass import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Identity:
-    """Client credentials: none for webhooks, the front proxy's for extension API servers."""
+    """The credentials with which the API server calls another server.
+
+    A call to a webhook has none. A call to an extension API server has the front-proxy certificate.
+    """
 
     cert: Path | None = None
     """Our certificate, PEM."""

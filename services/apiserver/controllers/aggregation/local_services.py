@@ -1,5 +1,8 @@
 """Maintains a local APIService for each group and version that this server serves.
 
+An APIService is local if it has no `spec.service`. APIServices are cluster-scoped, so the namespace
+in the calls below is "".
+
 Several API servers may run this concurrently, because they make the same decisions.
 """
 
@@ -81,6 +84,7 @@ class LocalServices:
             await self._registry.delete_if_exists(self._served, "", name, {})
 
     def _stored_form(self, desired: Json) -> Json:
+        """Complete a new APIService as a create would, since the transactor stores it as it is."""
         tree = complete_object(self._served, desired)
         meta.prepare_metadata_for_create(tree, API_SERVICES, "", self._clock.now(), self._ids)
         return tree

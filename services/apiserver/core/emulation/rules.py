@@ -1,7 +1,10 @@
 """Validation rules of older Kubernetes releases, which later ones have relaxed.
 
-`pybernetes/machinery/releases.toml` names them under `rules`. `writes` runs those that apply to the
-emulated release, in addition to the regular validation.
+`pybernetes/machinery/releases.toml` lists the keys of RULES and UPDATE_RULES under `rules`.
+`writes.py` runs those that apply to the emulated release, in addition to the regular validation.
+
+A rule yields `Causes`, which are field errors. The `trees` functions read a dotted path in JSON;
+`trees.count` returns the integer there, and `trees.indexed` each list item with its path.
 
 Source: Kubernetes pkg/apis/*/validation, as of the releases that had each rule.
 """
@@ -92,6 +95,7 @@ def _dns1035_rule(key: str) -> Rule:
 
 
 def _one_of_rule(key: str, *values: str) -> Rule:
+    """Return the rule that the field `key` has one of these values."""
     return lambda part, path: iter(checks.one_of(f"{path}.{key}", part.get(key), values))
 
 

@@ -88,7 +88,7 @@ class PersistentVolumes(Strategy):
         obj["status"] = {"phase": "Pending", _TRANSITION_TIME: timestamps.format(ctx.now)}
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
-        """Also set lastPhaseTransitionTime if a status update changes the phase."""
+        """Prepare the update, and set lastPhaseTransitionTime if it changes the phase."""
         super().prepare_for_update(new, old, ctx)
         if ctx.subresource != "status":
             return
@@ -96,7 +96,7 @@ class PersistentVolumes(Strategy):
         before = trees.members(old, "status")
         if status.get(_TRANSITION_TIME) not in (None, before.get(_TRANSITION_TIME)):
             return  # the client has set a new time itself
-        keep(status, before, _TRANSITION_TIME)
+        keep(status, before, _TRANSITION_TIME)  # copies the stored time into `status`
         if status.get("phase") != before.get("phase"):
             status[_TRANSITION_TIME] = timestamps.format(ctx.now)
 
@@ -247,12 +247,15 @@ def _is_root(path: str) -> bool:
 
 
 def _immutable_source(spec: Json, old_spec: Json) -> Json:
-    """Return the immutable volume source; controllerExpandSecretRef may be added later."""
-    sources = {kind: spec[kind] for kind in KINDS if spec.get(kind) is not None}
+    """Return the part of a spec's volume source that an update must not change.
+
+    That excludes controllerExpandSecretRef if `old_spec` has none, since it may be added later.
+    """
+    by_kind = {kind: spec[kind] for kind in KINDS if spec.get(kind) is not None}
     secret = "controllerExpandSecretRef"
-    if "csi" in sources and trees.at(old_spec, f"csi.{secret}") is None:
-        sources["csi"] = trees.without(sources["csi"], secret)
-    return sources
+    if "csi" in by_kind and trees.at(old_spec, f"csi.{secret}") is None:
+        by_kind["csi"] = trees.without(by_kind["csi"], secret)
+    return by_kind
 
 
 def _with_ga_labels(subtree: Any) -> Any:

@@ -1,6 +1,8 @@
 """The resource requests and limits of containers and pods.
 
 Throughout, `kind` is "requests" or "limits", and `field` is the path for error messages.
+Validators yield `Causes`, which are field errors. `trees.members` and `trees.items` return the dict
+or list at a dotted path, or an empty one. `trees.indexed` yields a list's items with their paths.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (validateResourceRequirements,
 validatePodResources, validateResizePolicy) and pkg/apis/core/helper/helpers.go.
@@ -200,7 +202,9 @@ def is_extended(name: str) -> bool:
     """Return whether a name is a valid extended resource name."""
     if is_native(name) or name.startswith("requests."):
         return False
-    return not names.qualified_name(f"requests.{name}")
+    # The name must stay valid with the prefix that a ResourceQuota gives it.
+    problems = names.qualified_name(f"requests.{name}")
+    return not problems
 
 
 def _validate_amounts(resources: Json, field: str, *, is_pod: bool) -> Causes:
@@ -220,6 +224,7 @@ def _validate_amounts(resources: Json, field: str, *, is_pod: bool) -> Causes:
 
 def _is_plainly_valid(limits: Json, requests: Json) -> bool:
     """Return whether there are only CPU and memory, with 0 <= request <= limit."""
+    # A request without a limit is compared with itself.
     for name, limit in (requests | limits).items():
         request = quantity.parse(requests.get(name, 0))
         if name not in _COMPUTE or not 0 <= request <= quantity.parse(limit):
@@ -289,7 +294,7 @@ def _is_whole_pages(name: str, amount: Decimal) -> bool:
 
 def _validate_claims(resources: Json, field: str, claims: Collection[str]) -> Causes:
     """Require each claim to be referenced once as a whole, or once per request."""
-    seen: set[str] = set()
+    seen: set[str] = set()  # "NAME" for a whole claim, "NAME/REQUEST" for one of its requests
     for path, claim in trees.indexed(resources, "claims", field.removesuffix("claims")):
         name = claim.get("name") or ""
         request = claim.get("request") or ""

@@ -77,7 +77,7 @@ def _apply_policy(spec: Json, before: Json) -> Causes:
             if 0 < len(values) < len(old_values):
                 text = f"must be 'SingleStack' to release the secondary {singular}"
                 yield checks.invalid(_POLICY, policy, text)
-        elif values and values == old_values:
+        elif values and values == old_values:  # unchanged by the client: drop any secondary one
             spec[key] = values[:1]
         elif len(values) > 1:
             text = f"must be 'RequireDualStack' or 'PreferDualStack' when multiple {plural}"
@@ -89,7 +89,7 @@ def _infer_families(spec: Json, configured: Sequence[str]) -> Causes:
     addresses = trees.items(spec, "clusterIPs")
     for index, family in enumerate(filter(None, map(ips.family, addresses))):
         families = trees.items(spec, "ipFamilies")
-        if index < len(families):
+        if index < len(families):  # the spec already names a family for this address
             continue
         if family in configured:
             spec["ipFamilies"] = [*families, family]

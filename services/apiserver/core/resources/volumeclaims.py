@@ -1,5 +1,8 @@
 """v1 PersistentVolumeClaim (PVC), and the PVC templates of pods and StatefulSets.
 
+Validators yield `Causes`, which are field errors. `trees.at`, `text`, `members` and `items` read a
+dotted path in JSON, and return None, "", {} and [] respectively if it is missing.
+
 Source: Kubernetes pkg/registry/core/persistentvolumeclaim, pkg/api/persistentvolumeclaim and
 pkg/apis/core/validation/validation.go (ValidatePersistentVolumeClaimSpec).
 """
@@ -53,7 +56,7 @@ class PersistentVolumeClaims(Strategy):
         _sync_data_sources(trees.ensure(obj, "spec"), None)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
-        """Also sync dataSource with dataSourceRef."""
+        """Prepare the update as for any resource, and sync dataSource with dataSourceRef."""
         super().prepare_for_update(new, old, ctx)
         if not ctx.subresource:
             _sync_data_sources(trees.ensure(new, "spec"), trees.at(old, "spec.dataSource"))
@@ -62,7 +65,10 @@ class PersistentVolumeClaims(Strategy):
         yield from validate_claim_spec(trees.members(obj, "spec"), "spec")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """Allow only binding once and, when bound, changing the size or VolumeAttributesClass."""
+        """Allow setting volumeName once, and changing a bound PVC's size or attributes class.
+
+        An update of the status subresource fails only for errors that the stored PVC does not have.
+        """
         if subresource:
             yield from checks.newly_invalid(_validate_status, new, old)
             return
@@ -80,6 +86,7 @@ def _validate_spec_update(new: Json, old: Json) -> Causes:
     if not before.get("volumeName"):
         before["volumeName"] = after.get("volumeName", "")
         after.setdefault("volumeName", "")
+    # This call also removes an allowed new storageClassName from `after`.
     yield from _validate_class_update(new, old, after, before)
     if trees.text(new, "status.phase") == "Bound":
         for spec in (after, before):
@@ -162,7 +169,7 @@ def _validate_status(pvc: Json) -> Causes:
     for field in (_RESIZES, "status.allocatedResources"):
         for name in trees.members(pvc, field):
             yield from checks.named(field, name, names.qualified_name)
-            if is_native(name):
+            if is_native(name):  # it has no domain, or is in kubernetes.io
                 yield from checks.one_of(field, name, ("storage",))
     for name, state in trees.members(pvc, _RESIZES).items():
         if state not in _RESIZE_STATES:
@@ -207,7 +214,11 @@ def is_dropped_source(source: Any) -> bool:
 
 
 def _sync_data_sources(spec: Json, stored_data_source: Any) -> None:
-    """Sync dataSource and dataSourceRef. dataSource only supports PVCs and VolumeSnapshots."""
+    """Fill in whichever of dataSource and dataSourceRef is missing from the other.
+
+    First, a dataSource that is neither a PVC nor a VolumeSnapshot is dropped, unless the spec also
+    has a dataSourceRef or the stored PVC already had a dataSource.
+    """
     data_source = spec.get("dataSource")
     source_ref = spec.get("dataSourceRef")
     if stored_data_source is None and source_ref is None and is_dropped_source(data_source):
@@ -222,7 +233,8 @@ def _sync_data_sources(spec: Json, stored_data_source: Any) -> None:
 def _validate_class_update(new: Json, old: Json, after: Json, before: Json) -> Causes:
     """Allow storageClassName to be set late, or migrated from the beta annotation.
 
-    An allowed change is removed from `after`, so that it compares equal to `before`.
+    `after` and `before` are copies of the specs of the PVCs `new` and `old`. An allowed change is
+    removed from `after`, so that it compares equal to `before`.
     """
     new_annotation = trees.annotations_of(new).get(well_known.BETA_STORAGE_CLASS)
     old_annotation = trees.annotations_of(old).get(well_known.BETA_STORAGE_CLASS)

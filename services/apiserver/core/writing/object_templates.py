@@ -42,7 +42,7 @@ def without_name(body: bytes, name: str) -> bytes | None:
     if len(body) > BYTES_MAX or b"\\u0000" in body or b'"managedFields"' in body:
         return None
     if name:
-        if names.dns1123_label(name):
+        if names.dns1123_label(name):  # returns the name's errors
             return None
         quoted = b'"%b"' % name.encode()
         if body.count(quoted) != 1:
@@ -103,6 +103,8 @@ class ObjectTemplates:
         if conditions := trees.items(obj, "status.conditions"):
             timed = [{**condition, "lastTransitionTime": _TIME} for condition in conditions]
             tree["status"] = {**obj["status"], "conditions": timed}
+        # `value_of` encodes an object as it is stored.
         parts = _PLACEHOLDERS.split(value_of(tree))
         template = ObjectTemplate(parts, tuple(warnings))
-        self._templates.put(key, template, size_of(key[1], template))
+        _, body = key
+        self._templates.put(key, template, size_of(body, template))

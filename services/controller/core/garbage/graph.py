@@ -33,7 +33,10 @@ class Graph:
         return tuple(uid for uid, item in self._items.items() if _is_relevant(item))
 
     def change(self, old: Object | None, new: Object | None) -> list[Uid]:
-        """Apply one watch event; return the uids to enqueue. Kubernetes: `processGraphChanges`."""
+        """Apply one watch event, and return the uids to enqueue.
+
+        `old` is None for a creation, and `new` for a deletion. Kubernetes: `processGraphChanges`.
+        """
         if old is not None:
             self._remove(old)
         if new is not None:

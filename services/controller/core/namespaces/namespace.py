@@ -67,15 +67,18 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         yield Finalize(namespace)
         return
     pods = {resource: left for resource, left in observed.contents.items() if _is_pods(resource)}
-    current = pods or dict(observed.contents)  # the other resources wait until the pods are gone
+    due_contents = pods or dict(
+        observed.contents
+    )  # the other resources wait until the pods are gone
     to_delete = tuple(
         sorted(
-            (resource for resource in current if not current[resource].is_terminating), key=_order
+            (resource for resource in due_contents if not due_contents[resource].is_terminating),
+            key=_order,
         )
     )
     if observed.failures or observed.undiscovered or not to_delete:
-        estimate = _estimate(observed, current)
-        yield from _write_status(namespace, _conditions(observed, current, estimate))
+        estimate = _estimate(observed, due_contents)
+        yield from _write_status(namespace, _conditions(observed, due_contents, estimate))
         yield RecheckAt(observed.now + estimate / 2 + timedelta(seconds=1))
     elif namespace.status.phase != "Terminating":
         yield from _write_status(namespace, namespace.status.conditions)
@@ -104,42 +107,46 @@ def _write_status(
     yield Patch(namespace, {"status": status}, subresource="status", is_versioned=False)
 
 
-def _estimate(observed: Observed, current: Mapping[Resource, RemainingObjects]) -> timedelta:
+def _estimate(observed: Observed, due_contents: Mapping[Resource, RemainingObjects]) -> timedelta:
     """Estimate how long the remaining deletions take; zero if they are overdue.
 
     Kubernetes: `estimateGracefulTermination`.
     """
     assert observed.namespace.metadata.deletion_timestamp is not None
     waited = observed.now - observed.namespace.metadata.deletion_timestamp
-    grace = timestamps.span(max((remaining.grace_s for remaining in current.values()), default=0))
+    grace = timestamps.span(
+        max((remaining.grace_s for remaining in due_contents.values()), default=0)
+    )
     if grace > waited:
         return grace
     return (
         FINALIZER_ESTIMATE
-        if any(remaining.finalizers for remaining in current.values())
+        if any(remaining.finalizers for remaining in due_contents.values())
         else timedelta()
     )
 
 
 def _conditions(
-    observed: Observed, current: Mapping[Resource, RemainingObjects], estimate: timedelta
+    observed: Observed, due_contents: Mapping[Resource, RemainingObjects], estimate: timedelta
 ) -> list[NamespaceCondition]:
-    """Return the conditions with this controller's updated and all others unchanged.
+    """Return the namespace's conditions, after updating the five that this controller owns.
 
     Kubernetes: `ProcessContentTotals`, `updateConditions`.
     """
     name = observed.namespace.metadata.name
     failures = [*observed.failures]
-    if not estimate:
+    if not estimate:  # the deletions are overdue
         failures += [
             f"unexpected items still remain in namespace: {name}"
             f" for gvr: {resource.group}/{resource.version}, Resource={resource.plural}"
-            for resource, remaining in current.items()
+            for resource, remaining in due_contents.items()
             if remaining.is_terminating
         ]
     # as in Kubernetes, nothing is counted until the pods are gone
     counted = {
-        resource: remaining for resource, remaining in current.items() if not _is_pods(resource)
+        resource: remaining
+        for resource, remaining in due_contents.items()
+        if not _is_pods(resource)
     }
     counts = [
         f"{resource.plural}.{resource.group} has {remaining.count} resource instances"
@@ -236,6 +243,7 @@ def _with_transition_time(
 
 
 def summarize(resource: Resource, remaining: list[Json]) -> RemainingObjects:
+    """Summarize the listed objects of one resource, for `Observed.contents`."""
     metas = [tree["metadata"] for tree in remaining]
     return RemainingObjects(
         len(remaining),

@@ -5,6 +5,10 @@ an annotation of the owner. `state.good` names the revision that is fit to roll 
 `state.last` describes the last rollback. To "rewrite" is to store another revision's pod template
 in the owner's spec.
 
+A revision is the name of a ReplicaSet or ControllerRevision; `observed.current` is the revision of
+the template in the spec. A `Step` has the next state, and the time at which to check again.
+`state.notice` is a warning for the user.
+
 The state is written first, so a revision is recorded as good before the status reports it as
 complete, and before the next rollout touches its pods.
 """
@@ -40,7 +44,7 @@ def reconcile(
     new_conditions = _conditions(observed, state)
     if state != before or new_conditions != _stored_conditions(owner):
         is_rollback = state.rollbacks > before.rollbacks
-        manager = auto_rollback.MANAGER if is_rollback else ""
+        manager = auto_rollback.MANAGER if is_rollback else ""  # "": the usual field manager
         yield _state_patch(owner, state.encode(), new_conditions, manager)
         if is_rollback:
             yield RecordEvent(owner, "Warning", ROLLED_BACK, _rollback_message(state))
@@ -53,7 +57,8 @@ def reconcile(
     is_rewriting = rollback.is_rewriting(observed, state)
     if revision != observed.current:
         owner = _with_revision(owner, observed.revisions[revision])
-    # If the API server refuses the rewrite, the pods must still get the desired revision.
+    # The workload's reconciler normally waits for the rewrite. But if the API server refused the
+    # last write, it runs anyway, so that the pods still get the desired revision.
     if not is_rewriting or observed.is_refused:
         needed_revisions = {state.good, state.last.revision if state.last else ""}
         yield from _protect_revisions(needed_revisions, reconcile_workload(owner))
@@ -81,6 +86,7 @@ def _conditions(observed: Observed, state: State) -> list[Json]:
     owner = observed.owner
     last = state.last
     now = observed.now
+    # After a rollback, the spec has either the good template or the rejected one.
     is_reapplied = observed.current != state.good
     # A client's next write to the workload acknowledges the rollback and ends its report, unless
     # that write reapplies the rejected template.
@@ -119,11 +125,12 @@ def _stored_conditions(owner: Workload) -> list[Json]:
 def _state_patch(
     owner: Workload, state: str | None, new_conditions: list[Json], manager: str = ""
 ) -> Patch:
+    """Return the patch that stores the encoded state and the conditions. None removes the state."""
     tree = {
         "metadata": {"annotations": {STATE: state}},
         "status": {"conditions": new_conditions or None},
     }
-    return Patch(owner, tree, "status", manager=manager)
+    return Patch(owner, tree, subresource="status", manager=manager)
 
 
 def _with_revision(owner: Any, revision: Revision) -> Any:

@@ -24,6 +24,7 @@ _FORWARDING: Final = (
 def _spellings(name: bytes) -> Iterator[bytes]:
     """Yield a header name with every mix of "-" and "_", which CGI and WSGI read as the same."""
     for separators in product((b"-", b"_"), repeat=name.count(b"-")):
+        # Each "-" becomes a format placeholder, which is filled with one of the separators.
         yield name.replace(b"-", b"%b") % separators
 
 
@@ -79,6 +80,7 @@ class Request:
         self.length = length
         """Content-Length, if present."""
         self.upgrade = b""
+        """The protocol that the client asks to switch to, such as `websocket`, or empty."""
         self.expects_continue = False
         self.accepts_trailers = False
 
@@ -102,6 +104,7 @@ class Response:
         self.length = length
         """Content-Length, if present."""
         self.upgrade = b""
+        """The protocol that the backend switches to, or empty."""
 
 
 def value_of(headers: Fields, name: bytes) -> bytes | None:
@@ -116,7 +119,11 @@ def trailers_of(fields: Iterable[tuple[bytes, bytes]]) -> Fields:
 
 
 def read_options(request: Request, consumed: dict[bytes, bytes]) -> None:
-    """Apply a request's Expect and TE headers. Raises HttpError."""
+    """Set `expects_continue` and `accepts_trailers` from a request's Expect and TE headers.
+
+    `consumed` has the headers that the gateway does not forward, by lower-case name. Raises
+    HttpError for an unsupported Expect header.
+    """
     if b"expect" in consumed:
         if tokens(consumed[b"expect"]) != [b"100-continue"]:
             raise HttpError(417, "only Expect: 100-continue is supported")

@@ -24,7 +24,8 @@ _OUR_CONDITION_TYPES: Final = (
 def condition(type_: str, generation: int, problem: Problem | None, *, holds: bool = False) -> Json:
     """Return a condition without a timestamp.
 
-    Its status is True if there is no problem, or if `holds`.
+    A `problem` gives the reason and the message, and makes the status False. With `holds`, the
+    status is True despite the problem, as for the condition PartiallyInvalid.
     """
     reason, message = problem or (type_, "")
     return {

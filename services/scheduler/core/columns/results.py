@@ -1,6 +1,8 @@
 """The filter results and scores of one pod in a large cluster, as arrays with a row per node.
 
 `Rejections` and `Totals` present them as mappings by node name, without building a dictionary.
+Their base class `ByNode` keeps the node names in `_names`, and gets the value for `names[index]`
+from `at(index)`. `Flags` and `Ints` are NumPy arrays of booleans and integers.
 """
 
 from collections import Counter
@@ -63,7 +65,7 @@ class FilterResults:
 
 
 class Rejections(ByNode[Rejection]):
-    """Each node's rejection, as a mapping by node name."""
+    """Each node's rejection, as a mapping by node name. Every node must have been rejected."""
 
     def __init__(self, names: Sequence[str], filtered: FilterResults) -> None:
         super().__init__(names)
@@ -99,6 +101,9 @@ class Totals(ByNode[int]):
     """The total score of each feasible node, as a mapping by node name."""
 
     def __init__(self, names: Sequence[str], rows: Ints, totals: Ints) -> None:
+        """Take the names of all nodes, the rows of the feasible ones, and a total for each such
+        row.
+        """
         super().__init__(names)
         self._rows = rows
         self._totals = totals

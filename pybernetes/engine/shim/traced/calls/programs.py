@@ -3,6 +3,9 @@
 The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
 call's result, a `Rewrite` of the call, or None to let it run.
 
+`Root` is the container's file system. A file that it resolves has a `path` in the container and a
+`host_path`.
+
 A script's interpreter is run instead of the script, as the kernel would do. A dynamically linked
 program is run from a copy that names the container's ELF interpreter (`../program_copies.py`).
 Source: execve(2), execveat(2).
@@ -70,6 +73,7 @@ def _execve(where: FileArgument, root: Root, thread: Thread) -> Action:
         file = root.resolve(root.read_link(file.path, thread), thread)
     host_path = _make_loadable(root, thread, file, binary.head)
     process_name = os.path.basename(given_path or file.path)
+    # The kernel names a process after the path that it executes, so this may be a symlink.
     host_path = root.program_copies.ensure_name(host_path, process_name)
 
     argv: Argument = argv_address
@@ -112,6 +116,8 @@ def _find_binary(root: Root, thread: Thread, file: ResolvedFile, path: bytes) ->
         command = [shebang["interpreter"]]
         if argument := shebang["argument"].rstrip(b" \t"):
             command.append(argument)
+        # For `./run` with `#!/bin/sh -e`, this gives `/bin/sh -e ./run`. If the script is itself an
+        # interpreter, the arguments collected so far follow.
         script_arguments = [*command, path, *script_arguments[1:]]
         path = shebang["interpreter"]
         file = root.resolve(path, thread)

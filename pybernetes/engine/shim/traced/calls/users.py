@@ -1,7 +1,9 @@
 """Handles the calls that read and change a thread's users and groups. None reaches the kernel.
 
-The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
-call's result, a `Rewrite` of the call, or None to let it run.
+Where the host forbids namespaces, a tracer emulates a container by intercepting its system calls
+with ptrace. The emulated IDs exist only in `thread.credentials`. Each handler here returns the
+call's result, which is a negative errno for a failure, or raises OSError to fail the call.
+`thread.read` and `thread.write` access the memory of the traced program.
 
 A thread's "held" IDs are its real, effective and saved ones, between which it may switch without
 privileges. As an argument, NO_ID (-1) leaves an ID unchanged.
@@ -67,6 +69,7 @@ def _set_id(kind: _IdKind, thread: Thread) -> Action:
 
 
 def _set_real_and_effective(kind: _IdKind, thread: Thread) -> Action:
+    """Handle setreuid or setregid."""
     real, effective = map(as_unsigned, thread.arguments[:2])
     old = kind.ids_of(thread.credentials)
     _require_allowed(kind, thread, real, unprivileged=(old.real, old.effective))
@@ -80,6 +83,7 @@ def _set_real_and_effective(kind: _IdKind, thread: Thread) -> Action:
 
 
 def _set_held_ids(kind: _IdKind, thread: Thread) -> Action:
+    """Handle setresuid or setresgid."""
     real, effective, saved = map(as_unsigned, thread.arguments[:3])
     old = kind.ids_of(thread.credentials)
     for new_id in (real, effective, saved):
@@ -123,6 +127,7 @@ def _set_file_system_id(kind: _IdKind, thread: Thread) -> Action:
 
 
 def _get_held_ids(kind: _IdKind, thread: Thread) -> Action:
+    """Handle getresuid or getresgid, whose three arguments point to where the IDs go."""
     held_ids = kind.ids_of(thread.credentials).held
     for address, held_id in zip(thread.arguments[:3], held_ids, strict=True):
         thread.write(address, ID.pack(held_id))
