@@ -1,5 +1,9 @@
 """The type conversions of CEL (Common Expression Language), such as `int()` and `string()`.
 
+An overload's `cost` is charged for each call. Its `estimate` has the worst-case cost and the range
+of the result's size at compile time. TRAVERSAL is the cost of reading one character, `size.times`
+multiplies the largest possible size, and `bounded` caps a number.
+
 Source: the ConvertToType of each type in cel-go.
 """
 
@@ -9,7 +13,7 @@ from math import isfinite, isnan
 from typing import Any, Final
 
 from .errors import EvaluationError
-from .overloads import Argument, Estimate, Overload, Size, bounded, traversal
+from .overloads import TRAVERSAL, Argument, Estimate, Overload, Size, bounded, traversal
 from .times import SECOND, format_duration, format_timestamp, parse_duration, parse_timestamp
 from .times import duration as duration_of
 from .times import timestamp as timestamp_of
@@ -88,7 +92,7 @@ def format_double(number: float) -> str:
     if not isfinite(number):
         return "+Inf" if number > 0 else "-Inf"
     sign, digit_tuple, exponent = Decimal(repr(number)).normalize().as_tuple()
-    power = len(digit_tuple) - 1 + int(exponent)
+    power = len(digit_tuple) - 1 + int(exponent)  # 1200.0 is 12e2, or 1.2e3, so its power is 3
     if number == 0 or -4 <= power < _PLAIN_DIGITS_MAX:
         return f"{Decimal(repr(number)):f}".removesuffix(".0")
     digits = "".join(map(str, digit_tuple))
@@ -113,12 +117,14 @@ def _traversal_cost(result: Any, value: Any) -> int:
 
 def _estimate_decoding(value: Argument) -> Estimate:
     """Estimate the cost and length of `string(bytes)`. A character takes one to four bytes."""
-    return Estimate(value.size.times(0.1), Size(value.size.least // 4, value.size.most))
+    result_size = Size(value.size.least // 4, value.size.most)
+    return Estimate(value.size.times(TRAVERSAL), result_size)
 
 
 def _estimate_encoding(value: Argument) -> Estimate:
     """Estimate the cost and length of `bytes(string)`. A character takes one to four bytes."""
-    return Estimate(value.size.times(0.1), Size(value.size.least, bounded(value.size.most * 4)))
+    result_size = Size(value.size.least, bounded(value.size.most * 4))
+    return Estimate(value.size.times(TRAVERSAL), result_size)
 
 
 CONVERSIONS: Final = (
@@ -164,6 +170,7 @@ CONVERSIONS: Final = (
     Overload(
         "bytes", (STRING,), BYTES, str.encode, cost=_traversal_cost, estimate=_estimate_encoding
     ),
+    # `parameter("A")` is a type variable, so these two accept any type.
     Overload("dyn", (parameter("A"),), DYN, _identity),
     Overload("type", (parameter("A"),), type_of_type(parameter("A")), type_of),
 )

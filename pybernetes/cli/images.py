@@ -1,4 +1,8 @@
-"""The command `pybernetes images`."""
+"""The command `pybernetes images`, which lists, removes and prunes stored images.
+
+There are two image stores. A cluster with the process runtime has its own, and the "user" store
+holds the images that were built without a cluster. Stores may share a directory of layers.
+"""
 
 import argparse
 import sys
@@ -39,7 +43,8 @@ def add_command(commands: Commands) -> None:
     prune = subcommands.add_for_cluster("prune", _prune, help, is_nested=True)
     help = "first remove the cluster's images that no running container uses, even loaded ones"
     prune.add_argument("--all", action="store_true", help=help)
-    # `main` does not let the kubeconfig choose the cluster for a command that `removes`.
+    # `removes=True` marks a destructive command, for which the CLI does not take the cluster from
+    # the kubeconfig.
     remove.set_defaults(subcommand="remove", removes=True)
     prune.set_defaults(subcommand="prune", removes=True)
 
@@ -59,7 +64,7 @@ def _images(arguments: argparse.Namespace) -> int:
             f" {_format_size(space.build_cache_bytes)} more for the build cache",
             file=sys.stderr,
         )
-    if stores.cluster_note:
+    if stores.cluster_note:  # says why the cluster's images are not listed
         print(f"Note: {stores.cluster_note}.", file=sys.stderr)
     if stores.user:
         print_user_images(stores.user, with_header=stores.cluster is None)
@@ -92,6 +97,7 @@ def _print_table(entries: Iterable["ImageEntry"], *, with_header: bool = True) -
 
     rows = []
     for entry in entries:
+        # An image gets a row for each tag. Without tags it is shown as NAME@DIGEST, or else as "-".
         tags = [name for name in entry.names if "@" not in name]
         for name in tags or entry.names or ("-",):
             rows.append((name, short_id(entry.image.id), _format_size(entry.image.size_bytes)))
@@ -115,7 +121,9 @@ def _prune(arguments: argparse.Namespace) -> int:
 
     spec = existing_cluster(arguments) if arguments.all else selected_or_none(arguments)
     prune_user_images(arguments)
-    print(f"Freed {_format_size(prune_images(spec, with_names=arguments.all))}")
+    # Unused images without a name always go. `with_names` also removes those that have one.
+    freed_bytes = prune_images(spec, with_names=arguments.all)
+    print(f"Freed {_format_size(freed_bytes)}")
     return 0
 
 

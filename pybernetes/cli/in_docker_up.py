@@ -2,6 +2,7 @@
 
 Both start the container and run the same command inside it. Then they start the forwarder, a
 process on the host that relays the cluster's ports and keeps a copy of its spec and kubeconfig.
+`data_dirs.mirrored` reads that copy of the spec, here called `saved`; it is None for a new cluster.
 """
 
 import argparse
@@ -82,7 +83,11 @@ def given_fields(arguments: argparse.Namespace) -> dict[str, Any]:
 
 
 def _refuse_host_paths_in_variables() -> None:
-    """Raise ClusterError if a service's variable names a path that a copy cannot stand in for."""
+    """Raise ClusterError if an environment variable for a service names an unusable host path.
+
+    The container only gets copies of host files. That does not work for a directory, a socket, or a
+    log that the service writes.
+    """
     for name, value in launch.settings_of(os.environ).items():
         if not os.path.isabs(value):
             continue
@@ -102,9 +107,9 @@ def up(container: Container, arguments: argparse.Namespace) -> None:
     directory = container.directory
     overrides = given_fields(arguments)
     saved = data_dirs.mirrored(directory)
-    # validate before the slow image build
+    # Validate before the slow image build. A dual-stack --service-cidr is split into two fields.
     validate(replace(saved or ClusterSpec(directory), **with_split_ranges(overrides)))
-    engine.require()
+    engine.require()  # fails unless Docker is usable
     if saved is not None and not engine.has("volume", container.name):
         raise ClusterError(
             f"Docker has no volume {container.name}, which held this cluster's data; switch to its"
@@ -113,8 +118,8 @@ def up(container: Container, arguments: argparse.Namespace) -> None:
     if arguments.base_image is not None:
         container = replace(container, base_image=arguments.base_image)
     image_name = image.ensure(container.base_image)
-    container.save()
-    container.replace(image_name)
+    container.save()  # writes the container's settings to the data directory
+    container.replace(image_name)  # creates the container, unless it exists with this image
     if saved is None:
         container.stop()  # an interrupted attempt may have left it running
         overrides.setdefault("context", data_dirs.context_of(directory))
@@ -140,7 +145,11 @@ def up(container: Container, arguments: argparse.Namespace) -> None:
 def _copy_files(
     container: Container, saved: ClusterSpec | None, overrides: dict[str, Any]
 ) -> dict[str, str]:
-    """Copy the files that flags name, now or earlier; return the new paths for `overrides`."""
+    """Copy the host files that flags name into the container; return their paths there.
+
+    Files that an earlier `up` named are copied again, to the same path: HOST_FILES followed by the
+    path on the host.
+    """
     for name in FILES:
         earlier = getattr(saved, name, "")
         if earlier.startswith(HOST_FILES) and name not in overrides:
@@ -241,12 +250,12 @@ def _run(container: Container, command: Sequence[str]) -> None:
 def _forward(container: Container, *, has_changed: bool) -> ClusterSpec:
     """Make the cluster reachable from the host, with a current kubeconfig; return its spec."""
     directory = container.directory
-    if has_changed or not run_dir.locked_by(directory / "run"):
+    if has_changed or not run_dir.locked_by(directory / "run"):  # a forwarder holds this lock
         stop_forwarder(directory)
         _start_forwarder(container)
     spec = data_dirs.mirrored(directory)
     assert spec is not None
-    if spec.api_port in ports.moved(directory):
+    if spec.api_port in ports.moved(directory):  # the forwarder had to take another host port
         raise _port_in_use("--api-port", spec.api_port)
     return spec
 
@@ -295,4 +304,4 @@ def stop_forwarder(directory: Path) -> None:
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGKILL)
         with (directory / "run/lock").open() as lock:
-            fcntl.flock(lock, fcntl.LOCK_SH)
+            fcntl.flock(lock, fcntl.LOCK_SH)  # blocks until the forwarder has exited

@@ -253,6 +253,8 @@ def covers_host(key: str) -> bool:
 
 def asks_for_protection(annotations: Mapping[str, str]) -> bool:
     """Return whether any annotation restricts access, even if it is invalid."""
+    # The supported annotations are judged by name alone, such as `auth-url`. `ssl-passthrough` also
+    # matches `_RESTRICTING_NAME`, but does not count here.
     supported = (key for key in annotations if key in SUPPORTED and "passthrough" not in key)
     return any(restricts_access(key, "") for key in supported) or bool(restricting(annotations))
 

@@ -37,7 +37,7 @@ def utf8(text: str | bytes) -> bytes:
 
 
 def documents(text: bytes) -> list[tuple[int, Any]]:
-    """Return the first line and the value of each document in UTF-8 text. Raises YamlError."""
+    """Return (starting line number, value) for each document in UTF-8 text. Raises YamlError."""
     from . import yaml_events
 
     if text.lstrip()[:1] in (b"{", b"["):
@@ -74,7 +74,9 @@ def duplicate_keys(text: bytes) -> list[str]:
     not checked.
     """
     with suppress(orjson.JSONDecodeError, orjson.JSONEncodeError):
-        # In JSON, a dropped duplicate lowers the number of colons, unless one was escaped.
+        # A shortcut for JSON: parsing drops a duplicate key together with its colon, so an
+        # unchanged number of colons proves that there is none. An escaped colon (\u003a) would
+        # spoil the count.
         written = orjson.dumps(orjson.loads(text))
         if written.count(b":") == text.count(b":") and b"\\u003" not in text:
             return []

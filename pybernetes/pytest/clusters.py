@@ -1,4 +1,9 @@
-"""Clusters for tests: separate processes, in-process tasks, or an existing cluster."""
+"""Clusters for tests: separate processes, in-process tasks, or an existing cluster.
+
+In-process clusters run on the event loop of a background thread (`Background`). Clusters of
+separate processes are started with the `pybernetes` command, which `faults.run` executes. Its
+`meanwhile` callback uses the waiting time for slow imports.
+"""
 
 import asyncio
 import os
@@ -97,8 +102,8 @@ class Clusters:
             ("node_cpu", node_cpu, node_size.cpu_milli),
             ("node_memory", node_memory, node_size.memory_kib),
         ):
-            with checking(name, str(size)):
-                if parse(str(size)) and not nodes:
+            with checking(name, str(size)):  # adds the name and the value to a ValueError
+                if parse(str(size)) and not nodes:  # a size is set, but no real node would have it
                     raise ValueError("does not apply to simulated nodes; see simulated_config")
         selection = controllers if isinstance(controllers, str) else ",".join(controllers)
         version, gates = self._parse_release(kubernetes_version, feature_gates)
@@ -129,7 +134,7 @@ class Clusters:
         with checking("feature_gates", gates):
             if isinstance(gates, Mapping):
                 gates = ",".join(f"{gate}={str(value).lower()}" for gate, value in gates.items())
-            releases.parse(name, [*filter(None, str(gates).split(","))])
+            releases.parse(name, [*filter(None, str(gates).split(","))])  # only validates the gates
         return name, gates
 
     def restore(self, snapshot: "Snapshot | os.PathLike[str] | str") -> "Cluster":
@@ -161,7 +166,7 @@ class Clusters:
 
     def stop_idle(self) -> None:
         """Stop the cluster that is kept for `restore`. Raises ClusterError if it has crashed."""
-        if "_host" in vars(self):  # without creating it
+        if "_host" in vars(self):  # tests for the cached property without creating it
             self._background.run(self._host.close())
 
     @cached_property
@@ -270,6 +275,11 @@ class Clusters:
         return self._directory / f"cluster-{next(self._numbers)}"
 
     def _add(self, kubeconfig: Path, directory: Path, **options: Any) -> "Cluster":
+        """Wrap a running cluster in a `Cluster`, and remember it for `close`.
+
+        Among the `options`, `end` stops the cluster, and `life` is a task that completes when the
+        cluster has stopped.
+        """
         from .pyb import Cluster  # slow to import
 
         cluster = Cluster(kubeconfig, directory, self._background, **options)
@@ -291,11 +301,16 @@ def _import_client() -> None:
 
 
 def _stop(spec: ClusterSpec) -> None:
-    """Stop a cluster. `down` is slow to start, and needed only if the supervisor leaves work."""
-    run_dir.discard_pods(spec.run)
-    if not run_dir.end_supervisor(spec.run, run_dir.locked_by(spec.run), STOP_TIMEOUT_S):
+    """Stop a cluster of separate processes, and prepare its directory for removal by pytest.
+
+    The supervisor, the process that runs the services, normally cleans up when it is stopped. Only
+    if it does not is `pybernetes down` run, which is slow to start.
+    """
+    run_dir.discard_pods(spec.run)  # asks for pods to be killed and removed, which is quicker
+    supervisor_pid = run_dir.locked_by(spec.run)
+    if not run_dir.end_supervisor(spec.run, supervisor_pid, STOP_TIMEOUT_S):
         faults.run("down", f"--data-dir={spec.data_dir}")
-    launch.forget(spec)
+    launch.forget(spec)  # deletes the record that the cluster is up
     _protect_mounts(spec.data_dir)
     if spec.is_rootless_full:  # pytest could not remove the files of subordinate IDs
         from pybernetes.engine.host.container_files import remove
@@ -307,7 +322,8 @@ def _stop(spec: ClusterSpec) -> None:
 def _protect_mounts(data_dir: Path) -> None:
     """Raise ForeignMountError if a test has left a mount in a stopped cluster's directory.
 
-    The directory is first moved out of pytest's, whose later removal would cross the mount.
+    The directory is first moved out of pytest's temporary directory. Otherwise pytest's cleanup
+    would delete the files inside the mount.
     """
     if mounting.below(data_dir):
         require_no_mounts(_move_from_pytest(data_dir))

@@ -51,15 +51,17 @@ class Snapshot:
 
 
 async def take(spec: ClusterSpec, namespace: str = "default", file: Path | None = None) -> Snapshot:
-    """Return a snapshot of a running cluster; settle it first. Raises ClusterError.
+    """Return a snapshot of a running cluster. Raises ClusterError.
 
-    With `file`, its volumes and images are saved there.
+    The caller should first wait until the cluster's components have no work left. With `file`, the
+    cluster's volumes and images are saved there.
     """
     if marked_nodes(spec.added_nodes_dir):
         raise ClusterError("snapshot: cannot hold the nodes that the autoscaler has added")
     if file is None:
         async with etcd.connect(stores.servers(spec)) as store:
             stored = [record async for page in store.pages(etcd.REGISTRY) for record in page]
+            # The lease ID 0 means that a key has no lease.
             leases = await store.time_to_live({record.lease for record in stored} - {0})
         revision = store.revision
     else:
@@ -126,18 +128,21 @@ async def restore(snapshot: Snapshot, spec: ClusterSpec) -> None:
         await asyncio.to_thread(_unpack, spec, snapshot.archive)
     relocate = relocation(snapshot.spec, spec)
     records = [_rewrite_record(record, relocate) for record in snapshot.records]
-    state = State(Mvcc.restore(snapshot.revision, snapshot.revision, iter(records), iter(())))
+    mvcc = Mvcc.restore(
+        snapshot.revision, compact_revision=snapshot.revision, base=iter(records), history=iter(())
+    )
+    state = State(mvcc)
     for lease, ttl_s in snapshot.leases.items():
         state.leases.grant(lease, ttl_s, 0)
-    name = plan.member_name(spec, 1)
+    name = plan.member_name(spec, 1)  # the first store member
     members = plan.initial_cluster(spec)
     member = backups.Restore(name=name, members=members, data_dir=spec.data_dir / name, is_tls=True)
-    await backups.write_member(state, member, "")
+    await backups.write_member(state, member, token="")
 
 
 def _rewrite_record(record: KeyValue, change: Callable[[bytes], bytes]) -> KeyValue:
     """Return a record with a replacement applied to its key and its value."""
-    if change(record.wire) == record.wire:
+    if change(record.wire) == record.wire:  # `wire` is the whole encoded record
         return record
     revisions = record.create_revision, record.mod_revision, record.version
     return key_value(change(record.key), change(record.value), *revisions, record.lease)

@@ -101,8 +101,9 @@ class Http2Connection(asyncio.Protocol):
             ),
         )
         self._receive: Callable[[bytes], object] = self.engine.receive_data
+        """Feeds bytes to the engine. A subclass may replace it, to repair the bytes first."""
         self.is_open = False
-        self._transport = CLOSED
+        self._transport = CLOSED  # a stand-in while there is no transport
         self._is_receiving = False
         """Whether `data_received` is running, which flushes at its end anyway."""
         self._is_scheduled = False
@@ -113,9 +114,9 @@ class Http2Connection(asyncio.Protocol):
         self._has_settings = False
         """Whether the peer's SETTINGS have arrived, which completes the handshake."""
         self._is_ping_pending = False
-        self._controls = 0.0
-        """A leaky bucket of the peer's PING and SETTINGS frames, as of `_controls_at`."""
-        self._controls_at = 0.0
+        self._control_level = 0.0
+        """A leaky bucket: each PING or SETTINGS frame of the peer adds 1, and time drains it."""
+        self._last_control_s = 0.0
         self._stalled_s = 0.0
         """How long writing has been paused, counted in whole keepalive periods."""
         self._is_suspected = False
@@ -211,7 +212,7 @@ class Http2Connection(asyncio.Protocol):
 
         Go's gRPC pings whenever it receives data, to estimate the bandwidth-delay product.
         """
-        self._controls = 0.0
+        self._control_level = 0.0
         if not self._is_receiving and not self._is_scheduled:
             self._is_scheduled = True
             self.loop.call_soon(self.flush)
@@ -262,7 +263,10 @@ class Http2Connection(asyncio.Protocol):
             self.close()
 
     def queue_frame(self, frame: Callable[[], None]) -> None:
-        """Queue a connection-level frame; close if the engine can no longer send."""
+        """Call `frame`, an engine method that queues a connection-level frame, and flush soon.
+
+        If the engine can no longer send, the connection is closed.
+        """
         try:
             frame()
         except ConnectionStateError as error:
@@ -271,7 +275,7 @@ class Http2Connection(asyncio.Protocol):
         self.schedule_flush()
 
     def _fail(self, error: NGH2Error) -> None:
-        """Close after a fatal engine error, with a GOAWAY that the engine can no longer send."""
+        """Close after a fatal engine error. The engine cannot send, so GOAWAY is built by hand."""
         if not self.is_open:
             return
         log.info("connection failed", error=str(error))
@@ -303,10 +307,12 @@ class Http2Connection(asyncio.Protocol):
     def _count_control(self) -> None:
         """Count a PING or SETTINGS frame, and close the connection if the peer sends too many."""
         now = self.loop.time()
-        level_after_leak = self._controls - (now - self._controls_at) * self.limits.control_per_s
-        self._controls = max(0.0, level_after_leak) + 1.0
-        self._controls_at = now
-        if self._controls > self.limits.control_burst:
+        level_after_leak = (
+            self._control_level - (now - self._last_control_s) * self.limits.control_per_s
+        )
+        self._control_level = max(0.0, level_after_leak) + 1.0
+        self._last_control_s = now
+        if self._control_level > self.limits.control_burst:
             self.goaway(ErrorCode.ENHANCE_YOUR_CALM)
 
     @property
@@ -329,7 +335,7 @@ class Http2Connection(asyncio.Protocol):
         """
         self._timer = None
         limits = self.limits
-        if not self._has_settings or not self.is_open:
+        if not self._has_settings or not self.is_open:  # the handshake timed out, or we failed
             self.abort()
             return
         wait_s = limits.keepalive_s or limits.handshake_timeout_s

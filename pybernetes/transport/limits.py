@@ -34,9 +34,11 @@ class Limits:
     unfinished_bytes_max: int = 256 << 20
     """Buffered bytes of incomplete messages, across all streams of one connection."""
     resets_burst: int = 2_000
+    """How many stream resets the peer may send at once, before `resets_per_s` applies."""
     resets_per_s: int = 200
     """Rate limit on stream resets by the peer (Rapid Reset, CVE-2023-44487)."""
     control_burst: int = 1_000
+    """How many PING and SETTINGS frames may come at once, before `control_per_s` applies."""
     control_per_s: int = 50
     """Rate limit on PING and SETTINGS frames; reset whenever we send a message."""
     connect_timeout_s: float = CONNECT_TIMEOUT_S
@@ -77,9 +79,12 @@ FAILOVER_LIMITS: Final = Limits(
 )
 """The limits for a client that can fail over.
 
-An unresponsive server is dropped after 1.5 s if another responds. `unacknowledged_s` covers a full
-send buffer, behind which no ping is sent; it also closes the connection to a live server that reads
-nothing, so it must outlast a busy server's pauses.
+An unresponsive server is dropped after 1.5 s (two keepalive periods plus `suspect_s`) if another
+server responds.
+
+No ping gets through a full send buffer, so `unacknowledged_s` detects a dead server in that case.
+That timeout also disconnects a live server that reads nothing, so it must be longer than a busy
+server's pauses.
 """
 
 CERTIFICATE_CHECK_S = 1.0

@@ -23,6 +23,7 @@ T = TypeVar("T")
 Errors = tuple[type[Exception], ...]
 
 BUGS: Final = (*run.BUGS, ArithmeticError, ValueError)
+"""The errors that indicate a programming mistake. `run.BUGS` has TypeError and the like."""
 EXHAUSTED: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
 """The errors of a process or host that is out of descriptors or memory."""
 RESTART_INITIAL_S = 0.1
@@ -71,10 +72,10 @@ def contain_errors(
         is_cancelled = task.cancelling() > earlier_cancellations
         if is_cancelled and isinstance(error, asyncio.CancelledError):
             raise
-        causes = leaves(error)
+        causes = leaves(error)  # flattens exception groups
         passed = next((cause for cause in causes if isinstance(cause, passing)), None)
         if passed is not None and not is_cancelled:
-            raise passed from passed.__cause__
+            raise passed from passed.__cause__  # without its group, but with its own cause
         text = str(causes[0]) or type(causes[0]).__name__
         is_bug = any(isinstance(cause, BUGS) for cause in causes)
         write_log = log.exception if is_bug else log.warning
@@ -101,11 +102,13 @@ async def run_with_retries(
     passing: Errors = BUGS,
     **fields: object,
 ) -> T:
-    """Run `work` until it returns, with backoff after each error; by default, a bug is raised.
+    """Run `work` until it returns, with backoff after each error.
 
-    Each attempt is a task of its own, so that no cancellation but the caller's ends the attempts.
+    The other arguments are those of `contain_errors`, so by default a bug is raised and not
+    retried. Each attempt runs in a task of its own. If only that task is cancelled, another attempt
+    follows; cancelling the caller ends the retries.
     """
-    results: list[T] = []
+    results: list[T] = []  # stays empty until an attempt succeeds
 
     async def attempt() -> None:
         with contain_errors(what, on_error, passing=passing, **fields):

@@ -29,7 +29,7 @@ def main() -> int:
     if config.cleanup:
         _clean_up(with_node_settings(config))
         return 0
-    raise_descriptor_limit()  # each connection takes two
+    raise_descriptor_limit()  # each relayed connection takes two file descriptors
     return run(PROGRAM, Config, start)
 
 
@@ -43,9 +43,9 @@ def _clean_up(config: Config) -> None:
         networks = cluster_networks(config)
         ServiceNetworks(networks, Firewall(config), PortRules(networks.services)).remove()
         routing_rules.set_pod_rule(networks.pods, is_wanted=False)
-    anyip.remove(config.service_cidr)
-    if anyip.is_needed(config.service_cidr):
-        machines.KernelRoutes(config).remove()
+    anyip.remove(config.service_cidr)  # the route that makes all cluster IPs local addresses
+    if anyip.is_needed(config.service_cidr):  # the Service network is outside 127.0.0.0/8
+        machines.KernelRoutes(config).remove()  # the routes to pods on other machines
     Firewall(config).remove()
     policies.remove(config)
 

@@ -3,6 +3,10 @@
 A function's `cost` is charged for each call. Its `estimate` is the worst case, which is computed
 from the arguments' sizes when a rule is compiled. TRAVERSAL is the cost of reading one byte.
 
+`traversal(text)` is the cost of reading a string, and `size.times(factor)` is that of the longest
+possible one. `scaled` multiplies and rounds up, and `bounded` caps a cost. An `Overload` takes the
+function's name, argument types, result type and implementation; `member=True` makes it a method.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library, ip.go and cidr.go.
 """
 
@@ -23,6 +27,7 @@ CIDR: Final = opaque("net.CIDR")
 
 _LIMITED_BROADCAST: Final = IPv4Address("255.255.255.255")
 _BYTES_MAX: Final = 16
+"""The size of the longest address, which is IPv6."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +51,7 @@ class Cidr:
     @property
     def size(self) -> int:
         """The prefix length in bytes, which determines the comparison cost."""
-        return -(-self.bits // 8)
+        return -(-self.bits // 8)  # rounds up
 
     def __str__(self) -> str:
         return f"{self.address}/{self.bits}"
@@ -107,6 +112,7 @@ def is_link_local_multicast(address: addresses.Address) -> bool:
     """Return whether an address is in 224.0.0.0/24 or ff02::/16."""
     if isinstance(address, IPv4Address):
         return address.packed[:3] == b"\xe0\0\0"
+    # The second byte has four bits of flags, which are ignored, and then the scope: 2 is the link.
     return address.packed[0] == 0xFF and address.packed[1] & 0x0F == 0x02
 
 
@@ -157,8 +163,9 @@ def _canonical_estimate(text: Argument) -> Estimate:
 
 
 def _contains_ip_cost(_result: Any, network: Cidr, other: Any) -> int:
-    parsed = traversal(other) if isinstance(other, str) else 0
-    return scaled(2 * network.size, TRAVERSAL) + parsed
+    """Charge for comparing two prefixes, and for parsing the argument if it is a string."""
+    parse_cost = traversal(other) if isinstance(other, str) else 0
+    return scaled(2 * network.size, TRAVERSAL) + parse_cost
 
 
 def _contains_cidr_cost(result: Any, network: Cidr, other: Any) -> int:
@@ -166,8 +173,8 @@ def _contains_cidr_cost(result: Any, network: Cidr, other: Any) -> int:
 
 
 def _contains_ip_estimate(_network: Argument, other: Argument) -> Estimate:
-    parsed = other.size.times(TRAVERSAL) if other.type == STRING else 0
-    return Estimate(bounded(scaled(2 * _BYTES_MAX, TRAVERSAL) + parsed))
+    parse_cost = other.size.times(TRAVERSAL) if other.type == STRING else 0
+    return Estimate(bounded(scaled(2 * _BYTES_MAX, TRAVERSAL) + parse_cost))
 
 
 def _contains_cidr_estimate(network: Argument, other: Argument) -> Estimate:

@@ -122,6 +122,7 @@ def _number(value: float, verb: str, precision: int | None) -> str:
     if verb == "f":
         return f"{value:,.{_DEFAULT_PRECISION if precision is None else precision}f}"
     mantissa, _, exponent = f"{value:.{_DEFAULT_PRECISION}e}".partition("e")
+    # The exponent has at least two digits, and a minus sign adds to the width: 1.500000×10⁻⁰³.
     power = f"{int(exponent):03}" if int(exponent) < 0 else f"{int(exponent):02}"
     text = f"{mantissa}×10{power.translate(_SUPERSCRIPT)}"
     return text.rjust(precision or 0)  # for `%e`, the precision acts as a width

@@ -81,7 +81,7 @@ class LogRequest(NamedTuple):
     sealed: str = ""
     """The encrypted log of a deleted pod. The API server decrypts it for an authorized caller."""
     traced_because: Restriction | None = None
-    """Why the container ran under the ptrace fallback (see `tracer`); None if it did not."""
+    """The host restriction because of which the container was emulated with ptrace, if it was."""
     has_host_network: bool = False
     """Whether the pod shares the host's ports, which may show in the log."""
 
@@ -138,7 +138,7 @@ def reword_findings(findings: Iterable[Finding], change: Callable[[str], str]) -
 
 
 def to_json(finding: Finding) -> Json:
-    """Return a `Finding` of console/static/protocol.d.ts."""
+    """Return a finding as JSON for the web console, whose protocol.d.ts declares the fields."""
     return {
         "severity": finding.severity,
         "reason": finding.reason,

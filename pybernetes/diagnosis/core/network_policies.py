@@ -34,7 +34,7 @@ def enforced_policies(inquiry: Inquiry, namespace: str) -> Sequence[Policy]:
 
     def parse() -> list[Policy]:
         specs = {(namespace, policy.metadata.name): policy.spec for policy in objects}
-        return list(quota.parse_namespace(specs))
+        return list(quota.parse_namespace(specs))  # sets `error` on a policy that is too large
 
     return inquiry.cached((NetworkPolicy, namespace), parse)
 
@@ -47,6 +47,8 @@ def object_name(policy: Policy) -> str:
 
 def needs_namespace_labels(rule: Rule) -> bool:
     """Return whether a rule selects namespaces by more than their name."""
+    # In a parsed selector, the key "namespace:" (`model.NAMESPACE`) stands for the namespace's
+    # name, and "namespace:team" for its label `team`.
     keys = (requirement.key for selector in rule.selectors for requirement in selector.requirements)
     known_keys = (model.NAMESPACE, model.NAMESPACE + well_known.NAMESPACE_NAME)
     return any(key.startswith(model.NAMESPACE) and key not in known_keys for key in keys)
@@ -75,6 +77,7 @@ def check_service(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
     """Yield the policy that blocks all clients on all ports of a Service."""
     if cause := _find_denial(inquiry, service, service.spec.ports, may_admit=lambda _: True):
         policy = cause.root
+        # If the policy blocks traffic because its rules were dropped, report its size instead.
         if causes := [*check_size(inquiry, inquiry.snapshot.find(policy))]:
             yield causes[0].affecting(Ref.of(service))
             return
@@ -122,15 +125,15 @@ def _find_denial(
     policies = enforced_policies(inquiry, namespace)
     if not (ports and policies):
         return None
-    isolating: dict[str, Policy] = {}
+    isolating: dict[str, Policy] = {}  # the policies that select the pods for ingress, by name
     last_checked: Pod | None = None
     for pod in snapshot.pods_behind(service):
         if pod.spec.host_network:
-            return None
+            return None  # policies do not apply to it, so it is reachable
         if last_checked is not None and pod.metadata.labels == last_checked.metadata.labels:
             continue  # with the same labels, the same policies select it
         if (member := model.member(pod)) is None:
-            continue
+            continue  # it has finished, or has no IPv4 address
         last_checked = pod
         server = member.endpoint(namespace_labels(inquiry, namespace))
         selecting = [
@@ -169,6 +172,7 @@ def _can_gateway_connect(
         return True  # the real fault is the port name
     gateway = GATEWAY.endpoint(namespace_labels(inquiry, GATEWAY.namespace))
     connection = verdicts.Connection(gateway, server, protocol, number)
+    # The callback returns the policies that select the server, which the caller has found already.
     return verdicts.ingress(lambda _: policies, connection).is_allowed
 
 

@@ -68,7 +68,7 @@ _RECORDED_ONCE: Final = frozenset(
 )
 """Reasons that our components record when a problem begins, then at most every five minutes."""
 _WRITTEN_BY_COMPONENTS: Final = ("Ingress", "Node", "Pod")
-"""The kinds whose resourceVersion changes although nobody has corrected them."""
+"""The kinds that components keep updating, so a new resourceVersion need not be a user's fix."""
 
 
 def check(inquiry: Inquiry, obj: Any) -> Iterator[Cause]:
@@ -103,8 +103,11 @@ def _is_current(inquiry: Inquiry, event: Event, obj: Any) -> bool:
 def _is_unrepaired(inquiry: Inquiry, event: Event, obj: Any) -> bool:
     """Return whether the problem behind one of the `_RECORDED_ONCE` events still seems to exist.
 
-    It does until the object is edited. If edits cannot be told from the writes of components, it
-    does while the event is recent. For FailedListen, the proxy's report of its routes comes first.
+    Normally the problem is assumed to last until the object is edited. For the kinds in
+    `_WRITTEN_BY_COMPONENTS` an edit cannot be detected, so it lasts while the event is recent.
+
+    FailedListen means that the proxy could not open a port. If the proxy reports the current state
+    of the object's ports (`routes`), that state decides instead, except for an Ingress.
     """
     involved = event.involved_object
     meta = obj.metadata
@@ -137,6 +140,7 @@ def _summarize_events(ref: Ref, events: Iterable[Event]) -> Iterator[Cause]:
     newest = newest_first[0]
     distinct_messages = list(dict.fromkeys(map(message_of, newest_first)))
     source = newest.reporting_component or newest.source.component or "A component"
+    # Until this grace period ends, the cause is shown only on request.
     report_after = min(map(first_seen, newest_first)) + CONTROLLER_GRACE
     summary = f"{source} warns about {ref.title}."
     next_steps = steps.kubectl("Check its events", "describe", ref)

@@ -62,13 +62,16 @@ def create(
     with restoring.open_archive(location) as file:
         # First, adapt the settings and the store's records in memory.
         backup = archive.read(file, location)
-        original, shared, _ = control_plane.decode(backup.control_plane, directory)
+        # `shared_config` has the control plane's private keys, files and environment variables.
+        original, shared_config, _ = control_plane.decode(backup.control_plane, directory)
         spec = _spec_of_copy(original, name, overrides, backup)
         spec, reservations = _reserve_addresses(spec, overrides)
-        shared = restoring.for_machine(shared, spec, original)
-        keys = takeover.restored_keys(backup.keys, spec, is_drill=False)
-        report = _rewrite(keys, original, spec)
-        pods_to_await = relocation.power_off(keys, spec)
+        shared_config = restoring.for_machine(shared_config, spec, original)
+        # Drop the endpoints and leases of the original's control plane.
+        records = takeover.restored_keys(backup.keys, spec, is_drill=False)
+        report = _rewrite(records, original, spec)
+        # Mark the pods as not ready, since none runs yet. Those that were Ready are awaited later.
+        pods_to_await = relocation.power_off(records, spec)
         # Then write them. A failure must not remove a directory that the user has provided, which
         # may be a mount point.
         keeps_directory = directory.exists() and load(directory) is None
@@ -85,7 +88,7 @@ def create(
             sync_directory(directory)
             save(spec)
             notes = unpack(spec, file, backup.parts)
-            restoring.install(spec, shared, replace(backup, keys=keys))
+            restoring.install(spec, shared_config, replace(backup, keys=records))
             on_failure.pop_all()
     for line in report:
         print(line)
@@ -93,21 +96,21 @@ def create(
         notes.append(SHARED_NETWORK)
     if not backup.parts:
         notes.append("This is a backup, which has neither images nor the data of volumes.")
-    notes += outside.listing(NOT_SAVED, outside.volumes(keys, spec))
-    notes += outside.listing(FIXED_PORTS, outside.host_ports(keys, spec))
+    notes += outside.listing(NOT_SAVED, outside.volumes(records, spec))
+    notes += outside.listing(FIXED_PORTS, outside.host_ports(records, spec))
     for note in notes:
         print(f"Warning: {note}")
     return pods_to_await, reservations
 
 
-def _rewrite(keys: Sequence[KeyValue], original: ClusterSpec, spec: ClusterSpec) -> list[str]:
+def _rewrite(records: Sequence[KeyValue], original: ClusterSpec, spec: ClusterSpec) -> list[str]:
     """Fit the objects to the copy in place; return what to tell the user."""
     pod_cidr = networks.private_pod_cidr(spec) if spec.has_rootless_network else spec.pod_cidr
-    changes = relocation.relocate(keys, original, spec, pod_cidr)
+    changes = relocation.relocate(records, original, spec, pod_cidr)
     report = [f"Moved {', '.join(changes.networks)}."] if changes.networks else []
     report += outside.listing(CHANGED, changes.changed)
     if spec.privileged:  # the host's interfaces and containers are named after pod UIDs
-        report += outside.listing(RENAMED, relocation.renew_pod_uids(keys, SystemIds().uid))
+        report += outside.listing(RENAMED, relocation.renew_pod_uids(records, SystemIds().uid))
     return report + outside.listing(f"Warning: {LEFT}", changes.left)
 
 
@@ -119,6 +122,7 @@ def unpack(spec: ClusterSpec, file: IO[bytes], places: parts.Places) -> list[str
     for number in spec.added_nodes:
         spec.added_nodes_dir.mkdir(exist_ok=True)
         (spec.added_nodes_dir / f"node-{number}").touch()
+    # Each of these names a helper process that unpacks one kind of data.
     programs = []
     if "images" in places:
         programs.append("images")
@@ -137,6 +141,7 @@ def unpack(spec: ClusterSpec, file: IO[bytes], places: parts.Places) -> list[str
 
 
 def _remove_images(store: Store, layers_before: set[str]) -> None:
+    """Undo a failed unpacking: remove the copy's images, and the layers that were added."""
     for entry in store.images():
         store.remove(entry.image.id)
     store.layers.sweep(store.layers.names() - layers_before)
@@ -195,6 +200,7 @@ def _reserve_addresses(
     spec: ClusterSpec, overrides: Mapping[str, Any]
 ) -> tuple[ClusterSpec, list[socket.socket]]:
     """Choose networks and ports; return the spec with them, and the sockets that reserve them."""
+    # The networks that flags have set must not be chosen anew.
     fixed = overrides.keys() & networks.FLAGS.keys()
     validate(spec)
     preflight.check_flags(spec, overrides)

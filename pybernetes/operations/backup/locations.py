@@ -15,7 +15,7 @@ def parse(text: str) -> str:
     """Parse a user-supplied location into an absolute path or an s3:// URL. Raises ClusterError."""
     scheme, separator, rest = text.partition("://")
     if not separator or "/" in scheme:
-        return text and str(data_dirs.resolve(text))
+        return str(data_dirs.resolve(text)) if text else ""
     bucket = rest.partition("/")[0]
     if "@" in bucket or ":" in bucket:
         raise ClusterError("an S3 URL has no credentials or endpoint; set them in AWS_* variables")
@@ -35,7 +35,10 @@ def split(location: str) -> tuple[str, str]:
 
 @contextmanager
 def errors_at(path: os.PathLike[str] | str) -> Iterator[None]:
-    """Add a path to the errors of writes, which have none, so that they name the right disk."""
+    """Set `path` as the file name of an OSError that has none, such as that of a failed write.
+
+    The message then tells the user which disk is at fault.
+    """
     try:
         yield
     except OSError as error:

@@ -41,6 +41,7 @@ else:
 FRAME_BYTES: Final = 4 << 20
 """A frame ends once it has this much uncompressed data."""
 FRAME_BYTES_MAX: Final = 64 << 20
+"""The most that one frame may decompress to."""
 LEVEL: Final = 1
 THREADS: Final = min(4, os.cpu_count() or 1)
 """Compression is quick and parallel, because containers are paused meanwhile."""
@@ -102,8 +103,9 @@ class Source:
 def emit_values(part: str, values: Iterable[object]) -> None:
     """Like `emit`, for values that `Source.values` will read."""
     encode = msgspec.msgpack.encode
-    frames = batches(map(encode, values), FRAME_BYTES)
-    emit(part, (encode([*map(msgspec.Raw, frame)]) for frame in frames))
+    # Each value is encoded once. `Raw` embeds those bytes in a list, which becomes one frame.
+    encoded_batches = batches(map(encode, values), FRAME_BYTES)
+    emit(part, (encode([*map(msgspec.Raw, batch)]) for batch in encoded_batches))
 
 
 def main(pack: Callable[[Path], None], unpack: Callable[[Path, Source], None]) -> None:
@@ -172,7 +174,8 @@ def unpack(programs: Iterable[str], data_dir: Path, file: IO[bytes], places: Pla
             )
             assert child.stdin is not None
             assert child.stdout is not None
-            with suppress(BrokenPipeError), child.stdin:  # it has failed, and reports why
+            # A broken pipe means that the child has failed. `_run_program` then reports why.
+            with suppress(BrokenPipeError), child.stdin:
                 child.stdin.write(msgspec.json.encode(places))
             outputs.append(child.stdout)
         return [line for output in outputs for line in output.read().decode().splitlines()]

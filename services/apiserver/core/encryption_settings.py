@@ -119,6 +119,7 @@ def _parse_providers(provider_config: Json) -> Iterator[Provider]:
 
 
 def _forbid_overlap(path: str, resources: Sequence[str]) -> Iterator[Cause]:
+    """Reject duplicates, and a wildcard that covers another entry, as `*.` covers `secrets`."""
     if len(set(resources)) < len(resources):
         detail = "the same resource cannot be specified multiple times"
         yield checks.invalid(path, resources, detail)

@@ -1,6 +1,7 @@
 """Accessors for JSON trees in which any field may be missing.
 
-One write calls them hundreds of times, so each handles a path of one key without calling `at`.
+One write request calls them hundreds of times. For speed, each accessor therefore repeats the
+lookup for a path without dots, and calls the general function `at` only otherwise.
 """
 
 from collections.abc import Mapping, Sequence
@@ -51,7 +52,7 @@ def members(tree: Any, path: str) -> Json:
 
 
 def indexed(tree: Any, path: str, base: str = "") -> Sequence[tuple[str, Any]]:
-    """Return the items of the list at a path, each after its field path, such as `spec.ports[0]`.
+    """Return (field path, item) for each item of a list, such as `("spec.ports[0]", port)`.
 
     `base` is put in front of each field path. It is the path of `tree`, with a trailing dot.
     """

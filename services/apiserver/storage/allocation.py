@@ -37,6 +37,7 @@ IP_ADDRESSES = Resource("networking.k8s.io", "v1", "IPAddress", "ipaddresses", n
 SERVICE_CIDRS = Resource("networking.k8s.io", "v1", "ServiceCIDR", "servicecidrs", namespaced=False)
 
 PORTS = paths.CLAIMS + "nodeports/"
+"""The prefix of the store keys that claim node ports. Each value is a Service's namespace/name."""
 MANAGER = "ipallocator.k8s.io"
 _BEFORE_PLACEHOLDER_PORTS = 32768
 """A dry run gets placeholder node ports, which count up from the one after this."""
@@ -57,7 +58,10 @@ def _port_key(number: object) -> str:
 
 
 class _Claimed:
-    """The allocated addresses or ports of one range, as a container for the allocators."""
+    """Answers `address in claimed` or `port in claimed`.
+
+    `key_of` turns the address or port into its store key, which is looked up in each of `claims`.
+    """
 
     def __init__(self, key_of: Callable[[Any], str], *claims: Container[str]) -> None:
         self._key_of = key_of
@@ -78,6 +82,7 @@ class _Ports:
         self._taken: set[int] = set()
 
     def __contains__(self, number: object) -> bool:
+        """Whether a port is in use. The methods below pass `self` as the set of ports to avoid."""
         return number in self._taken or number in self._used
 
     def take(self, number: int) -> str:
@@ -127,7 +132,11 @@ class Allocation:
         *claims: Container[str],
         dry_run: bool = False,
     ) -> None:
-        """Allocate what the new Service needs; add the claims and releases to the transaction."""
+        """Allocate what the new Service needs; add the claims and releases to the transaction.
+
+        `old` is None on a create, and `new` is None on a delete. Each of `claims` is a collection
+        of the store keys that are known to be allocated.
+        """
         if new is not None:
             self.allocate(old, new, *claims, dry_run=dry_run)
         allocated = self.claims_of(old)
@@ -174,7 +183,8 @@ class Allocation:
             if why := address_problem(address, ranges, used):
                 reason = f"failed to allocate IP {address}: {why}"
                 raise _invalid(new, "spec.clusterIPs", addresses, reason)
-        # Earlier releases stored Services with two families and one address.
+        # Earlier releases stored Services with two families and one address. Such a Service gets no
+        # second address from an update that leaves its families unchanged.
         if not addresses or families != trees.items(old, "spec.ipFamilies"):
             for family in families[len(addresses) :]:
                 addresses = [*addresses, self._free_address(new, family, used, rng)]
@@ -226,7 +236,7 @@ class Allocation:
         return orjson.dumps(tree)
 
 
-def _allocate_ports(new: Json, old: Json | None, free: _Ports) -> None:
+def _allocate_ports(new: Json, old: Json | None, allocator: _Ports) -> None:
     """Take the node ports that a Service requests, and choose the missing ones, in place.
 
     On a create, entries with the same `port` (for TCP and UDP, say) share a node port, and other
@@ -243,27 +253,28 @@ def _allocate_ports(new: Json, old: Json | None, free: _Ports) -> None:
             if port.get("port") in node_port_by_port:
                 port["nodePort"] = node_port_by_port[port.get("port")]
 
-    _take_requested_ports(new, old, free)
+    _take_requested_ports(new, old, allocator)
 
     for port in services.ports_without_node_port(new):
         if not is_new or port.get("port") not in node_port_by_port:
-            node_port_by_port[port.get("port")] = free.take_free("a nodePort")
+            node_port_by_port[port.get("port")] = allocator.take_free("a nodePort")
         port["nodePort"] = node_port_by_port[port.get("port")]
 
 
-def _take_requested_ports(new: Json, old: Json | None, free: _Ports) -> None:
+def _take_requested_ports(new: Json, old: Json | None, allocator: _Ports) -> None:
     """Take each node port that a Service names and does not have yet. Raises Invalid.
 
-    A node port is taken once per holder, so a second holder fails. On a create each `port` number
-    is a holder; on an update the whole Service is one.
+    A node port may be repeated only within one "holder". On a create, each `port` number is a
+    holder: 53/TCP and 53/UDP may both request 30053, but port 80 may not request it too. On an
+    update, the whole Service is a single holder.
     """
-    whole_service = 0
+    whole_service = 0  # a holder that is not a valid port number
     held = {(whole_service, node_port) for node_port in services.node_ports(old or {})}
     for index, port in enumerate(trees.items(new, "spec.ports")):
         node_port = port.get("nodePort")
         holder = port.get("port") if old is None else whole_service
         if node_port and (holder, node_port) not in held:
-            if why := free.take(node_port):
+            if why := allocator.take(node_port):
                 raise _invalid(new, f"spec.ports[{index}].nodePort", node_port, why)
             held.add((holder, node_port))
 

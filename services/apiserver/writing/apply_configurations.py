@@ -23,7 +23,11 @@ from ..wire.json_bodies import JsonError
 
 
 def parse_configuration(body: bytes, type_: Type, validation: FieldValidation) -> Decoded:
-    """Parse and validate an apply configuration. Raises BadRequest, Unexplained."""
+    """Parse and validate an apply configuration; return its JSON tree and any warnings.
+
+    Raises BadRequest. A violation of the schema raises Unexplained, an API error without a
+    `reason`.
+    """
     is_protobuf = body.startswith(protobuf.MAGIC)  # from a typed gRPC client
     if is_protobuf:
         config = read(body, protobuf.MEDIA_TYPE, type_, validation).tree
@@ -51,7 +55,7 @@ def parse_configuration(body: bytes, type_: Type, validation: FieldValidation) -
 def _parse_yaml_object(body: bytes) -> Json:
     try:
         value = yaml_values.load(body)
-        json_bodies.check(value, len(body))
+        json_bodies.check(value, len(body))  # limits the depth and the number of values
     except (YamlError, JsonError) as error:
         raise BadRequest(f"error decoding YAML: error converting YAML to JSON: {error}") from None
     if value is None:
@@ -86,6 +90,7 @@ def restore_nulls(pruned: Any, merged: Any) -> None:
     elif isinstance(pruned, dict) and isinstance(merged, dict):
         for key, value in merged.items():
             if key != "metadata" and (value is None or key in pruned):
+                # `setdefault` restores a missing null. For other values, the call descends.
                 restore_nulls(pruned.setdefault(key, None), value)
 
 

@@ -1,7 +1,9 @@
 """The Eviction API: deletes a pod if its PodDisruptionBudget (PDB) allows it.
 
-A delete is "pinned" if it has a resourceVersion precondition. An eviction may need several writes;
-`partly_done` keeps a failure of a later one from claiming that nothing was changed.
+A delete is "pinned" if it has a resourceVersion precondition, which `pins_version` tests for.
+
+An eviction may need several writes. The error for a store without quorum tells clients that nothing
+was changed, so the later writes run in `partly_done`, which rewords that error.
 
 Source: Kubernetes pkg/registry/core/pod/storage/eviction.go.
 """
@@ -73,15 +75,16 @@ class Evictions:
 
         # A pending, finished or terminating pod is deleted without asking its PDB. A pending
         # pod may start meanwhile, so the delete is pinned to the resourceVersion that was read.
+        # A conflict is retried, unless the client itself has pinned the delete.
         tries_left = 1 if disruption.pins_version(options) else disruption.TRIES_MAX
         while True:
             tries_left -= 1
             pod: Json = orjson.loads(await self._reader.get(pods, namespace, name))
             if not disruption.can_ignore_pdb(pod):
                 break
-            is_pinned = disruption.may_become_ready(pod) and not disruption.pins_version(options)
+            should_pin = disruption.may_become_ready(pod) and not disruption.pins_version(options)
             delete_options = (
-                disruption.with_version_precondition(options, pod) if is_pinned else options
+                disruption.with_version_precondition(options, pod) if should_pin else options
             )
             try:
                 return await self._delete(pods, namespace, name, delete_options, dry_run=dry_run)

@@ -58,6 +58,7 @@ MOUNTS: Final = Path("/proc/self/mountinfo")
 KIB: Final = 1024
 SYNC_INTERVAL_S: Final = 2.0
 CLASSES: Final = (PODS, f"{PODS}/{BURSTABLE}", f"{PODS}/{BEST_EFFORT}")
+"""The parent cgroup of each QoS class. Guaranteed pods are directly in PODS (`kubepods`)."""
 _POD: Final = "pod"
 _MICROS: Final = 1_000_000
 _DEFAULTS: Final = Settings()
@@ -67,7 +68,12 @@ log = get_logger("cgroups")
 
 
 class PodGroups:
-    """Manages pod cgroups. If cgroups are unavailable, pods run without limits."""
+    """Manages pod cgroups. If cgroups are unavailable, pods run without limits.
+
+    `hierarchy` reads and writes the cgroup file system, v1 or v2. It is None if none was found, or
+    with the fake runtime. If it exists but the node's root cgroup could not be set up,
+    `disabled_reason` is set, and usage can still be read.
+    """
 
     def __init__(
         self,
@@ -86,9 +92,9 @@ class PodGroups:
         self._pids_limit = max(0, settings.pod_pids_limit)
         self._qos_values: dict[str, Values] = {}
         self._synced: dict[str, int] = {}
-        """By UID, the generation of each pod that the QoS classes' shares include."""
+        """By UID, the generation of each pod when the QoS classes' CPU shares were last set."""
         self._pod_values: dict[str, Values] = {}
-        """By UID, the settings of each pod's cgroup, if they were written in full."""
+        """By UID, the settings last written to each pod's cgroup; absent if `follow` failed."""
         self._settings = settings
         self._pending_limits: list[Values] = []
         """Limits of all pods together that the kernel has not accepted yet."""
@@ -106,8 +112,11 @@ class PodGroups:
         """Why limits are not enforced; empty if they are."""
 
     def not_enforced(self, pod_group: str, limits: Limits) -> str:
-        """Describe which of a container's limits are not enforced; empty if all are."""
-        ignored = resources_of(limits)
+        """Return a message that names a container's unenforced limits, or "" if there are none.
+
+        `pod_group` is the path of the pod's cgroup as `make` returned it, or "" if it has none.
+        """
+        ignored = resources_of(limits)  # such as ["cpu", "memory"]
         reason = self.disabled_reason or "the pod has no cgroup"
         if pod_group and self._hierarchy is not None:
             ignored, reason = self.unenforced(ignored)
@@ -118,7 +127,7 @@ class PodGroups:
         if not resources or self._hierarchy is None or self.disabled_reason:
             return resources, self.disabled_reason
         missing = sorted(self._hierarchy.missing_controllers().intersection(resources))
-        if delegation.own_scope():
+        if delegation.own_scope():  # a rootless node has only the controllers that systemd grants
             return missing, str(host_restrictions.NOT_DELEGATED)
         return missing, str(host_restrictions.NO_CONTROLLERS)
 
@@ -155,7 +164,9 @@ class PodGroups:
             return True
         usage = self.usage_of_all() if values.memory_bytes else None
         if usage and (values.memory_bytes or 0) <= usage.working_set_bytes:
-            return False  # cgroup v2 would kill any container; eviction chooses better
+            # Under cgroup v2, a limit below the usage would kill an arbitrary container. Wait for
+            # eviction, which chooses better.
+            return False
         try:
             self._hierarchy.make(f"{self._root}/{PODS}", values)
         except OSError as error:  # cgroup v1: a pod still has a larger quota
@@ -169,7 +180,10 @@ class PodGroups:
         return replace(values, quota_us=0) if is_too_large else values
 
     def fit_quota(self, run: ContainerRun) -> None:
-        """Drop or restore the CPU quota of a container that may predate the node's size."""
+        """Set the CPU quota of a running container again, since the node's size may have changed.
+
+        Under cgroup v1, the quota is dropped if it exceeds the node's, and is restored otherwise.
+        """
         group = self._group_of(run)
         if self._hierarchy is not None and group and run.limits and run.limits.cpu_milli:
             quota_us = quota_of(run.limits.cpu_milli, self._period_us)
@@ -196,14 +210,15 @@ class PodGroups:
         return self._without_excess_quota(pod_values(pod, self._pids_limit, self._period_us))
 
     def is_outdated(self, pod: Pod) -> bool:
-        """Return whether `follow` has anything to write."""
+        """Return whether a pod's cgroup lags behind its spec, so that `follow` must update it."""
         if self._hierarchy is None or self.disabled_reason:
             return False
         return self._pod_values.get(pod.metadata.uid) != self._values_of(pod)
 
     def resize_error(self, uid: str) -> str:
-        """Return why `follow` could not lower a pod's memory limit; empty if nothing was
-        refused.
+        """Return why a pod's memory limit could not be lowered, or "" if nothing was refused.
+
+        `follow` records such a refusal by storing None as the pod's `memory_bytes`.
         """
         values = self._pod_values.get(uid)
         text = "cannot decrease memory limits: the pod's limit would be below current usage"

@@ -12,7 +12,7 @@ class BatchingProtocol(asyncio.Protocol):
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
-        self._transport = cast("asyncio.Transport", None)
+        self._transport = cast("asyncio.Transport", None)  # a subclass sets it once connected
         self._held = b""
         """The bytes that wait to be written. They stay here if the transport closes first."""
 

@@ -1,4 +1,4 @@
-"""The types that the route controller shares with `trigger`, which starts it on demand.
+"""The types that the route controller shares with trigger.py, which starts it on demand.
 
 Every start of the proxy imports this module, so it must stay light.
 """
@@ -56,6 +56,10 @@ class Proxy(NamedTuple):
     events: EventRecorder
     tasks: asyncio.TaskGroup
     writers: Writers
+    """The tasks that change listeners, files, objects or the kernel. An upgrade stops them."""
     engine: Engine
+    """The TCP relay."""
     load: Load
+    """The number of open connections to each backend."""
     outliers: Outliers
+    """The backends that are skipped because they refused a connection."""

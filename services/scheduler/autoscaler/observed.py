@@ -51,6 +51,7 @@ class Observed:
         self._daemon_sets = informers.of(DaemonSet)
         informers.of(Pod).add_handler(self._on_pod)
         informers.of(PodDisruptionBudget).add_handler(self._on_pdb)
+        # Each `follow_` function adds informer handlers that keep a part of `cluster` up to date.
         follow_nodes(informers, cluster, self._wake)
         follow_volumes(informers, cluster.volumes, on_change=lambda _name: None, wake=self._wake)
         follow_devices(
@@ -82,6 +83,7 @@ class Observed:
             yield Pod(metadata=metadata, spec=replace(template.spec, containers=containers))
 
     def _on_pod(self, old: Pod | None, new: Pod | None) -> None:
+        """File a pod again as gone, bound or pending. `new` is None if it was deleted."""
         uid = (new or old or Pod()).metadata.uid
         self.pending.pop(uid, None)
         self.terminating.pop(uid, None)
@@ -93,6 +95,7 @@ class Observed:
             self._wake(self.cluster.set_pod(new))
         elif new.metadata.deletion_timestamp is None and not is_daemon(new):
             profile = self.profiles.get(scheduler_of(new))
+            # `delay` reports whether a PreEnqueue plugin holds the pod back.
             if profile is not None and not profile.delay(new):
                 self.pending[uid] = PodInfo.of(new)
                 self.changed.set()
@@ -104,6 +107,11 @@ class Observed:
             del self.pdbs[f"{old.metadata.namespace}/{old.metadata.name}"]
 
     def _wake(self, changes: frozenset[Change], *, claim: str = "") -> None:
+        """Set `changed` if the cluster has changed while pods are pending.
+
+        `changes` has the kinds of change, as the methods of `cluster` return them. `claim` is
+        unused, but belongs to the signature of the scheduler's callback.
+        """
         if changes and self.pending:
             self.changed.set()
 

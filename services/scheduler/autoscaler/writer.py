@@ -42,13 +42,16 @@ log = get_logger("autoscaler")
 
 
 async def write_all(writes: Iterable[Callable[[], Awaitable[None]]]) -> bool:
-    """Perform writes concurrently; return whether all succeeded. The next step decides anew."""
+    """Perform writes concurrently, and return whether all succeeded.
+
+    Nothing is retried here: the autoscaler's next step decides again which writes are needed.
+    """
     todo = list(writes)
     failures = list[str]()
-    left = iter(todo)  # all workers share this iterator
+    remaining = iter(todo)  # all workers share this iterator
 
     async def work() -> None:
-        for write in left:
+        for write in remaining:
             try:
                 with suppress(NotFound, Conflict):  # the cache is behind
                     await write()
@@ -87,8 +90,8 @@ class Writer:
             change = f"{group.name} {size}->{size + more} (max: {group.maximum})"
             messages[group.name] = f"pod triggered scale-up: [{{{change}}}]"
             log.info("adding nodes", group=change)
-        for pod, name in up.triggers[:EVENTS_MAX]:
-            self._recorder.event(pod, "Normal", "TriggeredScaleUp", messages[name])
+        for pod, group_name in up.triggers[:EVENTS_MAX]:
+            self._recorder.event(pod, "Normal", "TriggeredScaleUp", messages[group_name])
 
     def _report_refusals(self, up: ScaleUp, now: datetime) -> None:
         """Record the refusals that are new, or that were last recorded REPEAT_AFTER ago."""
@@ -112,6 +115,7 @@ class Writer:
         writes += (partial(self._untaint, node, down) for node in down.untaint)
         writes += (partial(self._evict, pod, evicted) for pod in down.evict)
         await write_all(writes)
+        # A status is an annotation that says why a node stays, or that it is being removed.
         await write_all(
             partial(self._publish, name, status)
             for name, status in down.statuses.items()
@@ -121,20 +125,26 @@ class Writer:
         return evicted
 
     async def _taint(self, node: Node, now: datetime) -> None:
+        """Begin a node's removal: add the autoscaler's NoSchedule taint, with the current time."""
         taint = msgspec.structs.replace(TAINT, value=str(int(now.timestamp())))
-        await self._set_taints(with_taints(node, taint), failed=None)
+        await self._set_taints(with_taints(node, taint), workloads_checksum=None)
         self._recorder.event(node, "Normal", "ScaleDown", "marked the node as toBeDeleted")
 
     async def _untaint(self, node: Node, down: ScaleDown) -> None:
         """Abandon a node's removal: take the autoscaler's taint off, and note the failure."""
-        await self._set_taints(with_taints(node), failed=down.workloads)
+        untainted = with_taints(node)  # keeps only the taints that are not the autoscaler's
+        await self._set_taints(untainted, workloads_checksum=down.workloads)
         message = f"the node stays: {down.statuses[node.metadata.name]}"
         self._recorder.event(node, "Warning", "ScaleDownFailed", message)
 
-    async def _set_taints(self, node: Node, failed: str | None) -> None:
-        """Write a node's taints, and set its SCALE_DOWN_FAILED annotation; None removes that."""
+    async def _set_taints(self, node: Node, workloads_checksum: str | None) -> None:
+        """Write a node's taints and its SCALE_DOWN_FAILED annotation.
+
+        The annotation holds a checksum of the cluster's workloads at the time when the node's drain
+        was given up. None removes the annotation.
+        """
         version = node.metadata.resource_version
-        annotations = {SCALE_DOWN_FAILED: failed}
+        annotations = {SCALE_DOWN_FAILED: workloads_checksum}
         metadata = {"resourceVersion": version, "annotations": annotations}
         patch = {"metadata": metadata, "spec": {"taints": msgspec.to_builtins(node.spec.taints)}}
         await self._client.patch(Node, node.metadata.name, patch)

@@ -1,4 +1,9 @@
-"""Chooses a node for a pod in the current cluster: its nominated node first, then all nodes."""
+"""Chooses a node for a pod in the current cluster: its nominated node first, then all nodes.
+
+`nominations.rejection` runs all filters for one node, allowing for the pods that are nominated to
+it, and returns None if the pod fits. A cached node's `.node` is None while only its pods have been
+seen, but no Node object.
+"""
 
 import random
 from collections.abc import Mapping
@@ -38,10 +43,10 @@ def best_still_feasible(
 ) -> str | None:
     """Return the best-scored node that is still feasible after the wait for extenders.
 
-    Return None if none of them is.
+    `totals` has the score of each candidate, by node name. Return None if none is feasible.
     """
     if any(prefilter.prefilter(pod) for prefilter in profile.prefilters):
-        return None
+        return None  # a prefilter has rejected the pod
     for name in sorted(totals, key=lambda name: (-totals[name], rng.random())):
         node = cluster.node(name)
         if node is None or node.node is None:

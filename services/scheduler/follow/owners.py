@@ -10,12 +10,17 @@ from ..core.framework import Change, Wake
 from ..core.owner_selectors import OwnerSelectors
 
 OWNERS = (Service, ReplicaSet, StatefulSet, ReplicationController)
+"""The kinds that `follow_owners` watches."""
 
 Controller = ReplicaSet | StatefulSet | ReplicationController
 
 
 def follow_owners(informers: Informers, owners: OwnerSelectors, wake: Wake) -> None:
-    """Sync `owners` with the informers; call `wake` when a selector changes."""
+    """Keep the selectors in `owners` up to date with the informers.
+
+    The setters of `owners` return whether a selector changed. If so, `wake` retries the
+    unschedulable pods that the change may help.
+    """
     changed = frozenset({Change.OWNERS})
 
     def on_service(old: Service | None, new: Service | None) -> None:

@@ -1,4 +1,8 @@
-"""The replicated state machine: applies committed commands and notifies watchers."""
+"""The replicated state machine: applies committed commands and notifies watchers.
+
+`state.mvcc` is the key space with its history of writes. A compaction only marks old writes as
+garbage. To "sweep" is to free them, which `run` does in the background.
+"""
 
 import asyncio
 from collections.abc import Callable
@@ -66,6 +70,8 @@ class Machine:
         while True:
             await self._sweep_due.wait()
             self._sweep_due.clear()
+            # `sweep` returns whether it can free more at once. While a reader pins the history, it
+            # returns False although compacted writes remain (`is_compacting`).
             if self.state.mvcc.sweep(SWEEP_WRITES):
                 self._sweep_due.set()
             elif not self.state.mvcc.is_compacting:

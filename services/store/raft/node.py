@@ -123,7 +123,7 @@ class Node(Generic[Outcome]):
             now_s=clock.monotonic_s,
             rng=rng,
         )
-        self.snapshots: Snapshots  # set before anything runs
+        self.snapshots: Snapshots  # member/replica.py sets this before anything runs
         self.commit_notices = CommitNotices(self.engine, clock)
 
         self.membership = Membership(self.engine, machine.members)
@@ -131,7 +131,9 @@ class Node(Generic[Outcome]):
         self.removed = asyncio.Event()  # this member was removed from the cluster
         self.removal_confirmed = asyncio.Event()  # and a peer knows that too
 
-        self._sequence = rng.getrandbits(31) << 32  # must not repeat after a restart
+        # The number of the last proposal. It starts at a random multiple of 2**32, so that it does
+        # not repeat after a restart.
+        self._sequence = rng.getrandbits(31) << 32
         self._reads = Reads(self.engine, peers.send, clock, self._sequence, self._work.set)
         self._pending: dict[int, _Pending[Outcome]] = {}  # by sequence number
         self.queue = ProposalQueue(
@@ -145,10 +147,10 @@ class Node(Generic[Outcome]):
         self._decoder = msgspec.msgpack.Decoder(Batch)
         self._applied_term = 0
 
-        self.leader_changes = 0
+        self.leader_changes = 0  # how often this member has learned of a new leader
         self._leader_changed = asyncio.Event()  # wakes `wait_for_leader`
         self._leader_gone = asyncio.Event()  # wakes `wait_for_leader_loss`
-        self._new_leader = LeaderChanges(clock)  # the requests that wait for one, with deadlines
+        self._leader_waiters = LeaderChanges(clock)  # the requests that wait for a new leader
 
         journal.on_synced = self._on_synced
         self._work.set()  # the log may hold a persisted commit index
@@ -159,16 +161,17 @@ class Node(Generic[Outcome]):
             was_idle = not self._work.is_set()
             await self._work.wait()
             self._work.clear()
-            self.queue.flush()
+            self.queue.flush()  # appends the queued proposals to the log
             # A single member may sync its log right here, which is faster than in a thread. With
             # peers, that would delay sending the entries to them.
             if self.engine.is_alone:
-                has_readers = self._reads.take_count() > 0
+                has_readers = self._reads.take_count() > 0  # since the previous iteration
+                # With one writer and no readers, a slower sync may block the event loop too.
                 is_only_client = was_idle and not has_readers and len(self._pending) == 1
                 self._journal.write_inline(is_only_client=is_only_client)
-            self._reads.start_round()
+            self._reads.start_round()  # has a quorum confirm the leader, if reads are waiting
             self._apply()
-            self.commit_notices.notify()
+            self.commit_notices.notify()  # tells the followers of a new commit index
             await asyncio.sleep(0)
 
     async def run_clock(self) -> None:
@@ -205,11 +208,11 @@ class Node(Generic[Outcome]):
         change, which waits for earlier ones. Raises NoLeader or TooManyRequests if the command will
         never be applied, and TimedOut if that is unknown.
         """
-        if len(self._pending) + len(self._new_leader) >= QUEUE_MAX:
+        if len(self._pending) + len(self._leader_waiters) >= QUEUE_MAX:
             raise TooManyRequests
         deadline_s = self._clock.monotonic_s() + PROPOSE_S
         while not leader_only or self.engine.is_leader:
-            if self.engine.leader is None and not await self._new_leader.wait(deadline_s):
+            if self.engine.leader is None and not await self._leader_waiters.wait(deadline_s):
                 raise NoLeader
             self._sequence += 1  # new on each attempt, so that a late rejection is ignored
             sequence = self._sequence
@@ -225,7 +228,7 @@ class Node(Generic[Outcome]):
             if leader_only:
                 break
             now_s = self._clock.monotonic_s()
-            await self._new_leader.wait(min(deadline_s, now_s + RETRY_S))
+            await self._leader_waiters.wait(min(deadline_s, now_s + RETRY_S))
             if now_s >= deadline_s:
                 break
         raise NoLeader
@@ -264,7 +267,11 @@ class Node(Generic[Outcome]):
             self._reject(sequence)
 
     def _refuse(self, proposer: str, sequence: int, error: StoreError | None) -> None:
-        """Turn down any member's proposal. Without an error, its proposer may try again."""
+        """Turn down a queued proposal, which this member made or a follower forwarded.
+
+        If `error` is None, the proposer may try again. Otherwise its `propose` fails, which on a
+        follower raises LearnerNotReady.
+        """
         if proposer != self.name:
             refusal = Refused(sequence, is_overload=False, is_not_ready=error is not None)
             self._peers.send(proposer, refusal)
@@ -328,12 +335,13 @@ class Node(Generic[Outcome]):
         """Apply one entry; return the number of commands that it counts as."""
         if term > self._applied_term:
             self._begin_term(term)
-        kind = command[:1]
+        kind = command[:1]  # REGULAR: a batch of commands; CHANGE: a membership change
         command_count = 1  # a new leader's no-op entry, which is of neither kind
         if kind == REGULAR:
             command_count = self._apply_batch(self._decoder.decode(memoryview(command)[1:]))
         elif kind == CHANGE:
             command_count = self._apply_batch(decode(command).batch)
+        # `members()` returns the same tuple object for as long as the membership is unchanged.
         if kind == CHANGE or self._machine.members() is not self._members:
             self._members = self._machine.members()
             self.membership.on_applied(index)
@@ -379,7 +387,7 @@ class Node(Generic[Outcome]):
         self.engine.transfer(peer)
         deadline_s = self._clock.monotonic_s() + TRANSFER_S
         while self.engine.leader != peer:
-            if not await self._new_leader.wait(deadline_s):
+            if not await self._leader_waiters.wait(deadline_s):
                 raise TransferTimedOut
 
     def read_barrier(self) -> Coroutine[Any, Any, None]:
@@ -405,10 +413,11 @@ class Node(Generic[Outcome]):
             self._leader_gone.set()
         else:
             self.leader_changes += 1
-            self._new_leader.announce()
+            self._leader_waiters.announce()
         self._work.set()
 
     def on_round(self, round: int) -> None:
+        """Let waiting reads proceed: a quorum has confirmed this leader in a heartbeat round."""
         self._reads.on_round(round)
 
     def on_commit(self) -> None:

@@ -1,4 +1,4 @@
-"""The Secrets that a pod may use: those of its ServiceAccount, if that is annotated to say so.
+"""Restricts a pod to the Secrets that its ServiceAccount lists, if that account has ANNOTATION.
 
 Source: Kubernetes plugin/pkg/admission/serviceaccount/admission.go.
 """
@@ -46,7 +46,7 @@ def mirror_pod_violations(pod: Json) -> Iterator[str]:
 
 
 def _secret_references(pod: Json) -> Iterator[tuple[str, str]]:
-    """Yield each place that may name a Secret, with that name or ""."""
+    """Yield (start of the error message, Secret name or "") for each field that may name one."""
     for volume in trees.items(pod, "spec.volumes"):
         yield "volume with", trees.text(volume, "secret.secretName")
     for key, kind in _CONTAINERS.items():

@@ -1,6 +1,6 @@
 """Produces the schema validation errors of custom resources, in Kubernetes' wording.
 
-This is the slow path: `values` decides quickly whether an object is valid at all.
+This is the slow path, which explains the errors. values.py only decides whether an object is valid.
 
 If no anyOf or oneOf alternative matches, the errors of the closest one are reported. That is the
 one with the highest match count, which grows with every step of validation. The increments follow
@@ -66,6 +66,11 @@ class _Validator:
         return result
 
     def _validate_strictly(self, schema: Json, value: Any, path: str, old: Any) -> _Result:
+        """Validate a value, and report its errors even if it is unchanged.
+
+        Each check that applies to the value adds 1 to the match count, whether it passes or not,
+        and a correct type adds 1 more. The totals matter only for comparing alternatives.
+        """
         result = _Result()
         if value is None:
             if allows_type(schema, None):
@@ -95,6 +100,7 @@ class _Validator:
         return result
 
     def _field(self, path: str) -> str:
+        """Return the field name for an error at `path`, which is relative to the root field."""
         path = path.removeprefix(".")
         if not path:
             return self._root_field or ROOT_FIELD
@@ -167,10 +173,11 @@ class _Validator:
         maximum = schema.get("maxItems")
         minimum = schema.get("minItems")
         if isinstance(items, dict):
-            find = item_finder(schema, old) if old.__class__ is list else None
+            # In a map list, this finds the old item with the same keys.
+            find_old = item_finder(schema, old) if old.__class__ is list else None
             for index, item in enumerate(value):
-                before = None if find is None else find(item)
-                old_value = ABSENT if before is None else before
+                old_item = None if find_old is None else find_old(item)
+                old_value = ABSENT if old_item is None else old_item
                 result.add(self.validate(items, item, f"{path}[{index}]", old_value))
         if minimum is not None and len(value) < minimum:
             detail = f"{path} in body should have at least {minimum} items"
@@ -193,11 +200,13 @@ class _Validator:
             result.errors.append(checks.too_many(self._field(path), len(value), maximum))
         properties = schema.get("properties") or {}
         additional = schema.get("additionalProperties")
-        before = old if old.__class__ is dict else {}
+        old_fields = old if old.__class__ is dict else {}
         for key, item in value.items():
-            old_value = before.get(key, ABSENT)
+            old_value = old_fields.get(key, ABSENT)
             if not path and not self._root_field and key in ("apiVersion", "kind"):
-                old_value = ABSENT  # old and new have been converted to the same version
+                # These are never ratcheted. They always look unchanged, because the old and the new
+                # object have been converted to the same version.
+                old_value = ABSENT
             if key in properties:
                 child_path = f"{path}.{key}" if path else key
                 result.add(self.validate(properties[key], item, child_path, old_value))

@@ -126,12 +126,14 @@ def _parse_name(text: str, position: int) -> tuple[int, str]:
 
 
 def _chain(steps: tuple[_Step, ...]) -> _Step:
-    def join(values: list[Any]) -> list[Any]:
+    """Combine steps into one step, which applies them in order."""
+
+    def apply_steps(values: list[Any]) -> list[Any]:
         for step in steps:
             values = step(values)
         return values
 
-    return join
+    return apply_steps
 
 
 def _literal_step(value: Any) -> _Step:
@@ -176,20 +178,21 @@ def _parse_subscript(text: str) -> _Step:
     matched = _SLICE.fullmatch(":" if text == "*" else text)
     if matched is None or not text:
         raise JsonPathError(f"invalid array index {text}")
-    start_text, stop_text, stride = matched.groups()
+    start_text, stop_text, stride_text = matched.groups()
     start = int(start_text) if start_text else 0
     stop = int(stop_text) if stop_text else None
     if stop_text is None:  # no colon: a single index
         stop = start + 1
-    step = int(stride) if stride else 1
-    if step <= 0:
+    stride = int(stride_text) if stride_text else 1
+    if stride <= 0:
         raise JsonPathError("step must be > 0")
     return lambda values: [
-        item for value in values if value is not None for item in _slice(value, start, stop, step)
+        item for value in values if value is not None for item in _slice(value, start, stop, stride)
     ]
 
 
-def _slice(value: Any, start: int, stop: int | None, step: int) -> list[Any]:
+def _slice(value: Any, start: int, stop: int | None, stride: int) -> list[Any]:
+    """Slice a list. Unlike in Python, bounds outside the list raise JsonPathError."""
     if value.__class__ is not list:
         raise JsonPathError("is not array or slice")
     size = len(value)
@@ -201,7 +204,7 @@ def _slice(value: Any, start: int, stop: int | None, step: int) -> list[Any]:
         return []
     if not (0 <= first < size and first <= last <= size):
         raise JsonPathError(f"array index out of bounds: index {first}, length {size}")
-    return value[first:last:step]
+    return value[first:last:stride]
 
 
 def _parse_filter(text: str) -> _Step:

@@ -1,5 +1,7 @@
 """The strategy of custom resources, derived from their CRD.
 
+A strategy holds a resource's own rules for preparing and validating creates and updates.
+
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/registry/customresource/
 {strategy,status_strategy,validator}.go.
 """
@@ -24,7 +26,7 @@ class CustomStrategy(Strategy):
 
     skips_schema_validation = True
     needs_resource_version = True
-    status_preserves = OBJECT_METADATA
+    status_preserves = OBJECT_METADATA  # the metadata that a status update cannot change
     allows_unqualified_finalizers = True
     tolerates_stored_errors = False  # ratcheting has its own rules
 
@@ -55,6 +57,7 @@ class CustomStrategy(Strategy):
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Reset the fields that this endpoint may not change, and bump the generation."""
         if ctx.subresource == "status":
+            # Turn `new`, in place, into a copy of the old object with the new status.
             status = new.pop("status", None)
             new.clear()
             new.update(old)

@@ -1,7 +1,10 @@
 """A resource's objects in key order, in segments from which list responses are joined.
 
-Segments are immutable: a write replaces one. A list is therefore a few segments that stay valid
-while referenced, and each is deflated once for all lists until one of its objects changes.
+An `Entry` is one cached object, and an `Encoding` turns it into JSON or protobuf. A `Segment` is a
+run of entries, `Ordered` is a read-only sequence of segments, and `Segments` adds writes to that.
+
+A segment is immutable, so a write replaces it. A list response that is in progress therefore keeps
+a consistent view. Each segment is compressed (deflated) once, and all responses reuse the result.
 """
 
 from bisect import bisect_left, bisect_right
@@ -28,7 +31,7 @@ class Segment:
         self._deflated: dict[Encoding, deflate.Piece] = {}
 
     def joined(self, encoding: Encoding) -> bytes:
-        """Join the encoded objects with the separator. Only the objects' own bytes are cached."""
+        """Join the encoded objects with the separator. The result is not cached."""
         return encoding.separator.join([encoding.of(entry) for entry in self.entries])
 
     def size(self, encoding: Encoding) -> int:

@@ -31,19 +31,20 @@ def _defaults(limit_range: Json) -> tuple[dict[str, str], dict[str, str]]:
     """Return a LimitRange's default requests and default limits for containers."""
     requests: dict[str, str] = {}
     limits: dict[str, str] = {}
-    for limit in trees.items(limit_range, "spec.limits"):
-        if limit.get("type") == "Container":
-            requests |= trees.members(limit, "defaultRequest")
-            limits |= trees.members(limit, "default")
+    for item in trees.items(limit_range, "spec.limits"):
+        if item.get("type") == "Container":
+            requests |= trees.members(item, "defaultRequest")
+            limits |= trees.members(item, "default")
     return requests, limits
 
 
 def _set_defaults(
     container: Json, requests: Mapping[str, str], limits: Mapping[str, str], title: str
 ) -> Iterator[str]:
-    """Apply defaults and yield a note for each.
+    """Apply defaults in place, and yield notes such as "cpu request for container web".
 
-    Missing requests first default to the set limits.
+    A missing request defaults to the container's own limit, and only otherwise to the LimitRange's
+    default.
     """
     resources = trees.ensure(container, "resources")
     if own_limits := trees.members(resources, "limits"):
@@ -61,9 +62,9 @@ def problems(group_resource: quota.GroupResource, obj: Json, ranges: Iterable[Js
     """Return an object's violations of the first LimitRange that it violates."""
     for limit_range in ranges:
         messages: list[str] = []
-        for limit in trees.items(limit_range, "spec.limits"):
-            for requests, limits in _amounts_limited_by(group_resource, obj, limit):
-                messages.extend(_item_violations(limit, requests, limits))
+        for item in trees.items(limit_range, "spec.limits"):
+            for requests, limits in _amounts_limited_by(group_resource, obj, item):
+                messages.extend(_item_violations(item, requests, limits))
         if messages:
             return list(dict.fromkeys(messages))
     return []
@@ -75,10 +76,10 @@ Limits = Mapping[str, str] | None
 
 
 def _amounts_limited_by(
-    group_resource: quota.GroupResource, obj: Json, limit: Json
+    group_resource: quota.GroupResource, obj: Json, item: Json
 ) -> Iterator[tuple[Requests, Limits]]:
     """Yield the (requests, limits) pairs that a LimitRange item applies to."""
-    match group_resource, limit.get("type"):
+    match group_resource, item.get("type"):
         case quota.CLAIMS, "PersistentVolumeClaim":
             yield trees.members(obj, "spec.resources.requests"), None
         case quota.PODS, "Container":
@@ -91,14 +92,14 @@ def _amounts_limited_by(
             yield quota.pod_total(pod, "requests"), quota.pod_total(pod, "limits")
 
 
-def _item_violations(limit: Json, requests: Requests, limits: Limits) -> Iterator[str]:
+def _item_violations(item: Json, requests: Requests, limits: Limits) -> Iterator[str]:
     """Yield the violations of one LimitRange item's minimums, maximums and ratios."""
-    type_ = limit["type"]
-    for name, minimum in sorted(trees.members(limit, "min").items()):
+    type_ = item["type"]
+    for name, minimum in sorted(trees.members(item, "min").items()):
         detail = _below_min(minimum, requests.get(name), (limits or {}).get(name))
         if detail:
             yield f"minimum {name} usage per {type_} is {minimum}{detail}"
-    for name, maximum in sorted(trees.members(limit, "max").items()):
+    for name, maximum in sorted(trees.members(item, "max").items()):
         if limits is None:
             detail = _above_max(maximum, {"request": requests.get(name)})
         else:
@@ -107,7 +108,7 @@ def _item_violations(limit: Json, requests: Requests, limits: Limits) -> Iterato
             yield f"maximum {name} usage per {type_} is {maximum}{detail}"
     if limits is None:
         return
-    for name, ratio in sorted(trees.members(limit, "maxLimitRequestRatio").items()):
+    for name, ratio in sorted(trees.members(item, "maxLimitRequestRatio").items()):
         detail = _above_ratio(ratio, requests.get(name), limits.get(name))
         if detail:
             yield f"{name} max limit to request ratio per {type_} is {ratio}, but {detail}"
@@ -126,7 +127,8 @@ def _below_min(minimum: str, request: str | None, limit: str | None) -> str:
 def _above_max(maximum: str, amounts: Mapping[str, str | None]) -> str:
     """Return the end of the message for a violated maximum, or "" if it is met.
 
-    The first of `amounts` must be specified.
+    `amounts` is, for example, `{"limit": "2", "request": None}`. Its first entry is mandatory, so
+    None there is a violation too.
     """
     for number, (title, amount) in enumerate(amounts.items()):
         if amount is None and number == 0:

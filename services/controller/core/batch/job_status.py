@@ -37,9 +37,14 @@ def write_status(
 ) -> Iterator[Action]:
     """Write the status if it changed, and record Events for the transitions.
 
-    `steps` has the next step of `tracking.py` for each pod, by uid. Pods whose step is RELEASE have
-    already lost their finalizer. `new` is the interim condition (FailureTarget or
-    SuccessCriteriaMet) that the Job has just reached, if any.
+    `steps` says, by uid, what happens next to each pod that had the finalizer. KEEP means that it
+    has not finished. SUCCEEDED and FAILED mean that this result must be recorded. RELEASE means
+    that the status accounts for the pod, and that its finalizer has just been removed.
+
+    `counts` has the results of all pods, including those that are not in the status yet.
+
+    `new` is the interim condition (FailureTarget or SuccessCriteriaMet) that the Job has just
+    reached, if any. Failed or Complete follows once all pods have ended and are counted.
     """
     now = now.replace(microsecond=0)
     active = [pod for pod in owned if pods.is_active(pod)]
@@ -51,7 +56,7 @@ def write_status(
     )
     if status.start_time is None and not job.spec.suspend:
         status = msgspec.structs.replace(status, start_time=now)
-    interim = job_conditions.interim_condition(job)
+    interim = job_conditions.interim_condition(job)  # reached in an earlier reconcile
     events: list[RecordEvent] = []
     if new is not None:
         status = _with_condition(status, new)
@@ -73,12 +78,13 @@ def _with_counts(job: Job, steps: Mapping[str, Step], counts: Counts) -> JobStat
 
     Kubernetes: `flushUncountedAndRemoveFinalizers`, `cleanUncountedPodsWithoutFinalizers`.
     """
-    recorded = uncounted(job)
+    recorded = uncounted(job)  # status.uncountedTerminatedPods
+    # Pods that still have the finalizer stay in the lists. Each other uid increments a counter.
     tracked = {uid for uid, step in steps.items() if step is not Step.RELEASE}
     succeeded = [uid for uid in recorded.succeeded if uid in tracked]
     failed = [uid for uid in recorded.failed if uid in tracked]
-    now_succeeded = job.status.succeeded + len(recorded.succeeded) - len(succeeded)
-    now_failed = job.status.failed + len(recorded.failed) - len(failed)
+    succeeded_total = job.status.succeeded + len(recorded.succeeded) - len(succeeded)
+    failed_total = job.status.failed + len(recorded.failed) - len(failed)
     for uid, step in steps.items():
         if len(succeeded) + len(failed) >= UNCOUNTED_MAX:
             break
@@ -91,8 +97,8 @@ def _with_counts(job: Job, steps: Mapping[str, Step], counts: Counts) -> JobStat
         failed_indexes = indexes.format(counts.failed_indexes)
     return msgspec.structs.replace(
         job.status,
-        succeeded=counts.succeeded if is_indexed(job.spec) else now_succeeded,
-        failed=now_failed,
+        succeeded=counts.succeeded if is_indexed(job.spec) else succeeded_total,
+        failed=failed_total,
         uncounted_terminated_pods=UncountedTerminatedPods(
             succeeded=tuple(succeeded), failed=tuple(failed)
         ),

@@ -2,6 +2,9 @@
 
 The PV is written first. Once its claimRef is set, any later reconcile completes the binding.
 
+The functions only yield the writes, which the caller performs. A `Patch` is a merge patch, in which
+None removes a field. With `is_versioned`, it fails if the object's resourceVersion has changed.
+
 Source: Kubernetes pkg/controller/volume/persistentvolume/pv_controller.go (bind, unbindVolume).
 """
 
@@ -44,7 +47,7 @@ def _bind_volume_to_claim(
     ref = volume.spec.claim_ref
     if ref is None or ref.uid != claim.metadata.uid:
         change: Json = {"spec": {"claimRef": reference(claim)}}
-        if not volumes.is_for(volume, claim):
+        if not volumes.is_for(volume, claim):  # the PV was not pre-bound to this PVC
             change["metadata"] = {"annotations": {volumes.BOUND_BY_CONTROLLER: "yes"}}
         yield Patch(volume, change)
 
@@ -108,7 +111,7 @@ def _write_claim_status(volume: PersistentVolume, claim: PersistentVolumeClaim) 
     if claim.status.phase != "Bound":
         change["phase"] = "Bound"
         change["capacity"] = dict(spec.capacity)
-        with suppress(KeyError, ValueError):
+        with suppress(KeyError, ValueError):  # the annotation is missing or invalid
             size = volume.metadata.annotations[_PRE_RESIZE_CAPACITY]
             change["capacity"]["storage"] = quantity.canonical(size)
     if claim.status.phase == "Pending":

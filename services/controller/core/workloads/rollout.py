@@ -99,6 +99,8 @@ def shrink_old(deployment: Deployment, old: Sequence[ReplicaSet], new: ReplicaSe
     """
     available_min = replicas(deployment) - max_unavailable(deployment)
     new_unavailable = replicas(new) - new.status.available_replicas
+    # Unavailable pods of the new set do not count towards the minimum. With 8 old pods, 5 new ones
+    # of which 3 are unavailable, and a minimum of 8, we may remove 8 + 5 - 8 - 3 = 2.
     removable = total(old) + replicas(new) - available_min - new_unavailable
     if not old or total(old) == 0 or removable <= 0:
         return {}
@@ -149,12 +151,12 @@ def proportional(deployment: Deployment, sets: Sequence[ReplicaSet]) -> Sizes:
     """
     active = [rs for rs in sets if replicas(rs) > 0]
     allowed = max_replicas(deployment) if replicas(deployment) > 0 else 0
-    to_add = allowed - total(active)
+    to_add = allowed - total(active)  # negative when scaling down
     sizes = {rs.metadata.name: replicas(rs) for rs in active}
     if to_add == 0 or not active:
         return sizes
     ranked = sorted(active, key=by_creation, reverse=to_add > 0)
-    ranked.sort(key=replicas, reverse=True)
+    ranked.sort(key=replicas, reverse=True)  # the sort is stable, so age breaks ties
     added = 0
     for rs in ranked:
         share = _share(rs, deployment)
@@ -162,8 +164,8 @@ def proportional(deployment: Deployment, sets: Sequence[ReplicaSet]) -> Sizes:
         share = min(share, rest) if to_add > 0 else max(share, rest)
         sizes[rs.metadata.name] += share
         added += share
-    first = ranked[0].metadata.name
-    sizes[first] = max(0, sizes[first] + to_add - added)
+    largest = ranked[0].metadata.name
+    sizes[largest] = max(0, sizes[largest] + to_add - added)
     return sizes
 
 
@@ -208,14 +210,17 @@ def size_annotations(deployment: Deployment) -> dict[str, str]:
 def _share(rs: ReplicaSet, deployment: Deployment) -> int:
     """Return how many replicas a set gains or loses in proportion to its size.
 
+    The set's annotation holds the Deployment's `max_replicas` at the last scaling. If that was 10
+    and has become 15, a set of 4 grows to 6, and the result is 2.
+
     Kubernetes: `getReplicaSetFraction`.
     """
     if replicas(deployment) == 0:
         return -replicas(rs)
-    before = annotation(rs, well_known.MAX_REPLICAS) or deployment.status.replicas
-    if before == 0:
+    previous_max = annotation(rs, well_known.MAX_REPLICAS) or deployment.status.replicas
+    if previous_max == 0:
         return 0
-    exact = replicas(rs) * max_replicas(deployment) / before
+    exact = replicas(rs) * max_replicas(deployment) / previous_max
     return int(exact + 0.5) - replicas(rs)
 
 

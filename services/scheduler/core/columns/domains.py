@@ -30,7 +30,9 @@ class _DomainCounts:
     """The number of matching pods by topology domain."""
 
     codes: Codes
+    """Maps each domain to its code. `lookup` returns -1 for an unknown domain."""
     counts: Ints
+    """The number of pods, indexed by code."""
 
     def get(self, domain: str, default: int, /) -> int:
         code = self.codes.lookup(domain)
@@ -41,7 +43,7 @@ class DomainCounter:
     """Applies a constraint's node inclusion policies to all nodes at once."""
 
     def __init__(self, taints: TaintToleration) -> None:
-        self._taints = GroupedForm(taints)
+        self._taints = GroupedForm(taints)  # runs the plugin once per distinct set of taints
 
     def pods(
         self,
@@ -59,7 +61,7 @@ class DomainCounter:
         and otherwise by domain. A node that lacks any label in `keys` is not eligible.
         """
         domains, codes = table.domains(spec.topology_key)
-        is_counted: Flags = domains > 0
+        is_counted: Flags = domains > 0  # one boolean per node
         for key in keys - {spec.topology_key}:
             other_domains, _ = table.domains(key)
             is_counted = is_counted & (other_domains > 0)
@@ -67,8 +69,8 @@ class DomainCounter:
             is_counted = is_counted & selected_by(pod.pod, table)
         if spec.node_taints_policy == "Honor":
             filtered = FilterResults(len(table))
-            self._taints.reject(pod, table, filtered)
-            is_tolerated = filtered.codes == 0  # these codes are reasons for a rejection
+            self._taints.reject(pod, table, filtered)  # stores a rejection code for each node
+            is_tolerated = filtered.codes == 0  # 0 means "not rejected"
             is_counted = is_counted & is_tolerated
         is_eligible = np.bincount(domains[is_counted], minlength=len(codes)) > 0
         if not is_by_node:
@@ -86,7 +88,7 @@ class DomainCounter:
         on_nodes: Tally,
     ) -> tuple[_DomainCounts, int, tuple[int, ...]]:
         """Return the pods per domain, the number of eligible domains, and the two lowest counts."""
-        table.refresh()
+        table.refresh()  # catches up with the changes of nodes and pods
         pods, is_eligible = self.pods(pod, spec, keys, table, on_nodes, is_by_node=True)
         counts = pods[is_eligible]
         fewest = np.partition(counts, 1)[:2] if len(counts) > 1 else counts

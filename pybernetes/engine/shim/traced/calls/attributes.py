@@ -8,6 +8,10 @@ The tracer has attributes of its own, whose names start with PREFIX and which th
 sees. STAT, the "record", holds a file's emulated owner and mode. A `security.` attribute is also
 stored under PREFIX, because only real root could set it.
 
+`find_file` has already resolved symlinks, so the host's calls follow none. The exception is a file
+that is named by a descriptor, whose `host_path` is a link in /proc. A handler fails either by
+raising OSError or by returning a negative errno.
+
 Source: xattr(7).
 """
 
@@ -87,6 +91,7 @@ def _read_stored_name(thread: Thread, file: ResolvedFile) -> str:
     name = os.fsdecode(thread.read_string(thread.arguments[1]))
     if name.startswith(PREFIX):
         raise failure(errno.ENOTSUP)
+    # A foreign file belongs to another real user. The tracer emulates nothing for it.
     if name.startswith("security.") and name != "security.selinux" and not file.is_foreign():
         return PREFIX + name
     return name
@@ -98,12 +103,12 @@ def _require_changeable(root: Root, thread: Thread, file: ResolvedFile, stored_n
         require_change_by_owner(root, thread, file)
         return
     mode = file.status.st_mode
-    if stored_name.startswith(PREFIX):
+    if stored_name.startswith(PREFIX):  # a `security.` attribute, such as the file's capabilities
         capability = SETFCAP if stored_name == RECORDED_CAPABILITY else SYS_ADMIN
         if not thread.credentials.has(capability):
             raise failure(errno.EPERM)
     elif stored_name.startswith("user."):
-        if stat.S_ISDIR(mode) and mode & stat.S_ISVTX:
+        if stat.S_ISDIR(mode) and mode & stat.S_ISVTX:  # a sticky directory, such as /tmp
             require_change_by_owner(root, thread, file)
         file.require_access(thread.credentials, os.W_OK)
     root.require_writable_mount(file, thread)
