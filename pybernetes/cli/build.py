@@ -65,7 +65,7 @@ def add_command(commands: Commands) -> None:
 def _build(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.build import build_for_cluster, build_for_user
 
-    spec = selected_or_none(arguments)
+    spec = selected_or_none(arguments)  # the selected or default cluster, if there is one
     archive = archive_path(arguments)
     if archive:
         build_into_archive(arguments, spec, archive)
@@ -95,7 +95,7 @@ def run_build(
 ) -> None:
     """Call `build`, which returns the image's ID, and report the result. Raises ClusterError.
 
-    `archive` is the file of --output. Only with one may the image have no name.
+    `archive` is the file of --output. Without an archive, the image must have a --tag.
     """
     from pybernetes.engine.builder.core.errors import BuildError
     from pybernetes.engine.builder.platforms import check_target_platforms
@@ -175,6 +175,7 @@ def _output(*, is_quiet: bool) -> Iterator[Callable[[str], None]]:
 
 
 def _request(arguments: argparse.Namespace, context: Path, file: Path) -> "Request":
+    """Read the Dockerfile, the ignore rules and the secrets, and return the builder's input."""
     from pybernetes.engine.builder.core.dockerfile import decode_lines, parse
     from pybernetes.engine.builder.core.patterns import IgnoreRules
     from pybernetes.engine.builder.workspace import Request
@@ -188,7 +189,7 @@ def _request(arguments: argparse.Namespace, context: Path, file: Path) -> "Reque
         dockerfile=parse(_read(Path("/dev/stdin") if arguments.file == "-" else file)),
         context=context,
         ignored=ignored,
-        hidden=(data_dirs.home(), data_dir(arguments)),
+        hidden=(data_dirs.home(), data_dir(arguments)),  # never a part of the build context
         target=arguments.target,
         build_args=dict(_build_args(arguments.build_arg)),
         labels=dict(_labels(arguments.label)),
@@ -224,10 +225,12 @@ def _secrets(texts: Sequence[str]) -> Iterator[tuple[str, bytes]]:
             options = parse_options(text)
         id = options.pop("id", "")
         kind = options.pop("type", "")
-        source = options.pop("source", "")
+        source = options.pop("source", "")  # `parse_options` renames `src` to this
         variable = options.pop("env", "")
-        if options or not id or kind not in ("", "env", "file") or (source and variable):
+        has_unknown_option = bool(options) or kind not in ("", "env", "file")
+        if has_unknown_option or not id or (source and variable):
             raise ClusterError("--secret: expected id=ID,src=FILE or id=ID,env=VARIABLE")
+        # A bare `id=X` means the environment variable X if that is set, and otherwise the file X.
         id_names_variable = not kind and not source and id in os.environ
         if kind == "env" or id_names_variable:
             variable = variable or source or id
@@ -247,7 +250,7 @@ def archive_path(arguments: argparse.Namespace) -> Path | None:
     from pybernetes.engine.builder.core.mounts import parse_options
 
     text = arguments.output
-    if text in (None, "type=docker"):  # without a file, that is the long form of --load
+    if text in (None, "type=docker"):  # without `dest`, this means Docker's --load: no archive
         return None
     if arguments.load:
         raise ClusterError("--load cannot be combined with --output; load the archive afterwards")

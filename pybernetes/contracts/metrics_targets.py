@@ -20,6 +20,7 @@ _SETTING: Final = re.compile(
     r"(?P<job>[a-z-]+)/(?P<instance>[-.a-z0-9]+)"
     r"=(?P<scheme>https?)://(?P<address>[^/\s]+:\d+)(?P<path>/\S*)"
 )
+"""Matches one target, such as `etcd/store-1=https://127.0.0.1:2381/metrics`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -55,12 +55,13 @@ class ProcessAttach:
                 yield stream, payload
 
     async def wait(self) -> int:
-        """Return 0: the container's exit code is in its own record."""
+        """Return 0 at once. An attach session does not report the container's exit code."""
         return 0
 
     async def close(self) -> None:
         """Detach."""
-        # A graceful close could wait for ever: it stops reading, which blocks the container.
+        # A graceful close stops reading, and waits until all input is sent. That could take for
+        # ever: a container that is blocked on its unread output takes no more input.
         self._writer.transport.abort()
         with suppress(ConnectionError):
             await self._writer.wait_closed()
@@ -76,7 +77,8 @@ async def attach(directory: Path, *, stdin: bool) -> ProcessAttach:
     """Connect to the shim of a container. Raises OSError if it has exited."""
     with socket_address(directory / SOCKET_NAME) as address:
         reader, writer = await asyncio.open_unix_connection(address)
-    # A finished write is then in the kernel, where `close` cannot discard it.
+    # With this limit, `drain` returns only when all data is in the kernel, where `close` cannot
+    # discard it.
     writer.transport.set_write_buffer_limits(high=0)
     greeting = WITH_STDIN if stdin else WITHOUT_STDIN
     writer.write(encode_frame(FrameKind.HELLO, greeting))

@@ -18,7 +18,7 @@ YEARS_MAX = 5
 def next_time(schedule: Schedule, after: datetime, zone: tzinfo = UTC) -> datetime | None:
     """Return the next scheduled time after `after`, in UTC; None if there is none."""
     after = after.astimezone(UTC).replace(microsecond=0)
-    if schedule.every_ns:
+    if schedule.every_ns:  # a fixed interval, such as `@every 1h`
         return after + timedelta(seconds=max(1, schedule.every_ns // 10**9))
     candidate = after.replace(second=0) + timedelta(minutes=1)
     last_year = candidate.astimezone(zone).year + YEARS_MAX
@@ -43,7 +43,10 @@ def _start_of_day(day: date, zone: tzinfo) -> datetime:
 
 
 def _matches_day(schedule: Schedule, day: date) -> bool:
-    """Whether a date matches both day fields, or either if both are restricted."""
+    """Whether a date matches the day-of-month and day-of-week fields.
+
+    If one of them is `*` (`is_any_day`), both must match. Otherwise either is enough.
+    """
     weekday = day.isoweekday() % 7  # Sunday is 0 in cron
     matches = (day.day in schedule.days, weekday in schedule.weekdays)
     return all(matches) if schedule.is_any_day else any(matches)

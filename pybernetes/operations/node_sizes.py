@@ -26,16 +26,19 @@ ACTIVE = "status.phase!=Succeeded,status.phase!=Failed"
 
 
 def capacity_of(spec: ClusterSpec) -> Amounts:
-    """Return the CPU and memory capacity of each node that is not simulated."""
+    """Return the capacity of each node that is not simulated, in millicores and bytes.
+
+    Where the spec sets no size, a node has the whole machine's CPUs or memory.
+    """
     machine_kib = memory_of(meminfo()).total_kib
     return {
         CPU: node_size.cpu_milli(spec.node_cpu) or (os.cpu_count() or 1) * 1000,
-        MEMORY: (node_size.memory_kib(spec.node_memory) or machine_kib) << 10,
+        MEMORY: (node_size.memory_kib(spec.node_memory) or machine_kib) * 1024,
     }
 
 
 def is_smaller(spec: ClusterSpec, saved: ClusterSpec) -> bool:
-    """Return whether the nodes lose CPU or memory."""
+    """Return whether `spec` gives the nodes less CPU or memory than the `saved` spec."""
     before = capacity_of(saved)
     return any(amount < before[name] for name, amount in capacity_of(spec).items())
 
@@ -49,14 +52,14 @@ def shortages(node: Node, pods: Iterable[Pod], capacity: Mapping[str, int]) -> I
     }
     for resource, amount in capacity.items():
         loss = old_capacity.get(resource, 0) - amount
-        left = max(0, allocatable.get(resource, 0) - loss)
+        remaining = max(0, allocatable.get(resource, 0) - loss)
         by_pod = {
             pod: request[resource] for pod, request in requests.items() if request.get(resource)
         }
         total = sum(by_pod.values())
-        if loss > 0 and total > left:
+        if loss > 0 and total > remaining:
             yield (
-                f"{node.metadata.name} would have {_format_amount(resource, left)} allocatable"
+                f"{node.metadata.name} would have {_format_amount(resource, remaining)} allocatable"
                 f" {resource}, but its pods request {_format_amount(resource, total)}:"
                 f" {_format_largest_requests(resource, by_pod)}"
             )
@@ -74,7 +77,7 @@ def _format_largest_requests(resource: str, by_pod: Mapping[str, int]) -> str:
 def _format_amount(resource: str, amount: int) -> str:
     if resource == CPU:
         return quantity.canonical(f"{amount}m")
-    return quantity.format_like(Decimal(amount), "1Ki")
+    return quantity.format_like(Decimal(amount), "1Ki")  # with a binary suffix, such as Mi
 
 
 def require_fit(spec: ClusterSpec) -> None:
@@ -116,7 +119,10 @@ def wait_resized(spec: ClusterSpec, timeout_s: float) -> None:
 
 
 def warnings(spec: ClusterSpec) -> list[str]:
-    """Return why the nodes' size is not enforced. Raises ClusterError."""
+    """Return a warning for each reason that the Nodes give for not enforcing their size.
+
+    Raises ClusterError.
+    """
 
     async def read() -> list[Node]:
         async with _connect(spec) as client:

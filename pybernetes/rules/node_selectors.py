@@ -1,6 +1,7 @@
 """Node selectors: matches the terms of a node affinity against nodes.
 
-A PodSpec and a NodeAffinity are typed views of `pybernetes.api`, which this layer may not import.
+`pod_spec` and `node_affinity` are a PodSpec and a NodeAffinity. They are annotated as `Any`,
+because this layer may not import `pybernetes.api`.
 
 Source: Kubernetes component-helpers/scheduling/corev1/nodeaffinity.
 """

@@ -13,9 +13,13 @@ The result shares its untouched parts with the current tree, so neither may be m
 It may still contain nulls and directives where Kubernetes leaves them too; schema normalisation
 handles those later.
 
-Merging a list has two parts. The first combines the items. The second orders them with the help of
-`merge_lists`: `MergeKey.split(a, b)` divides `a` into the items that are in `b` and the rest, and
-`interleaved` puts the former in the patch's order, and the rest between them as they were.
+Merging a list has two steps: combining the items, and ordering them. A `MergeKey` identifies items
+by their merge key, or by their whole value if the key is "". `split(a, b)` divides `a` into the
+items that are also in `b`, and the others. `interleaved` puts the first group in the requested
+order, and places the others between them according to their previous order. `places` maps each key
+to the index of its first item.
+
+`Type` and `Field` come from the schema. `Field.patch` has the field's patch strategies.
 
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/strategicpatch/patch.go.
 """
@@ -54,8 +58,9 @@ def _merge_object(type_: Type | None, current: Json, patch: Json) -> Json:
     if _PATCH in patch:
         return _replace_or_delete(patch)
     merged = _copy_retained_keys(current, patch)
-    orders = [key for key in patch if key.startswith(_SET_ORDER)]
-    ordered_lists = {_apply_element_order(type_, merged, patch, key) for key in orders}
+    order_directives = [key for key in patch if key.startswith(_SET_ORDER)]
+    # This merges each ordered list into `merged`, so the last loop skips these lists.
+    ordered_lists = {_apply_element_order(type_, merged, patch, key) for key in order_directives}
     for key, value in patch.items():
         if key.startswith(_DELETE_FROM):
             _delete_from(merged, _directive_field(key, _DELETE_FROM, "primitive list"), value)
@@ -106,10 +111,11 @@ def _unknown_directive(patch: Json) -> ValueError:
 
 
 def _field(type_: Type | None, key: str) -> Field:
+    """Return the schema of an object's member. Raises ValueError if there is none."""
     if type_ is None:
         raise ValueError("merging an object in json but data type is not struct, instead is: map")
     field = type_.fields.get(key)
-    if field is None or type_.json:
+    if field is None or type_.json:  # `json` marks a special JSON form, such as a quantity
         raise ValueError(
             f'unable to find api field in struct {type_.short_name} for the json field "{key}"'
         )
@@ -125,6 +131,7 @@ def _merge_member(field: Field, old: Any, value: Any) -> Any:
         return merged
     if _REPLACE in field.patch:
         return value
+    # A field that is not `single` is a map here, and its members have no schema.
     return _merge_object(field.type if field.single else None, old, value)
 
 
@@ -183,9 +190,10 @@ def _merge_list(field: Field, current: list[Any], patch: list[Any]) -> tuple[lis
     """Return the merged list, and the "current" list that a $setElementOrder must be ordered by.
 
     Go merges in place, which overwrites the current list before it is used for ordering. The second
-    result imitates that. If a patch deletes `a` from [a, b, c] and adds `d` and `e`, it is [b, c,
-    d]: the remaining items move up, and new ones fill the room of deleted ones. Kubernetes:
-    `mergeSlice`.
+    result imitates that. If a patch deletes `a` from [a, b, c] and adds `d` and `e`, the second
+    result is [b, c, d]: the remaining items move up, and new ones fill the freed positions.
+
+    Kubernetes: `mergeSlice`.
     """
     if not current and not patch:
         return current, current
@@ -207,9 +215,8 @@ def _merge_list(field: Field, current: list[Any], patch: list[Any]) -> tuple[lis
             merged[index] = _merge_object(field.type, merged[index], item)
     overwritten_current = [*merged[: len(current)], *current[len(merged) :]]
     patched, others = merge_key.split(merged, items)
-    return interleaved(
-        merge_key, patched, others, order=items, current=remaining
-    ), overwritten_current
+    ordered = interleaved(merge_key, patched, others, order=items, current=remaining)
+    return ordered, overwritten_current
 
 
 def _merge_scalars(merge_key: MergeKey, current: list[Any], patch: list[Any]) -> list[Any]:
@@ -224,7 +231,7 @@ def _merge_scalars(merge_key: MergeKey, current: list[Any], patch: list[Any]) ->
 def _plain_items(merge_key: MergeKey, patch: list[Json]) -> list[Json]:
     """Return a patch's items without directives. Raises ValueError for an unknown directive."""
     for item in patch:
-        directive = item.get(_PATCH, _REPLACE)
+        directive = item.get(_PATCH, _REPLACE)  # the default lets a plain item pass the checks
         if directive == _MERGE:
             raise ValueError("merging lists cannot yet be specified in the patch")
         if directive not in (_REPLACE, _DELETE):

@@ -1,7 +1,8 @@
 """The protobuf wire format: tags, varints, lengths, and skipping a field.
 
 A varint has seven bits in each byte, lowest first; the high bit says that more bytes follow. Each
-field starts with a tag, the varint `number << 3 | wire_type`.
+field starts with a tag, the varint `number << 3 | wire_type`. So `tag >> 3` is the field's number,
+and `tag & 7` is its wire type.
 """
 
 from typing import Final
@@ -42,9 +43,10 @@ def varint(value: int) -> bytes:
     """Encode a varint; a negative integer takes ten bytes."""
     if 0 <= value < SHORT_MAX:
         return SHORT[value]
+    # For speed, varints of two and three bytes are encoded without a loop.
     if 0 <= value < 1 << 14:
         return bytes((value & 0x7F | 0x80, value >> 7))
-    if 0 <= value < 1 << 21:  # most revisions
+    if 0 <= value < 1 << 21:  # most of the store's revision numbers
         return bytes((value & 0x7F | 0x80, value >> 7 & 0x7F | 0x80, value >> 14))
     return _encode_varint(value if value >= 0 else value + _WORD)
 
@@ -102,18 +104,22 @@ def skip(data: bytes, offset: int, tag: int, end: int, depth: int = 0) -> int:
 
 
 def _skip_group(data: bytes, offset: int, tag: int, end: int, depth: int) -> int:
+    """Return the position after the GROUP_END tag that has the same field number as `tag`."""
     while offset < end:
-        inner, offset = read_varint(data, offset)
-        if inner & 7 == GROUP_END:
-            if inner >> 3 != tag >> 3:
+        inner_tag, offset = read_varint(data, offset)
+        if inner_tag & 7 == GROUP_END:
+            if inner_tag >> 3 != tag >> 3:
                 break
             return offset
-        offset = skip(data, offset, inner, end, depth)
+        offset = skip(data, offset, inner_tag, end, depth)
     raise WireError("proto: unexpected end of group")
 
 
 def parts(data: bytes) -> dict[int, int | bytes]:
-    """Return a small message's fields by number, the last of each; varints and bytes only."""
+    """Return the varint and bytes fields of a small message, by field number.
+
+    Fields of other wire types are skipped. If a number occurs repeatedly, its last value wins.
+    """
     wire_fields: dict[int, int | bytes] = {}
     offset = 0
     end = len(data)

@@ -9,7 +9,10 @@ from pybernetes.linux.sockets import reserve_port
 NETWORKS = range(12, 76)
 """The second octets of the /16 networks in 10/8 that tests use. Clusters use 96 and above."""
 NETWORK_PORTS = 9_100
-"""A network is reserved by holding this port plus its second octet. Clusters use higher ports."""
+"""The base of the ports that serve as locks: holding port 9112 reserves 10.12.0.0/16.
+
+Clusters use higher ports.
+"""
 
 _untried = iter(NETWORKS)
 """The networks that this process has not tried yet.

@@ -29,7 +29,11 @@ async def start(
     resources: AsyncExitStack,
     join: Callable[[Caches], Worker],
 ) -> Service:
-    """Wait for the store, then serve. `join` connects this worker to the others."""
+    """Wait for the store, start serving, and return a `Service` that has the shutdown function.
+
+    An API server may have several worker processes, and `join` connects this one to the others.
+    """
+    # `base` has the settings, clients and caches from which everything else is built.
     base = await connect(config, tasks, resources, join)
 
     bootstrap = background.build_bootstrap(base)
@@ -54,6 +58,7 @@ async def start(
     background.start_cluster_trust(base)
     background.start_aggregator(base, writes.registry, servers)
     background.start_expiry(base, servers.recorder)
+    # This publishes the server's endpoints. `withdraw`, if there is one, removes them again.
     withdraw = background.advertise(base, bootstrap)
     return Service(partial(_drain, base, servers, withdraw))
 
@@ -61,6 +66,8 @@ async def start(
 async def _listen(base: Foundation, servers: Servers) -> None:
     """Start accepting gRPC and REST connections."""
     await base.worker.others_started()  # so that they get their share of the first connections
+    # If gRPC shares the REST port, it needs no listener of its own. The callbacks close the servers
+    # at exit, with a grace period of 0 seconds.
     await servers.rpc.start(binds=not base.config.shares_port)
     base.closing.push_async_callback(servers.rpc.drain, 0.0)
     await servers.http.start()

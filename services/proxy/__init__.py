@@ -12,7 +12,7 @@ before a backend has connected.
 
 Three terms recur. A *frontend* (`Front`) is an IP, port and protocol that clients connect to. A
 *route* is a frontend with its backends. The *gateway* is the HTTP server behind Ingresses and
-Gateways.
+Gateways. The `routes` package is about their HTTP routing rules, not about routes in this sense.
 
 Below `__main__` and `app`, which wires the parts together, the layers are, from the top:
 
@@ -33,10 +33,11 @@ model names Services, not endpoints. The gateway runs on protocol callbacks, wit
 request. It frames each message anew, so that a backend cannot read the message differently.
 
 NetworkPolicies become elements of fixed nftables sets, and the node agent holds a new pod back
-until it is in them (ADR 32).
+until these sets include the pod (ADR 32).
 
-Host firewalls: a packet must pass every table, so `firewall/host_firewall.py` puts tagged rules
-into other programs' chains, and restores them on each netlink notification.
+Host firewalls: a packet must pass the netfilter tables of every program on the host. So
+`firewall/host_firewall.py` puts tagged rules into other programs' chains, and restores these rules
+whenever netlink reports a change.
 
 Several machines: each pair chooses a direct route or VXLAN, based on their Nodes (ADR 33).
 

@@ -7,6 +7,10 @@ loop waits.
 To assume a pod is to count it on its node in the cache, before the API server has the binding.
 Several methods here are not `async`, but return a coroutine. They update the cache and the queue at
 once, and leave the API calls to that coroutine, which `_schedule_one` runs as a task.
+
+A change to the cluster cache returns a set of `Change`s, with which `_wake` requeues the pods that
+may fit now. `queue.failed` retries a pod after its backoff, without waiting for such a change. The
+`follow_*` functions register the watch handlers that keep the cache current.
 """
 
 import asyncio
@@ -129,11 +133,13 @@ class Scheduler:
         )
         self.attempts = Attempts()
         self._wakeup = asyncio.Event()
+        """Set when the queue has changed, so that `_next_pod` looks at it again."""
         # uids of pods that this run is binding or sending to extenders
         self._in_flight: set[str] = set()
         self._tasks: dict[asyncio.Task[None], Pod] = {}  # the running binding and reporting tasks
         progress.add(self)
         informers.of(Pod).add_handler(self._on_pod)
+        # This index lists all pods with scheduling gates under the one key "", for `pending`.
         informers.of(Pod).add_index("gated", lambda pod: ("",) if pod.spec.scheduling_gates else ())
         follow_nodes(informers, cluster, self._wake, binding_cycle.volumes.wake)
         follow_volumes(informers, cluster.volumes, binding_cycle.volumes.wake, self._wake)
@@ -146,7 +152,10 @@ class Scheduler:
         self.preemptor.follow(informers)
 
     def left(self) -> Iterator[str]:
-        """Yield the pods whose scheduling or binding is pending, for progress reporting."""
+        """Yield the pods whose scheduling or binding is pending, for progress reporting.
+
+        Pods that wait in PreBind for their volumes or devices are left out.
+        """
         waiting = [info.pod for info in self.queue.left()]
         by_uid = {pod.metadata.uid: pod for pod in (*waiting, *self._tasks.values())}
         for pod in by_uid.values():
@@ -172,6 +181,7 @@ class Scheduler:
                     await slots.acquire()
                     queued = await self._next_pod()
                     self._schedule_one(queued, tasks)
+                    # Yield after each batch, and after each pod that did not get a node at once.
                     if cycle % BATCH == 0 or not self._cluster.is_assumed(queued.pod.uid):
                         await asyncio.sleep(0)  # yield to events, bindings and preemption
         finally:
@@ -232,6 +242,8 @@ class Scheduler:
     ) -> Coroutine[Any, Any, None]:
         """Clear a pod's nomination and requeue it; return the coroutine that reports the error.
 
+        `is_stale` says that nominatedNodeName may have been written since the pod was read.
+
         Kubernetes: `handleSchedulingFailure`.
         """
         self._record_attempt(pod.uid, Result.ERROR)
@@ -248,6 +260,8 @@ class Scheduler:
         Kubernetes: `handleSchedulingFailure`, `RunPostFilterPlugins`.
         """
         devices = self._binding_cycle.devices
+        # An allocated ResourceClaim may keep the pod off nodes that would otherwise fit.
+        # `_post_filter` then deallocates that claim.
         blocking_claim = devices.obstacle(pod, unschedulable)
         dra_text = devices.post_filter_text(pod, unschedulable, blocking_claim)
         preemption = self.preemptor.post_filter(pod, unschedulable, profile, dra_text)
@@ -256,17 +270,17 @@ class Scheduler:
         return self._post_filter(pod, blocking_claim, preemption)
 
     async def _call_extenders(
-        self, pod: PodInfo, totals: Mapping[str, int], profile: Profile
+        self, pod: PodInfo, node_scores: Mapping[str, int], profile: Profile
     ) -> None:
         """Call the extenders for the feasible nodes; other pods are scheduled meanwhile."""
-        nodes = [node for name in totals if (node := self._cluster.node(name)) is not None]
+        nodes = [node for name in node_scores if (node := self._cluster.node(name)) is not None]
         try:
-            result = await self._extenders.evaluate(pod.pod, nodes, totals)
+            result = await self._extenders.evaluate(pod.pod, nodes, node_scores)
             work = self._resume_after_extenders(pod, result, profile)
         except (ExtenderError, PluginError) as error:
             self._in_flight.discard(pod.uid)
             work = self._handle_error(pod, str(error))
-        self._wakeup.set()  # the loop has not seen the timer of a requeued pod yet
+        self._wakeup.set()  # if the pod was requeued, `_next_pod` must recompute its timeout
         if work is not None:
             await work
 
@@ -288,7 +302,7 @@ class Scheduler:
         node = best_still_feasible(pod, result.totals, profile, cluster, nominations, rng=self._rng)
         if node is not None:
             return self._assume(pod, node, profile)
-        if not result.totals:
+        if not result.totals:  # no node has a score, so the extenders have rejected all
             unschedulable = unschedulable_after_extenders(
                 pod, result.rejected, profile, cluster, nominations
             )
@@ -342,7 +356,7 @@ class Scheduler:
                     self.attempts.end(queued, Result.SCHEDULED, self._now_s())
                 self.queue.remove(pod.uid)
                 self._reporter.scheduled(pod.pod, plan.node)
-            case Outcome.SETTLED_ELSEWHERE:
+            case Outcome.SETTLED_ELSEWHERE:  # the pod is gone, or on another node
                 self.queue.remove(pod.uid)
                 self._wake(self._cluster.forget(pod.uid))
             case Outcome.FAILED:
@@ -389,6 +403,7 @@ class Scheduler:
         uid = new.metadata.uid
         old_nomination = old.status.nominated_node_name if old is not None else ""
         if old_nomination not in (new.status.nominated_node_name, new.spec.node_name):
+            # The pod has lost its nomination without being bound there, which frees that room.
             self._wake_for_node(old_nomination)
         is_abandoned = new.metadata.deletion_timestamp is not None and not new.spec.node_name
         if is_abandoned or new.status.phase in FINISHED:
@@ -447,7 +462,10 @@ class Scheduler:
         return self._profiles[scheduler_of(pod)]
 
     def _wake(self, changes: frozenset[Change], *, claim: str = "") -> None:
-        """Retry the unschedulable pods that the changes may help; only `claim`'s users if set."""
+        """Retry the unschedulable pods that the changes may help.
+
+        If `claim` is set, only the pods that use that claim are retried.
+        """
         if changes:
             self.queue.wake(changes, self._now_s(), claim=claim)
             self._wakeup.set()

@@ -2,6 +2,9 @@
 
 A plain channel accepts only a fixed list of addresses, and verifies every server's certificate
 against the same name. This one opens a plain channel for each server that it tries.
+
+`Targets` has the servers' addresses, with the recently failed ones last. Connection attempts start
+STAGGER_S apart, in that order, and the first server that connects is used.
 """
 
 import asyncio
@@ -40,6 +43,7 @@ class FailoverChannel:
         """The server in use; None until one is chosen."""
         self._choosing = asyncio.Lock()
         self._starting: set[asyncio.Task[Any]] = set()
+        """A task for each call that is still waiting for a server."""
 
     def __getattr__(self, name: str) -> Any:
         """Return the method factories that generated stubs use, such as `unary_unary`."""
@@ -67,7 +71,10 @@ class FailoverChannel:
         await self._choose()
 
     def fail_over(self) -> None:
-        """Send new calls to another server, if one responds."""
+        """Send new calls to another server, if one responds.
+
+        Does nothing if there is only one server, or if the current one was chosen just now.
+        """
         if self._address is not None and self._targets.may_switch():
             self._targets.failed(self._address)
             self._address = None
@@ -86,6 +93,8 @@ class FailoverChannel:
         async with self._choosing:
             loop = asyncio.get_running_loop()
             while (channel := self._connected_channel()) is None:
+                # A round lasts until every address has had its head start, plus one more interval.
+                # The next round reads the addresses again.
                 addresses = self._targets.in_order()
                 started_s = loop.time()
                 round_ends_s = started_s + STAGGER_S * (len(addresses) + 1)
@@ -108,6 +117,7 @@ class FailoverChannel:
                 self._targets.connected()
                 return address
             if state is not State.TRANSIENT_FAILURE:
+                # Deduct this address's head start. If that is not over, try no further address.
                 waited_s -= STAGGER_S
                 if waited_s < 0:
                     break
@@ -134,10 +144,11 @@ class FailoverChannel:
                 limits_s.append(timeout_s)
             with suppress(TimeoutError):
                 async with asyncio.timeout(min(limits_s, default=None)):
-                    endpoint = await self._choose()
+                    chosen_channel = await self._choose()
                 if timeout_s is not None:
                     options["timeout"] = timeout_s - (loop.time() - started_s)
-                return getattr(endpoint, kind)(*method, **codecs)(*request, **options)
+                return getattr(chosen_channel, kind)(*method, **codecs)(*request, **options)
+            # No server was connected in time.
             code = (
                 grpc.StatusCode.DEADLINE_EXCEEDED if wait_for_ready else grpc.StatusCode.UNAVAILABLE
             )
@@ -151,7 +162,10 @@ class FailoverChannel:
 
 
 class _WaitingCall:
-    """A call that starts once a server is chosen."""
+    """Stands in for a grpc.aio call that starts once a server is chosen.
+
+    The result of the task `starting` is the real call, to which everything is forwarded.
+    """
 
     def __init__(self, starting: "asyncio.Task[Any]") -> None:
         self._starting = starting

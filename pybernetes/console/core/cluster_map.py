@@ -3,6 +3,9 @@
 Each object is a card with a state. Cards are linked from route (an Ingress or a Gateway API route)
 to Service to workload, and a pod is a small square on its workload's card. A large cluster does not
 fit, so the map prefers what is unhealthy, and counts the rest.
+
+`Model` is the console's view of the cluster, and a `Finding` is a problem that the diagnosis has
+found. `Cards` gives each object the worse of its own state and the severity of its findings.
 """
 
 import heapq
@@ -52,10 +55,15 @@ Links = dict[Key, list[Key]]
 
 
 def cluster_map(model: Model, namespace: str, search: str, findings: Sequence[Finding]) -> Json:
-    """Return a `ClusterMap` of static/protocol.d.ts, in O(workloads + Services + nodes)."""
+    """Return the map as JSON, in the form that static/protocol.d.ts declares as `ClusterMap`.
+
+    An empty `namespace` means all namespaces. This takes O(workloads + Services + nodes).
+    """
     cards = Cards(model, findings)
-    roots = {workload.key: workload for workload in model.workloads.roots(namespace)}
-    workload_states = {key: cards.of_workload(workload) for key, workload in roots.items()}
+    top_level_workloads = {workload.key: workload for workload in model.workloads.roots(namespace)}
+    workload_states = {
+        key: cards.of_workload(workload) for key, workload in top_level_workloads.items()
+    }
     service_by_key = {
         Key.of(service): service for service in model.snapshot.list(Service, namespace)
     }
@@ -71,7 +79,7 @@ def cluster_map(model: Model, namespace: str, search: str, findings: Sequence[Fi
         if namespace in ("", key.namespace):
             route_states[key] = cards.state(key, route.summary.state)
             service_keys = (
-                Key(name, service_namespace, "Service", "")
+                Key(name, service_namespace, kind="Service", group="")
                 for service_namespace, name in route.services
             )
             route_services[key] = [target for target in service_keys if target in service_states]
@@ -99,7 +107,8 @@ def cluster_map(model: Model, namespace: str, search: str, findings: Sequence[Fi
             for key in shown_services
         ],
         "workloads": [
-            _workload_card(cards, roots[key], pods_per_workload) for key in shown_workloads
+            _workload_card(cards, top_level_workloads[key], pods_per_workload)
+            for key in shown_workloads
         ],
         "moreRoutes": len(route_states) - len(shown_routes),
         "moreServices": len(service_states) - len(shown_services),
@@ -112,7 +121,10 @@ def cluster_map(model: Model, namespace: str, search: str, findings: Sequence[Fi
 def _search(
     words: list[str], route_services: Links, service_workloads: Links, workloads: Iterable[Key]
 ) -> set[Key]:
-    """Return the objects on the paths from route to workload whose names have all the words."""
+    """Return the objects on every path (route, Service, workload) that matches a search.
+
+    A path matches if each word occurs in the name of at least one of its objects.
+    """
     # A Service or a route without targets is a path by itself.
     from_service: dict[Key, list[tuple[Key, ...]]] = {}
     for service, selected in service_workloads.items():
@@ -175,14 +187,14 @@ def _workload_card(cards: Cards, workload: Workload, limit: int) -> Json:
 
 
 def _mark_stuck(cards: Cards, namespace: str, pods: list[Json]) -> None:
-    """Give the pods that the diagnosis has a finding about the severity of that finding.
+    """Raise the state of each pod that has a finding to the severity of that finding.
 
     If such a pod seemed to be only starting ("busy"), all busy pods with the same status text, such
     as ContainerCreating, are taken to be stuck as well.
     """
     state_by_stuck_status: dict[str, State] = {}
     for pod in pods:
-        state = cards.state(Key(pod["name"], namespace, "Pod", ""), pod["state"])
+        state = cards.state(Key(pod["name"], namespace, kind="Pod", group=""), pod["state"])
         if pod["state"] == "busy" and state != "busy":
             state_by_stuck_status[pod["status"]] = state
         pod["state"] = state
@@ -192,7 +204,10 @@ def _mark_stuck(cards: Cards, namespace: str, pods: list[Json]) -> None:
 
 
 def _sample_pods(batches: list[Batch], limit: int) -> Iterator[tuple[Batch, Pod]]:
-    """Yield the pods to show: first those that are not ok, then a share of each revision's."""
+    """Yield at most `limit` pods to show, starting with those that are not ok.
+
+    The batches of ok pods share the remaining places in proportion to their sizes.
+    """
     ok_pods_left = sum(len(batch.pods) for batch in batches if batch.state == "ok")
 
     def priority(batch: Batch) -> tuple[bool, int, bool]:

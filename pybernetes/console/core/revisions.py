@@ -37,6 +37,7 @@ def history_of(workload: Json, candidates: Iterable[Json]) -> dict[int, Json]:
     """Return a workload's ReplicaSets or ControllerRevisions by revision, newest first."""
     by_revision = {}
     for candidate in candidates:
+        # A ControllerRevision has its number in a field, and a ReplicaSet in an annotation.
         number = str(
             candidate.get("revision") or _annotations(candidate).get(well_known.REVISION, "")
         )
@@ -67,7 +68,10 @@ def to_json(workload: Json, history: dict[int, Json]) -> list[Json]:
 def rollback(
     workload: Json, history: dict[int, Json], number: int
 ) -> tuple[str, Json | list[Json]]:
-    """Return the type and body of the patch to a revision; 0 is the previous. Raises ApiError."""
+    """Return the content type and the body of the patch that rolls back to revision `number`.
+
+    0 means the previous revision, which is the second in `history`. Raises ApiError.
+    """
     _require_unpaused(workload, "roll back")
     if not number and len(history) < 2:
         raise NotFound("there is no earlier revision")

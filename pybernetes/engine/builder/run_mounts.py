@@ -71,7 +71,8 @@ class MountSources:
         path.mkdir()
         if not self._workspace.mode.is_traced:
             options = f"size={size}" if size else ""
-            mounting.mount("tmpfs", path, "tmpfs", mounting.MS.INERT, options)
+            flags = mounting.MS.INERT  # nosuid, nodev and noexec
+            mounting.mount("tmpfs", path, "tmpfs", flags, options)
             self._cleanup.callback(mounting.unmount, path)
         elif size:
             self._workspace.progress.show_once(
@@ -100,10 +101,11 @@ class MountSources:
 
     async def _lock_caches(self, mounts: Sequence[RunMount]) -> dict[RunMount, Path]:
         """Return the directory of each cache mount. Several mounts may share one."""
-        kind = layer_kind(self._workspace.store)
+        # Builds that store the owners of files in different ways must not share a cache.
+        ownership_format = layer_kind(self._workspace.store)
         mounts_by_key: dict[str, list[RunMount]] = {}
         for mount in mounts:
-            key = cache_key(kind, mount.id, mount.uid, mount.gid, mount.mode)
+            key = cache_key(ownership_format, mount.id, mount.uid, mount.gid, mount.mode)
             mounts_by_key.setdefault(key, []).append(mount)
         directories: dict[RunMount, Path] = {}
         for key in sorted(mounts_by_key):  # all builds lock in one order, so none can deadlock
@@ -112,6 +114,7 @@ class MountSources:
         return directories
 
     async def _wait_for_cache(self, key: str, mounts: Sequence[RunMount]) -> Path:
+        """Create a cache's directory if it is missing, wait for its lock, and return it."""
         caches = self._workspace.cache.mounts
         is_exclusive = any(mount.is_exclusive for mount in mounts)
         first = mounts[0]  # the others have the same ID, owner and mode
@@ -128,8 +131,10 @@ class MountSources:
     def _set_owner(self, path: Path, *, mode: int, uid: int = 0, gid: int = 0) -> None:
         """Set the owner and the mode that the container sees."""
         if self._workspace.store.owners.are_recorded:
+            # The real owner stays. The container is shown the owner in this record instead.
             file_type = stat.S_IFMT(path.stat().st_mode)
             ownership_records.write(path, Ownership(uid, gid, file_type | mode))
         else:
+            # An ID beyond the user namespace's range becomes the highest one in it.
             os.chown(path, user_namespace.nearest_uid(uid), user_namespace.nearest_gid(gid))
             path.chmod(mode)

@@ -7,7 +7,8 @@ For each request, the client passes a new socket over the server's standard inpu
 sends a length, with any descriptors, and then so many bytes of JSON. The JSON has a verb, a
 directory, and the verb's own fields. The response is text, up to the end of the socket.
 
-A process has its verb and directory in its command line, where later releases look for them too.
+The constants from SERVE to ASSEMBLE are the verbs. Each process shows its verb and directory in its
+command line. After an upgrade, a later release finds running processes by them.
 """
 
 import struct
@@ -25,9 +26,10 @@ USERS = "users"
 PROBE = "probe"
 """Try to create namespaces. The response is a result of `namespace_probe`."""
 TRACE = "trace"
-"""Try to trace a process. The response is OK or empty."""
+"""Test whether ptrace works here. The response is OK if it does, and otherwise empty."""
 ASSEMBLE = "assemble"
-"""Create the root of a traced container. The response is OK or an error."""
+"""Create the root of a container that runs under ptrace. The response is OK or an error."""
 
 OK = "ok"
 LENGTH = struct.Struct(">I")
+"""The length that precedes a request's JSON."""

@@ -20,7 +20,10 @@ from .archive import Leases
 ALL_KEYS = (b"\0", b"\0")
 """The start and end of the range that means every key in the etcd API."""
 REGISTRY = (b"/registry/", b"/registry0")
-"""The API server's keys. An external etcd may have others, which are not the cluster's."""
+"""The range of the API server's keys; "0" is the character after "/".
+
+An external etcd may have other keys, which are not the cluster's.
+"""
 LOADING = b"/registry/pybernetes-restore"
 """The key that holds the ID of the restore in progress, so that the same restore can be retried."""
 
@@ -96,10 +99,11 @@ class Connection:
     async def require_writable(self) -> None:
         """Check the right to write, without writing: etcd also authorizes the branch not taken."""
         put = pb.RequestOp(request_put=pb.PutRequest(key=LOADING))
+        # A transaction without comparisons always succeeds, so this put never runs.
         await self._kv.Txn(pb.TxnRequest(failure=[put]), timeout=CALL_S)
 
     async def _visible_keys(self) -> tuple[bytes, bytes]:
-        """Return all keys, or only the API server's if this user may not read others."""
+        """Return the range of all keys, or REGISTRY if this user may not read the others."""
         try:
             await self.count(ALL_KEYS)
         except grpc.RpcError as error:
@@ -120,7 +124,11 @@ class Connection:
             )
 
     async def load(self, restore_id: str, keys: Sequence[KeyValue], leases: Leases) -> None:
-        """Write keys and leases into an empty etcd, or over an earlier attempt of this restore."""
+        """Write keys and leases into an empty etcd, or over an earlier attempt of this restore.
+
+        `leases` has the remaining seconds by old lease ID. Each lease is granted anew, with a new
+        ID.
+        """
         await self.require_empty(restore_id)
         await self._kv.Put(pb.PutRequest(key=LOADING, value=restore_id.encode()), timeout=CALL_S)
         first, last = await self._visible_keys()
@@ -135,8 +143,9 @@ class Connection:
                 for puts in _transactions(group, lease):
                     await self._kv.Txn(pb.TxnRequest(success=puts), timeout=CALL_S)
             except grpc.RpcError as error:
+                # If the new lease has expired already, its other keys would be deleted anyway.
                 has_expired = lease and error.code() == grpc.StatusCode.NOT_FOUND
-                if not has_expired:  # the remaining keys of an expired lease are due for deletion
+                if not has_expired:
                     raise
 
     async def _grant(self, ttl_s: int) -> int:
@@ -162,7 +171,10 @@ def _transactions(keys: Iterable[KeyValue], lease: int) -> Iterator[list[pb.Requ
 
 @asynccontextmanager
 async def connect(servers: Servers) -> AsyncIterator[Connection]:
-    """Connect to the first server that has a quorum. Raises Unavailable, or ClusterError later."""
+    """Connect to the first server that has a quorum. Raises Unavailable if there is none.
+
+    A denied permission, and any gRPC error inside the `with` block, is raised as ClusterError.
+    """
     failures = []
     for address in servers.addresses:
         async with dial(address, servers.tls, keepalive=False) as channel:

@@ -1,6 +1,10 @@
 """Compares a run of `pybernetes explore` with the undisturbed runs, which had no fault.
 
-Nobody states what an operator's right result is. The `Reference` learns it from those runs:
+That command tests an operator: it runs a scenario's steps many times, each time from the same
+*snapshot* of a cluster, and injects faults. A `State` has the objects that a run has written up to
+a step, and the words in their names.
+
+Nobody states what the right result is. The `Reference` learns it from the undisturbed runs:
 
 1. A word that occurs in the object names of only one run is generated. It is masked with `*`, and
    the objects with the same masked name form a group, whose field values are pooled.
@@ -44,7 +48,9 @@ from .states import (
 
 VALUE_LENGTH_MAX = 70
 _ENUMERATED = re.compile(r'true|false|current|outdated|\d|"([A-Z][a-z]{2,})+"')
-"""Values such as a phase or a small count, which are never random."""
+"""Matches values that are never random: a boolean, a single digit, a CamelCase string such as a
+phase, and `current` or `outdated`, which stand for an observedGeneration.
+"""
 _NO_OBJECT = Key("", "", "", "")
 _OBJECT_COUNT: Path = ()
 """In place of a field's path: the number of objects in a group."""
@@ -71,7 +77,7 @@ class Difference:
 
     @property
     def symptom(self) -> tuple[object, ...]:
-        """What equal differences of different objects have in common."""
+        """A key that is equal when different objects are wrong in the same way."""
         if self.type == "field":
             return (self.key.resource, self.path, bool(self.expected), bool(self.found))
         return (self.type, self.key.resource, self.path)
@@ -129,7 +135,7 @@ def _format_variants(variants: Sequence[tuple[str, ...]]) -> list[str]:
         common_prefix = list(takewhile(lambda column: len(set(column)) == 1, columns))
         start = max(0, len(common_prefix) - VALUE_LENGTH_MAX // 3)
     end = start + VALUE_LENGTH_MAX
-    before = MASK if start else ""
+    before = MASK if start else ""  # MASK is an ellipsis
     return [before + text[start:end] + (MASK if len(text) > end else "") for text in texts]
 
 
@@ -158,8 +164,8 @@ class Reference:
         self._initial_objects = start
         self._runs = runs
         self._ignores = ignores
-        run_counts = Counter(word for run in runs for word in run[-1].words)
-        shared_words = {word for word, count in run_counts.items() if count > 1}
+        runs_per_word = Counter(word for run in runs for word in run[-1].words)
+        shared_words = {word for word, count in runs_per_word.items() if count > 1}
         initial_words = {word for key in start for word in words_of(f"{key.namespace} {key.name}")}
         self.stable = frozenset(shared_words | initial_words)
         """The words that names have in more than one run; all others are generated."""
@@ -192,13 +198,17 @@ class Reference:
         )
 
     def _view(self, state: State, from_start: Collection[Key]) -> dict[Key, _Group]:
-        """Group the objects that a run has written, and those of `from_start`, by masked key."""
+        """Group the objects that a run has written by masked key.
+
+        The keys in `from_start` are included even if the run has not written them. They then have
+        their content from the snapshot.
+        """
         generated_words = state.words - self.stable
         objects: dict[Key, Json | None] = {key: self._initial_objects[key] for key in from_start}
         objects.update(state.changed)
         groups: dict[Key, _Group] = {}
         for key, obj in objects.items():
-            if obj is not None:
+            if obj is not None:  # None marks a deleted object
                 group = groups.setdefault(self._masked_key(key), _Group())
                 group.count += 1
                 for path, values in self._ignores.fields(key, obj, generated_words).items():
@@ -272,8 +282,10 @@ class Reference:
             values = group.fields.get(path, ())
             if values == expected or (key, path) in self.races:
                 continue
+            # MASKED replaces a value that is only a time, a UID or an address.
             if not expected and path[0] == "status" and set(values) == {MASKED}:
                 continue  # an extra time in the status, such as that of the last error
+            # CURRENT replaces an observedGeneration that is up to date.
             if is_observed_generation(path) and values.count(CURRENT) >= expected.count(CURRENT):
                 continue  # no client would wait longer than in an undisturbed run
             if (key, path) in self._random_fields or has_single_sample:
@@ -320,7 +332,8 @@ def _common_values(groups: Sequence[_Group], path: Path) -> Counter[str]:
 def _without_cleared_conditions(differences: Sequence[Difference]) -> list[Difference]:
     """Drop the differences within conditions that are False in one run and absent in the other.
 
-    Such a condition can record that it was once True, which an operator that was down cannot know.
+    An operator may add a condition only when it becomes True, and set it to False later. If the
+    operator was down while the condition held, it rightly never adds it.
     """
     cleared = []
     for difference in differences:
@@ -347,7 +360,7 @@ def _is_random(race: Race, together: int) -> bool:
         return False
     variants = race.values
     if len(set(variants[:together])) == 1:
-        variants = variants[together - 1 :]
+        variants = variants[together - 1 :]  # keep only one of the simultaneous runs
     are_distinct = len(set(variants)) == len(variants)
     are_equally_long = len({len(values) for values in variants}) == 1
     are_enumerated = all(_ENUMERATED.fullmatch(value) for values in variants for value in values)

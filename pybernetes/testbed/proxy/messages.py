@@ -3,6 +3,9 @@
 The fault proxy sits between an operator under test and the API server, logs its requests, and
 injects faults. Bodies can be JSON, YAML or Kubernetes' protobuf. This module also builds the few
 watch events that the proxy makes up itself.
+
+A protobuf body starts with `wire.PREFIX`, followed by an envelope with the kind and the `raw`
+message. `parts` splits such a message into its fields, by number.
 """
 
 from contextlib import suppress
@@ -70,6 +73,7 @@ class Content:
     generate_name: str = ""
     """The prefix, if the API server generated the name or will do so."""
     revision: int = 0
+    """The resourceVersion as a number; 0 if there is none."""
     is_terminating: bool = False
     has_finalizers: bool = False
     message: str = ""
@@ -78,15 +82,15 @@ class Content:
 def describe(method: str, path: str, query: Query, body: bytes) -> Request:
     """Return the log entry for an arriving request.
 
-    In a name that the API server has yet to generate, the placeholder RANDOM stands for the suffix.
+    If the API server has yet to generate the name, RANDOM stands for its suffix: `web-?????`.
     """
     parsed = paths.parse(path)
-    if parsed is None:
+    if parsed is None:  # not the path of a resource
         return Request(method.lower(), name=path)
     verb = paths.verb_of(method, parsed, query)
     content = content_of(body) if verb == "create" and not parsed.name else Content()
     name_pattern = content.generate_name + RANDOM if content.generate_name else ""
-    stores = parsed.group not in _REVIEWS and parsed.subresource not in _STORE_NOTHING
+    stores_object = parsed.group not in _REVIEWS and parsed.subresource not in _STORE_NOTHING
     is_dry_run = "dryRun" in query or (method == "DELETE" and _asks_for_dry_run(body))
     version = query.text("resourceVersion")
     is_streaming_list = verb == "watch" and query.text("sendInitialEvents").lower() == "true"
@@ -99,7 +103,7 @@ def describe(method: str, path: str, query: Query, body: bytes) -> Request:
         subresource=parsed.subresource,
         namespace=parsed.namespace,
         name=parsed.name or content.name or name_pattern,
-        is_write=verb in WRITE_VERBS and stores and not is_dry_run,
+        is_write=verb in WRITE_VERBS and stores_object and not is_dry_run,
         generate_name=content.generate_name,
         allows_stale=is_cached_list or (is_streaming_list and version in ("", "0")),
         is_conditional=may_have_version and content_of(body).revision > 0,
@@ -151,10 +155,12 @@ def _bytes_field(message: dict[int, int | bytes], number: int) -> bytes:
 
 
 def _content(obj: _Object) -> Content:
+    """Extract the `Content` from a decoded body."""
     metadata = obj.metadata or _Metadata()
     name = metadata.name or ""
     version = metadata.resource_version or ""
-    # The API server shortens a long prefix, to leave room for the suffix.
+    # The API server shortens a long generateName, to leave room for the suffix. To get the
+    # shortened prefix, generate a name in the same way, and remove the suffix again.
     prefix = names.generated(metadata.generate_name or "", RANDOM).removesuffix(RANDOM)
     # A StatefulSet's pods have a generateName too, but are named by the controller.
     is_generated = not name or name[: -len(RANDOM)] == prefix
@@ -171,8 +177,9 @@ def _content(obj: _Object) -> Content:
 def has_changed(verb: str, response: Content, revision_before: int) -> bool:
     """Return whether a successful write had an effect.
 
-    A no-op returns the object's old resourceVersion. `revision_before` is the highest one that had
-    been seen when the write was sent, so a no-op on a version never seen counts as a change.
+    A write without effect returns the object's old resourceVersion. `revision_before` is the
+    highest resourceVersion that the proxy had seen when the write was sent, so any higher one
+    counts as a change. That is wrong only if the proxy had not seen the object's old version yet.
     """
     is_deleted = not response.has_finalizers and (response.is_terminating or verb == "delete")
     if is_deleted or verb in ("create", "deletecollection"):
@@ -191,7 +198,7 @@ def take_events(buffer: bytearray, *, is_protobuf: bool) -> list[bytes]:
             end = body_start + int.from_bytes(buffer[start:body_start], "big")
         else:
             end = buffer.find(b"\n", start) + 1
-        if not start < end <= len(buffer):
+        if not start < end <= len(buffer):  # no newline was found, or the frame is incomplete
             del buffer[:start]
             return events
         events.append(bytes(buffer[start:end]))

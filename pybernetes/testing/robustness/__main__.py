@@ -89,6 +89,8 @@ def _add_to_totals(totals: Counter[str], report: Report) -> None:
     totals["seconds"] += round(report.seconds)
     totals["watch_events"] += report.history.events()
     totals["revisions"] += report.judgement.revisions
+    # The linearizability check searches for a valid order of each key's operations. These count the
+    # operations that it has checked, and the searches that hit its step limit.
     totals["searched"] += report.judgement.searched
     totals["undecided"] += report.judgement.undecided
 

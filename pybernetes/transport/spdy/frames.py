@@ -101,23 +101,23 @@ class FrameReader:
             return self._data_chunk() if buffer else None
         if len(buffer) < _HEAD.size:
             return None
-        first, second = _HEAD.unpack_from(buffer)
-        flags = second >> 24
-        size = second & 0xFFFFFF
-        is_control = first >> 31
+        first_word, second_word = _HEAD.unpack_from(buffer)
+        flags = second_word >> 24
+        size = second_word & 0xFFFFFF
+        is_control = first_word >> 31
         if is_control:
-            return self._control(first, flags, size)
+            return self._control(first_word, flags, size)
         del buffer[: _HEAD.size]
-        self._stream = first
+        self._stream = first_word
         self._remaining = size
         self._ends = bool(flags & FIN)
         if not size:
             return Data(self._stream, b"", self._ends)
         return self._data_chunk() if buffer else None
 
-    def _control(self, first: int, flags: int, size: int) -> Control | None:
-        version = (first >> 16) & 0x7FFF
-        kind = first & 0xFFFF
+    def _control(self, first_word: int, flags: int, size: int) -> Control | None:
+        version = (first_word >> 16) & 0x7FFF
+        kind = first_word & 0xFFFF
         if version != VERSION:
             raise SpdyError(f"version {version} is not supported")
         if size > CONTROL_BYTES_MAX:
@@ -177,7 +177,7 @@ def parse_headers(uncompressed: bytes) -> dict[str, str]:
             value, offset = _read_text(uncompressed, offset)
             if not name or name in headers:
                 raise SpdyError("empty or duplicate header name")
-            headers[name] = value.partition("\0")[0]
+            headers[name] = value.partition("\0")[0]  # NUL separates a header's values
     except struct.error:
         raise SpdyError("truncated headers") from None
     return headers
@@ -203,8 +203,8 @@ def _read_text(uncompressed: bytes, offset: int) -> tuple[str, int]:
 
 def control(kind: int, payload: bytes, flags: int = 0) -> bytes:
     """Return a control frame as bytes."""
-    first = 1 << 31 | VERSION << 16 | kind
-    return _HEAD.pack(first, flags << 24 | len(payload)) + payload
+    first_word = 1 << 31 | VERSION << 16 | kind
+    return _HEAD.pack(first_word, flags << 24 | len(payload)) + payload
 
 
 def data(stream: int, content: bytes, *, ends: bool = False) -> bytes:

@@ -39,10 +39,10 @@ class NodeRestriction:
         user = attributes.user
         node = node_name_of(user) if user is not None else None
         if user is None or node is None:
-            return
+            return  # the user is not a node
         resource = attributes.resource
         subresource = attributes.subresource
-        if not node:
+        if not node:  # the user is in the nodes' group, but its name is not that of a node
             raise attributes.forbidden(f'could not determine node from user "{user.name}"')
         if resource == POD_CERTIFICATES:
             await self._caches.catch_up()  # a cached pod may be an earlier one with the same name
@@ -67,8 +67,9 @@ class NodeRestriction:
             raise attributes.forbidden(violation)
 
     def cache_key(self, attributes: Attributes) -> str | None:
-        """Return None if the user is a node, whose admission must not be cached, and otherwise
-        "".
+        """Return the key under which this plugin's result may be cached; None forbids caching.
+
+        A node's writes must be checked each time. All other users pass, so they share the key "".
         """
         user = attributes.user
         return "" if user is None or node_name_of(user) is None else None
@@ -107,6 +108,7 @@ class NodeRestriction:
         signer = trees.text(write.new, "spec.signerName")
         if pod_identity.mounts_signer(write.pod, signer):
             return None
+        # For a signer that the pod does not mount, the node needs an explicit permission.
         access = Access(
             verb="request-serviceaccounts-podcertificate-signer",
             group=POD_CERTIFICATES.group,
@@ -122,6 +124,7 @@ class NodeRestriction:
     async def _audience_violation(self, user: Requester, write: NodeWrite) -> str | None:
         """Return why a node may not request a token for this audience; None if it may."""
         try:
+            # This is the requested audience, or None if one of the pod's volumes uses it.
             audience = node_restriction.foreign_audience(write)
         except ValueError as error:
             return str(error)

@@ -23,6 +23,7 @@ EXPIRATIONS_S = (
     *(hours * HOUR_S for hours in (0, 0.5, 1, 2, 6, 12)),
     *(days * DAY_S for days in (1, 2, 4, 7, 30, 90, 180, 360)),
 )
+"""The buckets of the histogram of remaining certificate lifetimes."""
 
 log = get_logger("callers")
 
@@ -77,12 +78,16 @@ class Callers:
 
         `path` is None for gRPC, which is never anonymous. `token` is a bearer token from outside
         the Authorization header.
+
+        `peer` is the client's connection. `peer.authenticated()` lifts the limits that apply to
+        anonymous connections.
         """
-        if not self._is_secure:
+        if not self._is_secure:  # a listener without TLS, for tests: everybody is an administrator
             peer.authenticated()
             return UNSECURED
         if self._proxy is not None:
-            # A proxy has its own CA, so the handshake may have refused its certificate.
+            # A front proxy has its own CA, so its certificate may have failed verification in the
+            # TLS handshake. Such a certificate is in `peer.refused`.
             certificate = peer.certificate or peer.refused
             if (user := self._proxy.user_of(certificate, headers)) is not None:
                 peer.authenticated()
@@ -93,19 +98,24 @@ class Callers:
         token = bearer(headers.get("authorization", "")) or token
         if token:
             try:
+                # Without audiences, the token must be valid for the API server's own.
                 identity = await self._authenticators.identify(token, audiences=())
                 user = identity.user
                 peer.authenticated()
                 return user
             except Unauthorized as error:
                 reason = f"{reason}; {error.message}" if reason else error.message
+        # A request with rejected credentials has a reason, and never counts as anonymous.
         if not reason and path is not None and self._anonymous.allows_path(path):
             return ANONYMOUS
         log.info("authentication failed", path=path, why=reason or "no credentials")
         raise Unauthorized("Unauthorized")
 
     def _certificate_user(self, peer: Peer) -> tuple[User | None, str]:
-        """Return the user of the client certificate, or the reason for rejecting it."""
+        """Return the user of the client certificate and "", or None and why it is rejected.
+
+        The reason is empty if the client presented no certificate.
+        """
         if peer.certificate is None:
             return None, peer.refusal
         try:

@@ -10,6 +10,10 @@
 version. An object is *unreadable* if its stored value cannot be decoded. The caches record such
 keys, and `unreadable.check` raises if a read would include one.
 
+An `Entry` is one stored object, and a `Segment` is a run of entries in key order; `cut` splits a
+list of entries into segments. A `Selection` has the namespace and the selectors of a request.
+`ensure_converted` calls a custom resource's conversion webhook, if it has one.
+
 Source: https://kubernetes.io/docs/reference/using-api/api-concepts/#resource-versions, and
 Kubernetes staging/src/k8s.io/apiserver/pkg/storage/cacher/delegator.go.
 """
@@ -42,7 +46,9 @@ LIST_CACHE_WAIT_S = 3.0
 """How long a consistent read waits for the caches. A list is expensive for the store."""
 
 PAGE_SHARE = 16
-"""A page is at most 1/PAGE_SHARE of a message, because encoding it blocks other requests."""
+"""A page is limited to 1/PAGE_SHARE of the largest allowed response (`message_bytes`), because
+encoding a page blocks other requests.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,6 +57,7 @@ class ListOptions:
 
     resource_version: str = ""
     match: str = ""
+    """The request's resourceVersionMatch."""
     limit: int = 0
     continue_: str = ""
     send_initial_events: bool | None = None
@@ -70,7 +77,7 @@ class Listed:
 
     segments: Sequence[Segment]
     revision: int
-    """0 for computed objects, which have no revision."""
+    """The store revision; 0 for objects that the server computes instead of storing them."""
     continue_: str = ""
     remaining: int | None = None
     """The number of objects after this page; unknown with selectors."""
@@ -186,7 +193,10 @@ class Reader:
         version: str,
         start: str = "",
     ) -> Listed:
-        """Return a list that is not older than a resourceVersion."""
+        """Return a list that is not older than `version`, or a current one if that is empty.
+
+        `start` is the key at which the page begins, relative to `prefix`.
+        """
         missing_revision = await self._wait_for_cache(version, LIST_CACHE_WAIT_S)
         if missing_revision is not None:
             try:
@@ -194,7 +204,8 @@ class Reader:
                     stored, prefix, start, missing_revision, selection, options
                 )
             except CompactedError:
-                # Also raised for an unreadable object, which the cache reports once it is current.
+                # `_past_entry` also raises this for an unreadable object. Fall back to the cache,
+                # which reports such an object once it has caught up.
                 await self._caches.require_revision(missing_revision)
         return await self._list_cache(stored, prefix, selection, options, start)
 
@@ -204,7 +215,11 @@ class Reader:
         """Return a later page, from the first page's revision if that is still available."""
         token = Token.decode(options.continue_)
         if token.revision == NEWEST:
-            return await self._list_newest(stored, prefix, selection, options, "", token.start)
+            # This token came with a Gone error, and the client chose to continue at the latest
+            # revision.
+            return await self._list_newest(
+                stored, prefix, selection, options, version="", start=token.start
+            )
         snapshot = self._snapshots.find(stored, token.revision)
         if snapshot is not None:
             result_page = await read_page(
@@ -226,7 +241,7 @@ class Reader:
         if resource_version:
             await self._caches.require_revision(parse_version(resource_version))
             return None
-        revision = await self._caches.barrier.revision()
+        revision = await self._caches.barrier.revision()  # asks the store
         return None if await self._caches.wait_for(revision, wait_s) else revision
 
     async def _list_cache(
@@ -248,7 +263,7 @@ class Reader:
         result_page = await read_page(
             objects, prefix, selection, options.limit, start, options.page_bytes
         )
-        if result_page.following:
+        if result_page.following:  # the start key of the next page, if there is one
             self._snapshots.keep(stored, revision, objects)
         return _page_to_list(result_page, revision)
 
@@ -275,6 +290,7 @@ class Reader:
                         continue
                     items.append(entry)
                     size += len(entry.raw)
+                    # `count` covers the rest of the range, not only this page of the scan.
                     items_left = result_page.count - index - 1
                     is_full = limit > 0 and (len(items) == limit or size >= options.page_bytes)
                     if is_full and items_left:

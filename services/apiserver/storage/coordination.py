@@ -34,7 +34,7 @@ class Worker:
 
     def __init__(self, caches: Caches) -> None:
         self.own_metrics: Callable[[], bytes] = bytes
-        """Renders this worker's metrics. It returns nothing until startup replaces it."""
+        """Renders this worker's metrics. The placeholder returns b"" until startup replaces it."""
         self._caches = caches
 
     async def others_started(self) -> None:
@@ -44,12 +44,19 @@ class Worker:
         """Make the supervised workers drain, and wait until they have exited."""
 
     async def committed(self, group: str, revision: int) -> None:
-        """After a write that configures the API server, wait until all workers have it."""
+        """After a write that configures the API server, wait until all workers have it.
+
+        A single worker waits only for admission configuration. Several workers wait for all of
+        CONFIGURING_GROUPS.
+        """
         if group == ADMISSION_GROUP:
             await self._reach(revision)
 
     async def send_bookmarks(self, revision: int) -> None:
-        """Send a bookmark on the watches of all workers. This one has reached the revision."""
+        """Send a bookmark on the watches of all workers.
+
+        This worker's own caches must have reached `revision` already.
+        """
         self._caches.send_bookmarks()
 
     async def metrics(self) -> bytes:

@@ -1,8 +1,8 @@
 """Deletes one object: normal deletion, and unsafe deletion of an unreadable object.
 
-A normal deletion is a `Decide` function for `transact`. It gets the stored object, and answers
-`Remove`, `Store` (here: with a deletionTimestamp) or `Leave`. An object is unreadable if it cannot
-be decrypted, decoded or converted.
+A normal deletion is a `Decide` function, whose decision the module `transact` commits to the store.
+It gets the stored object, and returns `Remove`, `Store` (here: with a deletionTimestamp) or `Leave`
+(change nothing). An object is unreadable if it cannot be decrypted, decoded or converted.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/registry/generic/registry/store.go and
 corrupt_obj_deleter.go.
@@ -49,9 +49,11 @@ def delete_decision(
         if old is None:
             raise errors.not_found(resource, name)
         review.record(old=versions.from_storage(old, served), new=None)  # for validating admission
+        # `deletion` has Kubernetes' rules. Its result types are translated into those of
+        # `transact`.
         match deletion.decide(old, options, strategy, resource, clock.now()):
-            case deletion.Remove(last):
-                return Remove(last)
+            case deletion.Remove(final_state):
+                return Remove(final_state)
             case deletion.Mark(obj):
                 return Store(obj)
             case _:
@@ -94,7 +96,10 @@ class UnsafeDeletions:
         *,
         dry_run: bool,
     ) -> Json:
-        """Delete an object and return a Status. Raises Forbidden, Invalid if it is readable."""
+        """Delete an unreadable object and return a Status.
+
+        Raises Forbidden if the user lacks UNSAFE_VERB, and Invalid if the object is readable.
+        """
         resource = served.resource
         if user is not None:
             access = access_to(
@@ -105,7 +110,7 @@ class UnsafeDeletions:
         item = await self._etcd.get(key)
         if item is None:
             raise errors.not_found(resource, name)
-        await self._caches.catch_up()  # the CRD's versions must be current, too
+        await self._caches.catch_up()  # a custom resource's readability depends on its current CRD
         if await self._is_readable(served, item):
             raise deletion.not_unreadable()
         status = deletion.success(resource, {"metadata": {"name": name}})
@@ -120,6 +125,8 @@ class UnsafeDeletions:
     async def _is_readable(self, served: ResourceType, item: KeyValue) -> bool:
         try:
             entry = self._caches.entry_of(item, versions.stored_as(served))
+            # Convert it only to see whether that fails. `run_decision` calls a conversion webhook
+            # if one is needed.
             await run_decision(partial(versions.json_of, entry, served))
         # Unexplained means that the conversion webhook failed
         except (StorageReadError, Unexplained):

@@ -1,5 +1,7 @@
 """`/metrics`: the node agent's own Prometheus metrics.
 
+`labelled` builds a metric from its name, help text, label names and (label values, value) pairs.
+
 Source: kubelet, pkg/kubelet/metrics/metrics.go, and the queries of Kubernetes' dashboards.
 """
 
@@ -36,7 +38,11 @@ class OwnMetrics:
         credentials: Credentials,
         clock: Clock,
     ) -> None:
-        """`requests` counts incoming requests; `client_metrics` covers those to the API server."""
+        """`requests` counts incoming requests; `client_metrics` covers those to the API server.
+
+        `actions` holds the agent's configuration and the parts that manage cgroups, volumes and
+        probes. `evictions` counts the evicted pods by signal.
+        """
         self._actions = actions
         self._pods = pods
         self._evictions = evictions
@@ -90,7 +96,7 @@ class OwnMetrics:
                 ttl = end_of(_certificate(files.cert)) - self._clock.now()
                 name = f"kubelet_certificate_manager_{side}_ttl_seconds"
                 yield gauge(name, "Seconds until the certificate expires.", ttl.total_seconds())
-        # the agent does not rotate externally provided certificates
+        # Without a directory, the certificates are provided externally, and are never renewed here.
         if credentials.directory is None:
             return
         for prefix, purpose in (("certificate_manager_client", CLIENT), ("server", SERVING)):

@@ -21,6 +21,9 @@ from ..runtime.protocol import BoundMount
 def find_nested(pod: Pod, container: Container, mounts: Sequence[BoundMount]) -> dict[Path, Path]:
     """Map each mount point inside an agent-written volume to its source. Both are host paths.
 
+    In the example above, `<the ConfigMap's directory>/certs` maps to the other volume's directory.
+    Each of `mounts` has a `source` on the host and a `target` in the container.
+
     Containers cannot write to these volumes, so no symlink leads out of them.
     """
     agent_written_volumes = {
@@ -29,18 +32,21 @@ def find_nested(pod: Pod, container: Container, mounts: Sequence[BoundMount]) ->
         if volume.config_map or volume.secret or volume.projected or volume.downward_api
     }
     is_agent_written: dict[PurePosixPath, bool] = {}
-    for mount in container.volume_mounts:  # several paths may normalize to one
+    for mount in container.volume_mounts:
         path = PurePosixPath(posixpath.normpath(posixpath.join("/", mount.mount_path)))
         is_written = mount.name in agent_written_volumes and not (
             mount.sub_path or mount.sub_path_expr
         )
+        # If several mount paths normalize to this one, all of them must be agent-written.
         is_agent_written[path] = is_written and is_agent_written.get(path, True)
     sources = {PurePosixPath(bound.target): Path(bound.source) for bound in mounts}
     points = {}
     for target, source in sources.items():
-        parent = next((ancestor for ancestor in target.parents if ancestor in sources), None)
-        if parent is not None and is_agent_written.get(parent):
-            points[sources[parent] / target.relative_to(parent)] = source
+        enclosing_mount = next(
+            (ancestor for ancestor in target.parents if ancestor in sources), None
+        )
+        if enclosing_mount is not None and is_agent_written.get(enclosing_mount):
+            points[sources[enclosing_mount] / target.relative_to(enclosing_mount)] = source
     return points
 
 

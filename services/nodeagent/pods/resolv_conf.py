@@ -17,7 +17,11 @@ log = get_logger("resolv-conf")
 
 
 def read(path: Path, upstream: Path = UPSTREAM_RESOLV_CONF) -> Resolver:
-    """Parse a resolv.conf; return empty settings if it cannot be read."""
+    """Parse a resolv.conf; return empty settings if it cannot be read.
+
+    If its only server is the stub, `upstream` is parsed instead. Raises OSError if the process has
+    run out of descriptors or memory.
+    """
     try:
         resolver = parse(path.read_text(errors="replace"))
         is_stub = resolver.servers == (STUB,) and upstream.exists()

@@ -25,9 +25,13 @@ class TrustBundles:
         self._informers = informers
         self._on_change = on_change
         self._sources: dict[str, list[ClusterTrustBundleProjection]] = {}
+        """The clusterTrustBundle sources in each pod's projected volumes, by pod UID."""
 
     async def of(self, pod: Pod) -> Sequence[ClusterTrustBundle]:
-        """Return the bundles from which a pod selects. Raises Unavailable."""
+        """Return all bundles, for the caller to select from; none if the pod projects none.
+
+        This also subscribes the pod to changes, until `forget`. Raises Unavailable.
+        """
         candidates = (projection.cluster_trust_bundle for _, projection in projections(pod))
         sources = [source for source in candidates if source]
         if not sources:

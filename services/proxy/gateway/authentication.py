@@ -1,7 +1,10 @@
 """Enforces an Ingress's access annotations: source ranges, basic auth and `auth-url`.
 
-`policies` runs these checks before it forwards a request. For `auth-url`, the gateway sends a
-request of its own to that server, and lets the client through if the status is 2xx.
+The module `policies` runs these checks before it forwards a request. For `auth-url`, the gateway
+sends a request of its own to that server, and lets the client through if the status is 2xx.
+
+`Routed` is the client's request with its `Origin`, the connection that it came on. `Rule` is the
+routing rule that it matched. An `Exchange` sends one request to a backend, and relays the response.
 """
 
 import asyncio
@@ -49,7 +52,7 @@ class Authentication:
         with `satisfy: any`, one of them.
         """
         denial: Denied | None = None
-        granted: Fields = []
+        backend_headers: Fields = []
         for step in (spec, spec.basic, spec.external):  # `spec` itself has the source ranges
             if step is None:
                 continue
@@ -57,9 +60,11 @@ class Authentication:
                 if isinstance(step, BasicAuth):
                     await self._verify_password(step)
                 elif isinstance(step, ExternalAuth):
-                    granted = await self._ask_auth_server(step)
+                    backend_headers = await self._ask_auth_server(step)
                 elif not access.is_listed(step, self._routed.origin.client_ip):
-                    continue  # not denied, but there is no allow list to pass either
+                    # `is_listed` raises Denied for an excluded address. False means that there is
+                    # no allow list, so this step neither passes nor fails.
+                    continue
             except Denied as error:
                 if not spec.satisfies_any:
                     raise
@@ -67,10 +72,10 @@ class Authentication:
                     denial = error
             else:
                 if spec.satisfies_any:
-                    return granted
+                    return backend_headers
         if denial is not None:
             raise denial
-        return granted
+        return backend_headers
 
     async def _verify_password(self, auth: BasicAuth) -> None:
         password, hashed = access.credentials(auth, self._routed.request)
@@ -78,6 +83,7 @@ class Authentication:
             raise access.challenge(auth)
 
     async def _ask_auth_server(self, auth: ExternalAuth) -> Fields:
+        """Return the auth server's headers for the backend. Raises HttpError unless it allows."""
         request = access.auth_request(auth, self._routed)
         client = _AuthClient()
         try:
@@ -103,17 +109,21 @@ class Authentication:
         gateway = self._gateway
         origin = self._routed.origin
         target = auth.target
-        if target is None:
+        if target is None:  # the gateway itself serves the URL
             # A variable in the URL's host, such as `$host`, stands for the host of the request.
             self._serve_locally(self._router, request, client, is_own_host="$" in auth.authority)
             return
         if isinstance(target.service, ExternalRef):
+            # The URL names a host outside the cluster. It may still resolve to an address at which
+            # this gateway listens, a *site*.
             await gateway.resolve(target.service, self._rule.owner)
             for backend in gateway.endpoints.backends(target.service):
                 if (site := gateway.sites.get(backend)) is not None:
                     self._serve_locally(site.router, request, client, is_own_host=False)
                     return
-        # The X-Forwarded headers describe the client's request, not this one.
+        # The X-Forwarded headers must describe the client's request, not the auth request. So they
+        # are computed from a stand-in that has the client's host and no headers. Headers that the
+        # Ingress configures for the auth request take precedence.
         original = Request(
             request.method,
             target=b"",
@@ -123,9 +133,11 @@ class Authentication:
         )
         rule = replace(self._rule, rewrite_host="", request_headers=None, response_headers=None)
         port = self._router.port.number
-        forwarding = filters.backend_request(original, origin, port, rule, target, "/").headers
+        forwarded_headers = filters.backend_request(
+            original, origin, port, rule, target, "/"
+        ).headers
         configured_names = (name.encode() for name, _ in auth.request_headers)
-        request.headers += access.without(forwarding, configured_names)
+        request.headers += access.without(forwarded_headers, configured_names)
         client.start(gateway, Exchange(gateway, client, origin.client_ip, request, rule, target))
 
     def _serve_locally(
@@ -139,14 +151,15 @@ class Authentication:
         request.headers = [
             (name, value) for name, value in request.headers if name.lower() not in NOT_FORWARDED
         ]
-        origin = Origin(self._routed.origin.client_ip, "" if router.port.is_tls else None)
+        server_name = "" if router.port.is_tls else None  # "" is TLS without SNI; None is no TLS
+        origin = Origin(self._routed.origin.client_ip, server_name)
         self._dispatch(
             self._gateway, router, client, origin, request, body=b"", is_end=True, route=route
         )
 
 
 class _AuthClient(Subrequest):
-    """Keeps the head of the auth server's response."""
+    """Acts as the client of the auth request, and keeps the response's status and headers."""
 
     response: Response
 

@@ -1,4 +1,4 @@
-"""Routes one port of an address that the host does not have to the proxy's listener.
+"""Delivers packets for a Service's port to the proxy, though the address is not the host's.
 
 A `Front` (frontend) is the address, port and protocol at which clients reach a Service.
 
@@ -81,6 +81,7 @@ class PortRules:
         """Route a frontend's packets to the socket that is bound to it."""
         if len(self._fronts) >= RULES_MAX:
             raise OSError(errno.ENOSPC, f"{RULES_MAX} ports are intercepted already")
+        # IP_TRANSPARENT lets the socket use an address that is not the host's.
         listener.setsockopt(socket.IPPROTO_IP, socket.IP_TRANSPARENT, 1)
         with Netlink() as kernel:
             self._install(kernel, front)
@@ -141,7 +142,8 @@ class PortRules:
 
     def _encode_route(self, kernel: Netlink) -> bytes:
         """Encode the table's only route, which delivers every packet locally."""
-        # The header: family, two prefix lengths, TOS, table, then protocol, scope, type and flags.
+        # The header has the family, two prefix lengths, TOS, table, protocol, scope, type and
+        # flags. The table's number does not fit its one byte there, and follows as an attribute.
         kind = (netlink.RTPROT_OURS, netlink.RT_SCOPE_HOST, netlink.RTN_LOCAL)
         return (
             RTMSG.pack(socket.AF_INET, 0, 0, 0, 0, *kind, 0)

@@ -1,7 +1,8 @@
 """Finds the Ingress and Gateway addresses that a worker routes to a control-plane machine.
 
-A worker's proxy may not read Secrets, so it cannot serve them. The packets are routed unchanged,
-which keeps the client's address. The EndpointSlice of the API servers names the live machines.
+The proxy on a worker machine may not read Secrets, so it cannot serve Ingresses and Gateways. Their
+packets are routed unchanged, which keeps the client's address. The EndpointSlice of the API servers
+names the live control-plane machines. A `Path` says how this machine reaches another one.
 """
 
 from collections.abc import Callable, Collection, Iterable
@@ -21,6 +22,7 @@ from ..core.endpoints import is_ready
 from ..core.machines import Path
 
 API_SERVERS: Final = ("default", "kubernetes")
+"""The namespace and name of the API servers' EndpointSlice."""
 
 
 class GatewayRelay:
@@ -65,6 +67,7 @@ class GatewayRelay:
         """Return a Service's cluster and load balancer IPs that are in the cluster's ranges."""
         load_balancer_ips = (entry.ip for entry in service.status.load_balancer.ingress)
         texts = (service.spec.cluster_ip, *load_balancer_ips)
+        # Skip IPv6 addresses, empty values, and the "None" of a headless Service.
         ipv4_addresses = (IPv4Address(text) for text in texts if "." in text and ":" not in text)
         service_range = self._networks.services
         load_balancer_range = self._networks.load_balancers or ()

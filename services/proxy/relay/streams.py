@@ -1,9 +1,10 @@
 """Copies data both ways between the two sockets, or *sides*, of each relayed TCP connection.
 
-`engine` sets the connections up, and calls these methods for each batch of epoll events, a *turn*.
+The module `engine` sets the connections up: it adds to `sides`, and clears `idle`. It calls these
+methods for each batch of epoll events, a *turn*.
 
-- Events are edge-triggered. A socket that is left before EAGAIN gets no further event, so it is
-  noted in `unfinished`, and the engine comes back to it.
+- Events are edge-triggered. If reading stops after ROUNDS_MAX reads, the data that is left causes
+  no further event. So the side is noted in `unfinished`, and the engine comes back to it.
 - EOF, resets and backpressure pass through in both directions. Unsent bytes for one side
   (`pending`, or bytes in a pipe) stop reading from the other.
 - Sockets are closed only at the end of a turn: a descriptor number must not be reused while events
@@ -34,7 +35,7 @@ ROUNDS_MAX = 8
 MORE = int(socket.MSG_MORE)
 """Send flag for the last bytes of a stream, so that they share a packet with the FIN."""
 
-_RESET_ON_CLOSE = struct.pack("ii", 1, 0)
+_RESET_ON_CLOSE = struct.pack("ii", 1, 0)  # SO_LINGER is on, with a timeout of 0
 _SPLICE_FLAGS = os.SPLICE_F_NONBLOCK | os.SPLICE_F_MOVE
 
 log = get_logger("engine")
@@ -49,14 +50,17 @@ class Streams:
         self.pipes = Pipes()
         self.idle = asyncio.Event()  # set while there are no sides
         self.idle.set()
-        self._load = load
+        self._load = load  # counts the open connections of each backend
         self._to_close: list[socket.socket] = []
         self._view = memoryview(mmap(-1, BUFFER_BYTES))  # pages are allocated on first use
 
     # -- data transfer
 
     def pump(self, src: Side, *, until_empty: bool) -> None:
-        """Relay data from `src` to its peer; stop at a short read, unless `until_empty`."""
+        """Relay data from `src` to its peer, unless the peer cannot take any now.
+
+        Copying stops after a read of less than BULK_BYTES, unless `until_empty` is set.
+        """
         dst = src.peer
         if dst is None or not dst.is_connected or src.is_at_eof or dst.pending is not None:
             return
@@ -80,6 +84,7 @@ class Streams:
                 self._relay_eof(src, dst)
                 return
             try:
+                # `is_ending` means that the FIN of `src` has arrived, behind these bytes.
                 sent = dst.sock.send(view[:received], MORE if src.is_ending else 0)
             except BlockingIOError:
                 sent = 0
@@ -100,7 +105,7 @@ class Streams:
     def _splice(self, src: Side, dst: Side) -> None:
         """Relay data with zero-copy splice(2). A pipe is held only while it contains data."""
         pipe = dst.pipe or self.pipes.take()
-        if pipe is None:  # no descriptors left
+        if pipe is None:  # no descriptors are left, so retry later by copying
             src.is_bulk = False
             self.unfinished[src] = None
             return
@@ -131,7 +136,7 @@ class Streams:
                     self._on_write_error(dst, src)
                     return
             dst.piped_bytes = 0
-        else:
+        else:  # all rounds are used up, and `src` may have more data
             self.unfinished[src] = None
         self._release_pipe(dst)
 
@@ -157,7 +162,7 @@ class Streams:
         """Pass on EOF to `dst`, after all of the data from `src` was written."""
         src.is_at_eof = True
         dst.is_shut_down = True
-        if dst.is_at_eof and src.is_shut_down:
+        if dst.is_at_eof and src.is_shut_down:  # the other direction has ended too
             self.close_side(src)
             self.close_side(dst)
             return
@@ -167,7 +172,11 @@ class Streams:
             self.reset(dst)
 
     def _on_write_error(self, side: Side, peer: Side) -> None:
-        """After a failed write to `side`, relay its unread data, as a kernel would, then reset."""
+        """Reset a connection after a failed write to `side`.
+
+        First, what `side` has already sent is relayed to `peer`, which would have received it over
+        a direct connection too.
+        """
         if not side.is_at_eof and peer.pending is None and not peer.piped_bytes:
             for _ in range(ROUNDS_MAX):
                 try:

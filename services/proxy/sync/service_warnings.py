@@ -39,7 +39,8 @@ class ServiceWarnings:
     def _warn(self, owner: str, reason: str, message: str, pod_uid: str) -> None:
         """Record an Event.
 
-        `owner` is the "namespace/name" of a Service, or with `pod_uid` a pod.
+        `owner` is the "namespace/name" of a Service. For a host port, `pod_uid` is set, and `owner`
+        names the pod.
         """
         namespace, _, name = owner.partition("/")
         subject: Service | Pod | None
@@ -47,5 +48,6 @@ class ServiceWarnings:
             subject = Pod(metadata=ObjectMeta(namespace=namespace, name=name, uid=pod_uid))
         else:
             subject = self._services.get(namespace, name)
-        if subject is not None:  # else it was deleted, or exists only in the saved table
+        # The Service may have been deleted, or be known only from a saved routing table.
+        if subject is not None:
             self._events.event(subject, "Warning", reason, message)

@@ -6,6 +6,7 @@ state. `Transfers` sends and installs snapshots. The client API reads and writes
 `Store`, and watches through the `Hub`.
 
 The `owner` is the record in the data directory that says which cluster and member it belongs to.
+The `Origin` has that record and, for a joining member, the `known_members` that the cluster sent.
 """
 
 import asyncio
@@ -82,10 +83,11 @@ class Replica:
         cluster_id = int(owner.cluster, 16)
         member_id = int(owner.id, 16)
         identity = Identity(cluster_id, member_id, config.name, config.client_urls())
-        # A joining member has no snapshot until the leader sends one.
+        # A snapshot is a `Head`, which has its position in the log, and a `State`. A joining member
+        # has no snapshot until the leader sends one.
         empty_head = Head(index=0, term=0, revision=0, compact_revision=0, leases=())
         head, state = files.load() or (empty_head, State())
-        first_index = min(head.index, FIRST_INDEX)
+        first_index = min(head.index, FIRST_INDEX)  # 0 without a snapshot, and otherwise 1
         self.journal = Journal(files.disk, directory / "wal", limits, first_index=first_index)
         self.journal.align_with_snapshot(head.index, head.term)
         self.machine = Machine(state)
@@ -94,11 +96,19 @@ class Replica:
         peers.add_discovered(origin.known_members)
         peers.accepts = self._has_space_for
         self.node = Node(
-            owner.id, peers, (), self.journal, self.machine, clock, rng=rng, applied=head.index
+            owner.id,
+            peers,
+            others=(),  # `membership.begin` loads the members below
+            journal=self.journal,
+            machine=self.machine,
+            clock=clock,
+            rng=rng,
+            applied=head.index,
         )
         self.node.engine.may_have_lost_data = origin.may_have_lost_data
         if origin.known_members:
-            self.node.engine.configure((), ())  # not a voter until the membership is replicated
+            # A joining member is not a voter until the membership is replicated to it.
+            self.node.engine.configure(voters=(), learners=())
         self.node.membership.on_members = self._on_members
         self.node.membership.begin(self.journal)
         self.transfers = Transfers(
@@ -125,7 +135,9 @@ class Replica:
         match message:
             case Append(entries=entries) if entries:
                 size = sum([len(payload) for payload, _, _ in entries])
-                if size == len(entries):  # a new leader's one-byte no-op: reads wait for it
+                # An entry of one byte is a new leader's no-op. It is accepted even on a full disk,
+                # because reads wait until it is committed.
+                if size == len(entries):
                     return True
             case Propose(command=command):
                 size = len(command)
@@ -200,8 +212,8 @@ class Replica:
     async def _exit_when_removed(self) -> None:
         """Exit once this member is removed, and mark its directory so that it cannot restart.
 
-        Waits for a peer to confirm the removal: this may be the only member that knows it is
-        committed.
+        If any members remain, it first waits for one of them to confirm the removal. Until then,
+        this may be the only member that knows that the removal is committed.
         """
         await self.node.removed.wait()
         if self.machine.members():

@@ -20,12 +20,16 @@ FILE = "reserve"
 RESERVE_BYTES = 8 << 20
 
 STEP_BYTES = 16 << 10
-"""Reserve bytes released per step; small, since other programs may take space that the log does not
-use at once.
+"""How many bytes of the reserve are released at a time.
+
+The step is small, since other programs may take space that the log does not use at once.
 """
 
 MARGIN_BYTES = 1 << 20
-"""The reserve covers writes up to this size. Larger ones need free space, and this much more."""
+"""The largest write that may use the reserve.
+
+It is also how much free space a write must leave on the disk to fit without the reserve.
+"""
 
 CHECK_S = 0.5
 REMIND_CHECKS = 10
@@ -35,7 +39,10 @@ log = get_logger("space")
 
 
 class Space:
-    """The base disk space guard, which never reports a full disk."""
+    """The interface for disk space checks, and the default for a store without a `Reserve`.
+
+    This base class never reports a full disk.
+    """
 
     @property
     def is_full(self) -> bool:
@@ -61,8 +68,13 @@ class Reserve(Space):
     def __init__(self, directory: Path) -> None:
         self._fd = os.open(directory / FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         self._bytes = os.fstat(self._fd).st_size
+        """The current size of the reserve file.
+
+        The disk counts as full while any of it is missing.
+        """
         self._lock = Lock()  # the log is written in a thread
         self._on_release: Callable[[], object] = lambda: None
+        """Wakes `run`, from any thread, when the reserve has shrunk."""
         self._refill()
 
     def close(self) -> None:
@@ -83,7 +95,7 @@ class Reserve(Space):
 
     def admits(self, size: int) -> bool:
         """Return whether the log can accept `size` bytes, using the reserve if needed."""
-        usable_reserve = self._bytes - RESERVE_BYTES // 2
+        usable_reserve = self._bytes - RESERVE_BYTES // 2  # half is kept for elections
         return size <= min(MARGIN_BYTES, usable_reserve) or self.has_room(size)
 
     def release(self) -> bool:
@@ -110,7 +122,7 @@ class Reserve(Space):
             if self.is_full and not was_full:
                 log.error("the disk is full: writes are refused until there is space")
                 on_full()
-            elif iteration % REMIND_CHECKS == 0 and not self.admits(1):
+            elif iteration % REMIND_CHECKS == 0 and not self.admits(size=1):
                 on_full()
             elif was_full and not self.is_full:
                 log.info("the disk has space again")

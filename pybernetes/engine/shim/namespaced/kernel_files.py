@@ -23,6 +23,7 @@ def mount_proc() -> None:
 
 
 def mount_sys(spec: Spec, *, host_sys: str) -> None:
+    """Mount a new sysfs, or else copy the host's, which is reachable at `host_sys`."""
     mount_points.create_for_kernel("/sys")
     try:
         mount("sysfs", "/sys", "sysfs", _sys_flags(spec))
@@ -45,7 +46,7 @@ def mount_cgroups(spec: Spec, host_mounts: Sequence[Mounted]) -> None:
     # A hybrid host's cgroup2 mount is left out, or programs would look for their limits there.
     version_1 = [hierarchy for hierarchy in hierarchies if hierarchy.type == "cgroup"]
     if unified:
-        _mount_hierarchy(unified[-1], spec)
+        _mount_hierarchy(unified[-1], spec)  # of several mounts on one path, the last is visible
     elif version_1:
         mount("tmpfs", CGROUPS, "tmpfs", MS.INERT, "mode=755,size=64k")
         for hierarchy in version_1:
@@ -70,9 +71,10 @@ def _sys_flags(spec: Spec) -> int:
 
 
 def _copy_sys(host_sys: str, flags: int) -> None:
-    """Show the host's /sys without /sys/fs, whose cgroup mounts could not be removed from a copy.
+    """Rebuild /sys from read-only mounts of the host's subdirectories, except /sys/fs.
 
-    In the container's cgroup namespace their roots would be `/..`, which crashes Java.
+    A copy of /sys/fs would include the host's cgroup mounts, and they could not be removed from it.
+    In the container's cgroup namespace, their roots would appear as `/..`, which crashes Java.
     """
     mount("tmpfs", "/sys", "tmpfs", MS.INERT, "mode=555,size=64k")
     os.makedirs(CGROUPS)
@@ -89,7 +91,8 @@ def _mount_hierarchy(hierarchy: Mounted, spec: Spec) -> None:
     try:
         mount(hierarchy.type, hierarchy.path, hierarchy.type, _sys_flags(spec), ",".join(options))
     except OSError:
-        # Rootless, a sandbox may forbid it. Programs then find no limits, as without cgroups.
+        # A sandbox may forbid this mount to a rootless container. Its programs then find no limits,
+        # as on a host without cgroups.
         if not spec.mode.is_rootless:
             raise
 

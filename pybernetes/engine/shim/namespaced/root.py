@@ -25,22 +25,25 @@ def enter_new_root(spec: Spec) -> None:
     """Build the root, and pivot into it. Raises OSError, StartError."""
     # Volumes are cloned while the mounts still propagate, which some of them must keep doing.
     volumes = {mount: clone_volume(mount, spec) for mount in bind_mounts(spec)}
-    # Each pod lengthens the host's mount table. With an image, only the cgroup mounts matter.
+    # Each pod lengthens the host's mount table, so only the part that is needed is listed. A
+    # container with an image needs only the cgroup mounts.
     host_mounts = mounting.below(kernel_files.CGROUPS if spec.layers else "/")
     mounting.change("/", MS.REC | MS.PRIVATE)
-    dev = devices.collect(spec)
+    dev_entries = devices.collect(spec)
+    # Both branches mount the future root on `root` in the container's scratch directory.
     if spec.layers:
         overlays.mount_image(spec)
-        host_root = None
+        host_parts = None
     else:
-        host_root = host_files.mount_root(spec, host_mounts)
-    sys.meta_path.clear()  # from here on an import would run the image's code, as root
+        host_parts = host_files.mount_root(spec, host_mounts)
+    # Disable imports: after the pivot, an import would run the image's code, as root.
+    sys.meta_path.clear()
     with mounting.pivoted(f"{spec.scratch}/root") as old_root:
-        root_parts = host_files.complete_root(spec, host_root) if host_root else []
+        root_parts = host_files.complete_root(spec, host_parts) if host_parts else []
         kernel_files.mount_proc()
         kernel_files.mount_sys(spec, host_sys=f"{old_root}/sys")
         kernel_files.mount_cgroups(spec, host_mounts)
-        devices.mount_dev(spec, dev)
+        devices.mount_dev(spec, dev_entries)
         if spec.masked_proc and not spec.privileged:
             kernel_files.mask()
         with _as_container_root(spec):
@@ -57,7 +60,8 @@ def _as_container_root(spec: Spec) -> Iterator[None]:
         yield
         return
     users.set_owner(spec.first_user)
-    capabilities.keep_now(capabilities.ALL)  # that change has dropped CAP_CHOWN and the like
+    # Changing the UID for new files has dropped CAP_CHOWN and the like, so restore them.
+    capabilities.keep_now(capabilities.ALL)
     yield
     users.set_owner(0)
 
@@ -74,12 +78,17 @@ class _MountedRoot:
         self._volumes = volumes
         self._root_parts = root_parts
         self._mounted: list[str] = []
-        """The resolved targets of the volumes so far."""
+        """The resolved targets of the volumes so far.
+
+        `mount_points` covers a directory with a tmpfs if it cannot create an entry there. Passing
+        this list as `keep` forbids that inside the volumes.
+        """
 
     def write_file(self, path: str, text: str) -> None:
         mount_points.replace_file(path, text)
 
     def mount(self, mount: Mount) -> None:
+        """Attach a volume. If it covers /dev, an unprivileged container keeps its own devices."""
         if os.path.realpath(mount.target) == "/dev" and not self._spec.privileged:
             with devices.keeping_own_devices(self._spec):
                 self._attach(mount)
@@ -91,6 +100,7 @@ class _MountedRoot:
         self._mounted.append(target)
 
     def add_image_volume(self, path: str) -> None:
+        """Make a directory a mount of its own, so that it stays writable under a read-only root."""
         self.create_directory(path)
         mounting.mount(path, path, flags=MS.BIND | MS.REC)
 

@@ -40,7 +40,10 @@ OVERLAPS: Final = (
 
 
 def blocked(unreadable: Collection[str]) -> ConditionText:
-    """Return the condition of a CRD whose deletion waits for objects at these keys."""
+    """Return the condition of a CRD whose deletion is blocked by objects that cannot be read.
+
+    `unreadable` has their keys in the store.
+    """
     message = f"could not delete {len(unreadable)} unreadable objects, such as {min(unreadable)}"
     return "True", "InstanceDeletionFailed", message
 

@@ -1,7 +1,11 @@
 """Validates the defaults in a CRD schema against that schema.
 
-A default within the apiVersion, kind or metadata of an embedded resource must also make a valid
-resource. To check this, a `Wrap` function builds a minimal resource around it.
+An embedded resource is an object whose schema has `x-kubernetes-embedded-resource` (EMBEDDED). A
+default within its apiVersion, kind or metadata (the IDENTITY fields) must also make a valid
+resource. To check this, a `Wrap` function builds a minimal resource around the default: "web" for
+`metadata.name` becomes `{"apiVersion": ..., "kind": ..., "metadata": {"name": "web"}}`.
+
+A `Cause` is one validation error. `faults.faults` returns those of a value under a schema.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/defaulting/
 validation.go.
@@ -62,6 +66,7 @@ def _field_wrapper(name: str, wrap_parent: Wrap) -> Wrap:
 def _validate_default(field: str, schema: Json, default: Any) -> Causes:
     """Validate a default: its unknown fields and metadata, and then its value by the schema."""
     violations = _pruning_violations(schema, default)
+    # A violation's `fault` is its error message, which is empty for an unknown field.
     has_unknown_fields = any(not violation.fault for violation in violations)
     if has_unknown_fields:
         yield checks.invalid(field, default, "must not have unknown fields")
@@ -78,6 +83,7 @@ def _validate_default(field: str, schema: Json, default: Any) -> Causes:
 
 
 def _validate_metadata_default(field: str, schema: Json, default: Any, wrap: Wrap) -> Causes:
+    """Validate the minimal resource around a default, and then the default by its schema."""
     embedded_schema = {"type": "object", EMBEDDED: True, coercion.PRESERVE: True}
     obj = wrap(default)
     violations = _pruning_violations(embedded_schema, obj)
@@ -95,8 +101,9 @@ def _pruning_violations(schema: Json, value: Any) -> list[Violation]:
     """Prune a copy of a value, and return its unknown fields and malformed metadata."""
     violations: list[Violation] = []
     coerce = coercion.compile_schema(schema, _ONLY_PRUNES)
-    if coerce is not None:
-        coerce(orjson.loads(orjson.dumps(value)), violations)
+    if coerce is not None:  # None means that this schema prunes nothing
+        value_copy = orjson.loads(orjson.dumps(value))
+        coerce(value_copy, violations)  # appends to `violations`
     return violations
 
 

@@ -1,8 +1,12 @@
 """The strategy for v1 Pods, and the binding of a pod to a node.
 
 `podspec` has the defaults and rules that pods share with pod templates. A `Release` is the
-Kubernetes release that the server emulates: `disables` says that a feature gate is off in it, or
-that it is older than the release named.
+Kubernetes release that the server emulates. `release.disables("SomeGate")` is true if that feature
+gate is off, and `release.disables("1.37")` is true if the release is older than 1.37.
+
+`trees` reads JSON by dotted paths: `members` returns an object, `items` a list, `text` a string and
+`count` an integer, each empty or 0 if it is missing. `keep(new, old, key)` copies a key from `old`
+to `new`, or removes it if `old` lacks it.
 
 Source: Kubernetes pkg/registry/core/pod/strategy.go.
 """
@@ -60,9 +64,9 @@ _GATED_CONDITION = {
 class Pods(Strategy):
     """v1 Pod."""
 
-    skips_schema_validation = True
-    validates_spec_only = True
-    is_templated = True
+    skips_schema_validation = True  # the validation here includes the schema's checks
+    validates_spec_only = True  # `validate` can be skipped for an unchanged spec
+    is_templated = True  # creates that differ only in name have otherwise equal results
     has_status = True
     has_generation = True
     has_grace_period = True
@@ -76,7 +80,7 @@ class Pods(Strategy):
         "status.nominatedNodeName",
         "status.phase",
         "status.podIP",
-        spec_host="spec.nodeName",
+        spec_host="spec.nodeName",  # the selector `spec.host` is an alias
     )
 
     def row_conditions(self, obj: Json) -> list[Json]:
@@ -102,6 +106,10 @@ class Pods(Strategy):
             _sync_ips(status)
 
     def default_update(self, new: Json, old: Json, *, keeps_spec: bool = False) -> None:
+        """Fill in the defaults of an update.
+
+        The spec is skipped if it is unchanged, or if the stored one is kept anyway (`keeps_spec`).
+        """
         if not keeps_spec and new.get("spec", {}) != old.get("spec"):
             self.default(new)
         elif status := new.get("status"):
@@ -117,6 +125,7 @@ class Pods(Strategy):
             keep(spec, before, "resources")
             return
         is_create = not before
+        # `prepare_for_update` calls this for no subresource other than `resize`.
         is_resized = ctx.subresource and spec["resources"] != before.get("resources")
         if is_create or is_resized:
             spec["resources"] = pod_resources(spec, derives_limits=True)
@@ -135,8 +144,9 @@ class Pods(Strategy):
                 {**_GATED_CONDITION, "lastTransitionTime": timestamps.format(ctx.now)}
             ]
         scheduling.merge_label_keys(spec, trees.labels_of(obj), ctx.release)
-        # Copy the deprecated AppArmor annotations into the fields that replace them. This hides
-        # which ones deserve a warning, so `object_warnings.of_request` has read them before.
+        # Copy the deprecated AppArmor annotations into the fields that replace them. Afterwards
+        # nobody can tell which annotations deserve a warning, so `object_warnings.of_request` has
+        # computed the warnings earlier.
         for container, profile in app_armor_overrides(trees.annotations_of(obj), spec):
             if profile and trees.text(spec, "os.name") != "windows":
                 trees.ensure(container, "securityContext")["appArmorProfile"] = profile
@@ -311,7 +321,7 @@ def _has_pod_level_resources(pod: Json) -> bool:
 
 
 def _check_pod_level_resize(pod: Json, release: Release) -> None:
-    """Raise Invalid, with no other cause, if the release cannot resize such a pod."""
+    """Raise Invalid at once if a pod has pod-level resources and the release cannot resize it."""
     is_gate_off = release.disables("InPlacePodLevelResourcesVerticalScaling")
     if is_gate_off and _has_pod_level_resources(pod):
         cause = checks.forbidden(checks.WHOLE, "pods with pod-level resources cannot be resized")
@@ -321,9 +331,10 @@ def _check_pod_level_resize(pod: Json, release: Release) -> None:
 def _drop_gated_sources(spec: Json, before: Json, release: Release) -> None:
     """Drop projected sources whose feature gate is off, unless the stored spec has some.
 
-    Normally `emulation.writes` drops all fields whose gates are off. A release that
-    `keeps_gated_fields` does not, but its nodes still cannot provide these two sources. So they
-    are dropped here, though only from pods, and only if they are not optional.
+    Normally the module `emulation.writes` drops all fields whose gates are off. It leaves them if
+    `release.keeps_gated_fields` is set, but nodes still cannot provide clusterTrustBundle and
+    podCertificate sources. So these are dropped here, unless they are optional. Pod templates keep
+    them.
     """
     if not release.keeps_gated_fields:
         return

@@ -1,5 +1,9 @@
 """Validation of security contexts: users, profiles, sysctls and host namespaces.
 
+Each validator yields its errors (`Causes`), and `field` is the path under which they are reported.
+`trees` reads JSON by dotted paths: `members` returns an object, `items` a list and `text` a string,
+each empty if it is missing. `indexed` pairs each item of a list with its field path.
+
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidateSecurityContext,
 validatePodSpecSecurityContext, validateWindowsHostProcessPod, validateHostUsers, validateOS).
 """
@@ -118,6 +122,7 @@ def validate_isolation(spec: Json, field: str) -> Causes:
         yield from _validate_host_process(spec, field)
     if has_host_users(spec):
         return
+    # The second name is the spelling in Kubernetes' error.
     for key, field_name in (
         ("hostNetwork", "hostNetwork"),
         ("hostPID", "HostPID"),
@@ -160,7 +165,8 @@ def validate_os(spec: Json, field: str) -> Causes:
 def validate_reported_user(user: Json, field: str) -> Causes:
     """Validate the Linux user of the container status at `field`.
 
-    Differs: only negative IDs are refused, since nodes report the kernel's, which have 32 bits.
+    Differs: only negative IDs are refused. Nodes report the kernel's IDs, which are unsigned 32-bit
+    numbers, and so may exceed _ID_MAX.
     """
     ids = [(key, user.get(key) or 0) for key in ("uid", "gid")]
     for path, number in (*ids, *trees.indexed(user, "supplementalGroups")):
@@ -247,8 +253,11 @@ def _validate_sysctls(spec: Json, context: Json, field: str) -> Causes:
 
 
 def _shared_namespace(spec: Json, sysctl: str) -> str:
-    """Return hostNetwork or hostIPC if that shares the sysctl's namespace with the host, or ""."""
-    # If the first separator is a slash, slashes and dots have swapped their roles.
+    """Return the enabled field, hostNetwork or hostIPC, through which a sysctl would affect the
+    host; "" if there is none.
+    """
+    # If the first separator is a slash, slashes and dots have swapped their roles:
+    # `net/ipv4/conf/eth0.1/forwarding` means `net.ipv4.conf.eth0/1.forwarding`.
     if "/" in sysctl.partition(".")[0]:
         sysctl = sysctl.translate({ord("/"): ".", ord("."): "/"})
     if spec.get("hostNetwork") and sysctl.startswith("net."):
@@ -258,6 +267,7 @@ def _shared_namespace(spec: Json, sysctl: str) -> str:
 
 
 def _validate_host_process(spec: Json, field: str) -> Causes:
+    """Require that all containers or none are HostProcess containers, which need hostNetwork."""
     key = "windowsOptions.hostProcess"
     pod_value = trees.at(spec, f"securityContext.{key}")
     are_host_processes: list[bool] = []

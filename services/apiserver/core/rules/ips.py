@@ -1,7 +1,10 @@
 """Validation of IP addresses and CIDRs, in Kubernetes' wording.
 
-Any unambiguous form is accepted; newer, `canonical` fields require the canonical form. Values
-stored earlier may be less strict, so `parse` is lenient.
+Older API fields accept any unambiguous form. Newer ones are validated with `canonical=True`, and
+require the canonical form. Stored values may predate these rules, so `parse` is lenient.
+
+A function that returns `Causes` yields the validation errors of `text`, for the path `field`.
+
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/validation/ip.go, as of 1.36, and
 ValidateEndpointIP of pkg/apis/core/validation/validation.go.
 """
@@ -20,13 +23,17 @@ Address = IPv4Address | IPv6Address
 
 
 _LEADING_ZEROS: Final = re.compile(r"(^|\.)0+(?=\d)")
+"""Matches the leading zeros of each part of an IPv4 address, as in `010.001.0.1`."""
 _NOT_AN_IP: Final = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"
 _NOT_A_RANGE: Final = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
 _LINK_LOCAL_MULTICAST: Final = tuple(map(ip_network, ("224.0.0.0/24", "ff02::/16")))
 
 
 def parse(text: str) -> Address | None:
-    """Parse an IP address leniently, or return None if it is invalid."""
+    """Parse an IP address leniently, or return None if it is invalid.
+
+    Leading zeros are ignored, and an IPv4-mapped address such as `::ffff:1.2.3.4` becomes IPv4.
+    """
     parsed = _parse_as_written(text)
     return getattr(parsed, "ipv4_mapped", None) or parsed
 

@@ -1,5 +1,8 @@
 """Charges an object to its namespace's ResourceQuotas before it is stored.
 
+Usage and limits map quota names to quantities, as in `{"requests.cpu": "500m", "pods": "1"}`.
+`trees.members` returns the JSON object at a dotted path, or an empty one.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/resourcequota/controller.go.
 """
 
@@ -32,12 +35,13 @@ def affects_quota(verb: str, group_resource: quota.GroupResource, subresource: s
         return False
     if verb == "create":
         return not subresource
-    subresources = {
+    # Only these updates can increase usage. "" is the object itself, and CLAIMS are PVCs.
+    charged_subresources = {
         quota.PODS: ("", "resize"),
         quota.SERVICES: ("",),
         quota.CLAIMS: ("", "status"),
     }
-    return verb == "update" and subresource in subresources.get(group_resource, ())
+    return verb == "update" and subresource in charged_subresources.get(group_resource, ())
 
 
 def charge(
@@ -51,10 +55,12 @@ def charge(
 ) -> list[Json]:
     """Return the quotas whose usage grows, with the new usage. Raises RefusedError.
 
-    `usage` is the usage of `new`, if it depends on other objects.
+    `old` is None on create. The caller passes `usage` if the usage of `new` depends on other
+    objects; otherwise it is computed here. A status update is charged even beyond a hard limit.
     """
     is_pod_itself = (group_resource, subresource) == (quota.PODS, "")
-    # Except through `resize`, an update of a pod matters only if it changes the Terminating scope.
+    # Except through `resize`, an update of a pod matters only if it moves the pod into or out of
+    # the Terminating scope, which has the pods with activeDeadlineSeconds.
     if old is not None and is_pod_itself and quota.is_terminating(old) == quota.is_terminating(new):
         return []
     matching = [
@@ -116,7 +122,7 @@ def _missing_resources(pod: Json, required: Iterable[str]) -> str:
     """Describe which containers lack required requests or limits; "" if none do."""
     spec = trees.members(pod, "spec")
     if trees.members(spec, "resources.requests") or trees.members(spec, "resources.limits"):
-        return ""
+        return ""  # with pod-level resources, the containers need none of their own
     missing: dict[str, set[str]] = {}
     for container in (*trees.items(spec, "containers"), *trees.items(spec, "initContainers")):
         resources = trees.members(container, "resources")
@@ -149,15 +155,19 @@ def _with_added_usage(resource_quota: Json, delta: Mapping[str, str], *, is_forc
     """Add usage to a quota. Raises RefusedError if that exceeds a hard limit, unless forced."""
     hard = trees.members(resource_quota, "status.hard")
     used = trees.members(resource_quota, "status.used")
-    new = {name: quota.total((used.get(name, "0"), amount)) for name, amount in delta.items()}
-    exceeded = [name for name in delta if quantity.parse(new[name]) > quantity.parse(hard[name])]
+    new_totals = {
+        name: quota.total((used.get(name, "0"), amount)) for name, amount in delta.items()
+    }
+    exceeded = [
+        name for name in delta if quantity.parse(new_totals[name]) > quantity.parse(hard[name])
+    ]
     if exceeded and not is_forced:
         details = ", ".join(
             f"{title}: {_format_amounts(amounts, exceeded)}"
             for title, amounts in (("requested", delta), ("used", used), ("limited", hard))
         )
         raise ExceededError(f"exceeded quota: {trees.name_of(resource_quota)}, {details}")
-    status = {**trees.members(resource_quota, "status"), "used": {**used, **new}}
+    status = {**trees.members(resource_quota, "status"), "used": {**used, **new_totals}}
     return {**resource_quota, "status": status}
 
 

@@ -1,5 +1,8 @@
 """Checks an eviction against a PodDisruptionBudget (PDB).
 
+`trees` reads JSON by dotted paths: `members` returns an object, `items` a list, `text` a string and
+`count` an integer, each empty or 0 if it is missing.
+
 Source: Kubernetes pkg/registry/core/pod/storage/eviction.go.
 """
 
@@ -38,6 +41,7 @@ def with_version_precondition(options: Json, pod: Json) -> Json:
 
 def with_disruption_target(pod: Json, options: Json, resource: Resource, now: datetime) -> Json:
     """Return the pod with the DisruptionTarget condition. Raises Conflict."""
+    # The plural is replaced so that a Conflict's message names the kind, "Pod".
     meta.check_preconditions(
         options.get("preconditions"), pod, replace(resource, plural=resource.kind)
     )
@@ -105,7 +109,7 @@ def spend(pdb: Json, pod: str, now: datetime, resource: Resource) -> Json:
         raise _too_many(f"The disruption budget {name} {_refusal(status)}")
     status["disruptionsAllowed"] = allowed - 1
     status["disruptedPods"] = {**disrupted, pod: timestamps.format(now)}
-    if allowed == 1:
+    if allowed == 1:  # this eviction uses up the last allowed disruption
         updated = conditions.put(
             trees.items(status, "conditions"),
             _ALLOWED_CONDITION,

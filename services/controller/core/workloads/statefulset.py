@@ -7,6 +7,10 @@ order allows.
 A `Version` is a ControllerRevision's name with its pod template. As in the status, pods move from
 the *current* version to the *update* version.
 
+This module does no I/O: it yields actions, which the caller performs. To *claim* objects is to
+adopt the orphans that match the selector, and to release the owned objects that do not. `Claims`
+is unrelated to that, and holds PersistentVolumeClaims.
+
 Source: Kubernetes pkg/controller/statefulset (stateful_set.go, stateful_set_control.go).
 """
 
@@ -53,7 +57,9 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     owner = observed.owner
     owned = yield from _claim_pods(owner, observed.pods)
     if owner.metadata.deletion_timestamp is not None:
-        # Differs: Kubernetes recreates the ControllerRevision that the garbage collector deletes
+        # A set that is being deleted only has its status updated, with the revision names that it
+        # already has. Differs: Kubernetes recreates the ControllerRevision that the garbage
+        # collector deletes.
         template = owner.spec.template
         status = owner.status
         current = Version(status.current_revision, template)
@@ -63,8 +69,9 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     revisions = yield from _claim_revisions(owner, observed.revisions)
     update_version = yield from _sync_update_revision(observed, revisions)
     if update_version is None:
-        return  # the write triggers another reconcile
-    # No pod may be recreated from a revision that automatic rollback has rejected.
+        return  # the patch of collisionCount triggers another reconcile
+    # Automatic rollback, an addition to Kubernetes, returns to the previous template if a rollout
+    # fails. No pod may be recreated from the revision that the last rollback has rejected.
     rollback = auto_rollback.state_of(owner.metadata.annotations)
     rejected = rollback.last.revision if rollback.last and rollback.rejected else ""
     usable = [revision for revision in revisions if revision.metadata.name != rejected]
@@ -83,7 +90,8 @@ def _with_first_step(
 ) -> Iterator[Action]:
     """Yield the status and history actions (`bookkeeping`), and then the steps for the pods.
 
-    If the first step is a batch, those writes join it, so that neither delays nor fails the other.
+    A `Batch` holds writes that run concurrently. If the first step is one, the bookkeeping writes
+    join it, so that they and the pod writes cannot delay or fail each other.
     """
     yield from (action for action in bookkeeping if isinstance(action, RecheckAt))
     writes = tuple(action for action in bookkeeping if not isinstance(action, RecheckAt))
@@ -132,7 +140,8 @@ def _sync_update_revision(
 ) -> Generator[Action, None, Version | None]:
     """Find or create the template's ControllerRevision, and make it the newest.
 
-    Return None on a name collision.
+    If a revision with another template has the name, increment status.collisionCount, which
+    changes the name for the next attempt, and return None.
 
     Kubernetes: `getStatefulSetRevisions`.
     """
@@ -141,10 +150,12 @@ def _sync_update_revision(
     matching = history.find(revisions, template)
     if matching is not None:
         if matching is not history.in_order(revisions)[-1]:
+            # `is_versioned=False` patches without a resourceVersion precondition.
             yield Patch(matching, {"revision": history.next_number(revisions)}, is_versioned=False)
         return Version(matching.metadata.name, template)
     if (colliding := observed.colliding_revision) is not None:
-        if history.find([colliding], template):  # of an earlier set with this name
+        if history.find([colliding], template):
+            # It has the same template, and was left by an earlier set with this name.
             return Version(colliding.metadata.name, template)
         count = (owner.status.collision_count or 0) + 1
         yield Patch(owner, {"status": {"collisionCount": count}}, subresource="status")
@@ -164,6 +175,7 @@ def _current_version(owner: StatefulSet, revisions: Sequence[ControllerRevision]
 def _replicas(
     observed: Observed, owned: dict[int, Pod], current: Version, update: Version
 ) -> Replicas:
+    """Bundle the inputs from which the status and the steps for the pods are computed."""
     foreign_ordinals = frozenset(_by_ordinal(observed.owner, observed.pods).keys() - owned.keys())
     return Replicas(
         owner=observed.owner,

@@ -1,5 +1,8 @@
 """Formats and parses the interface files of cgroup v1 and v2. Pure.
 
+`Values` has the desired settings of a cgroup. There, None leaves a setting unchanged, and a CPU,
+memory or PID limit of 0 means unlimited.
+
 Source: the kernel's Documentation/admin-guide/cgroup-v1 and cgroup-v2.rst; for weights
 github.com/opencontainers/cgroups, utils.go.
 """
@@ -64,6 +67,7 @@ class Usage:
     page_faults: int = 0
     major_page_faults: int = 0
     limit_hits: int = 0
+    """How often the memory usage has reached the limit."""
     oom_kills: int = 0
     pids: int = 0
     disks: tuple[DiskIo, ...] = ()
@@ -85,7 +89,8 @@ def weight_of(shares: int) -> int:
         return WEIGHT_MIN
     if shares >= SHARES_MAX:
         return WEIGHT_MAX
-    # This curve maps the minimum, default and maximum of v1 to those of v2.
+    # This curve maps the minimum, default and maximum shares (2, 1024 and 262144) to the minimum,
+    # default and maximum weight (1, 100 and 10000).
     exponent = log2(shares)
     return ceil(10 ** ((exponent**2 + 125 * exponent) / 612 - 7 / 34))
 
@@ -100,6 +105,7 @@ def settings_v1(values: Values) -> Iterator[Setting]:
     if values.memory_bytes is not None:
         yield Setting("memory", "memory.limit_in_bytes", str(values.memory_bytes or NO_LIMIT_V1))
     if values.pids is not None:
+        # This file spells "no limit" as v2 does.
         yield Setting("pids", "pids.max", str(values.pids or NO_LIMIT_V2))
     for size, limit in values.huge_bytes.items():
         yield Setting("hugetlb", f"hugetlb.{size}.limit_in_bytes", str(limit))
@@ -262,5 +268,6 @@ def _number(text: str | None) -> int:
 
 
 def _limit(text: str | None) -> int:
+    """Parse a memory limit; return 0 for no limit, which v2 reports as `max`."""
     limit = _number(text)
     return 0 if limit >= UNLIMITED else limit

@@ -34,6 +34,7 @@ ADD:*)
     exit 1 ;;
 esac
 """
+"""The plugin. It takes the pod's UID from CNI_ARGS, and prints that pod's file in RESULTS_DIR."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,12 +14,12 @@ _DEFAULT_PORT: Final = re.compile(r"^(http://.*):80$|^(https://.*):443$")
 
 
 def canonical_origin(origin: str) -> str:
-    """Return an origin as browsers send it."""
+    """Return an origin as browsers send it: in lower case, and without a default port."""
     return _DEFAULT_PORT.sub(r"\1\2", origin.lower())
 
 
 def is_preflight(cors: Cors, request: Request) -> bool:
-    """Return whether the gateway itself responds to a request."""
+    """Return whether a request is a CORS preflight, which the gateway answers itself."""
     if request.method != b"OPTIONS":
         return False
     if cors.is_nginx:

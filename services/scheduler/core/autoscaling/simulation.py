@@ -2,6 +2,9 @@
 
 The cache is the scheduler's `Cluster`, and the scheduler's filter plugins decide where a pod fits.
 Pods that they treat alike, such as the replicas of one workload, are of one "kind".
+
+`PodInfo` and `NodeInfo` are the cache's records, with the API objects in `pod` and `node`.
+`NodeInfo.node` is None if the cache has seen only pods of that node, and not the Node itself.
 """
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
@@ -57,6 +60,7 @@ def new_node(group: NodeGroup, number: int) -> Node:
 
 def kind_of(pod: PodInfo) -> Hashable:
     """Return a key that is equal for pods that the filters treat alike."""
+    # `alike` is what affinity terms match against, and `size` is the priority and the requests.
     return owner_uid(pod.pod), pod.alike, pod.size, pod.claims, pod.device_claims
 
 
@@ -132,10 +136,10 @@ class Simulation:
             return Rejection(DynamicResources.name, (str(error),), is_final=True)
 
     def place(self, pod: PodInfo, names: list[str], beside: Sequence[PodInfo] = ()) -> str:
-        """Put a pod on the last of the nodes that fits; return its name, or "".
+        """Put a pod on the last node in `names` that it fits on; return that name, or "" if none.
 
-        It must fit even if the pods `beside` it get there first. The nodes that no further pod of
-        this kind can fit are removed from `names`.
+        The pod must fit even if all the pods in `beside` are put on that node first. Nodes that no
+        further pod of this kind can fit on are removed from `names`.
         """
         for index in reversed(range(len(names))):
             node = self.cluster.node(names[index])
@@ -152,7 +156,7 @@ class Simulation:
         return ""
 
     def _profile_of(self, pod: PodInfo) -> Profile:
-        """Return the pod's profile; for a pod of another scheduler, the closest one."""
+        """Return the pod's scheduler profile, or else the default profile, or else the first."""
         profiles = self._profiles
         profile = profiles.get(scheduler_of(pod.pod)) or profiles.get(DEFAULT_NAME)
         return profile or next(iter(profiles.values()))

@@ -29,7 +29,7 @@ class Constraint:
         return request.is_among(self._requests)
 
     def allows(self, candidate: Candidate) -> bool:
-        """Whether another device can be added."""
+        """Whether a device can be added: its value must equal, or differ from, all chosen ones."""
         value = self.value(candidate)
         if value is None:
             return False
@@ -46,7 +46,7 @@ class Constraint:
         self._values.pop()
 
     def value(self, candidate: Candidate) -> tuple[str, object] | None:
-        """Return a device's attribute, with its type; None if it has none.
+        """Return a device's attribute with its type, such as `("int_", 4)`; None if it has none.
 
         Kubernetes: `lookupAttribute`.
         """

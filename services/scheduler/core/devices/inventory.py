@@ -49,8 +49,11 @@ class Devices:
         """ResourceClaims by namespace/name."""
         self.classes: dict[str, DeviceClass] = {}
         self.extended = ExtendedResources()
+        """Tracks which DeviceClass provides each extended resource."""
         self._pools = Pools()
+        """The devices that exist: the ResourceSlices, grouped by driver and pool."""
         self._usage = Usage()
+        """The devices that are allocated, exclusively or in shares."""
         self._counted: dict[str, AllocationResult] = {}
         """The written and assumed allocations that `_usage` includes, by ResourceClaim uid."""
         self._assumed: dict[str, tuple[str, AllocationResult]] = {}
@@ -165,15 +168,18 @@ class Devices:
 
         Kubernetes: `calculateDRAResourceTotals`.
         """
+        # `classes_for` takes a pod's requests; any amount other than 0 will do.
         device_class = self.extended.classes_for({resource: 1}).get(resource)
         if device_class is None:
             return 0, 0
-        selectors = (expressions(device_class.spec.selectors), ())  # the class's, and no request's
+        # The pair has the CEL selectors of the class and of a request. There is no request here.
+        selectors = (expressions(device_class.spec.selectors), ())
         usage = self._usage
         ids = []
-        for _, parts in self._pools.at(node):
-            for part in parts:
-                selected = part.selected(selectors, node)
+        for _, slice_groups in self._pools.at(node):
+            for slice_group in slice_groups:
+                selected = slice_group.selected(selectors, node)
+                # A result that is not a `Candidate` device is a selector's evaluation error.
                 ids += [match.id for match in selected if isinstance(match, Candidate)]
         used = sum(
             usage.is_exclusive(device) or usage.consumed(device) is not None for device in ids
@@ -181,7 +187,11 @@ class Devices:
         return len(ids), used
 
     def find(self, needs: Needs, node: NodeInfo) -> list[list[AllocatedDevice]] | str:
-        """Allocate devices on a node for all unallocated ResourceClaims, or return the failure."""
+        """Choose a node's devices for each unallocated ResourceClaim, or return why that fails.
+
+        This reserves nothing. `needs.at(node)` returns the claims to allocate. They include an
+        extended claim if the pod requests extended resources that the node does not advertise.
+        """
         allocations: list[list[AllocatedDevice]] | str = []
         if pending := needs.at(node):
             allocations = allocate(
@@ -226,8 +236,8 @@ class Devices:
 
     def assumed_allocation(self, uid: str) -> AllocationResult | None:
         """Return a ResourceClaim's assumed allocation that is not written yet."""
-        _, allocation = self._assumed.get(uid, ("", None))
-        return allocation
+        _, assumed = self._assumed.get(uid, ("", None))
+        return assumed
 
     def claim_to_create(self, pod_uid: str) -> PendingClaim | None:
         """Return the ResourceClaim to create for a pod's extended resources, if any."""
@@ -235,6 +245,7 @@ class Devices:
 
     def claim_created(self, pod_uid: str, claim: ResourceClaim) -> None:
         """Move the assumed allocation to the newly created ResourceClaim."""
+        # Until it is created, an extended claim has a placeholder uid.
         uid = self._to_create[pod_uid].claim.metadata.uid
         if (assumed := self._assumed.pop(uid, None)) is not None:
             self._set_usage(uid, None)
@@ -247,7 +258,10 @@ class Devices:
         self._to_create.pop(pod_uid, None)
 
     def extended_claim(self, pod: Pod) -> ResourceClaim | None:
-        """Return a pod's extended resource claim; before binding, a failed attempt's leftover."""
+        """Return a pod's extended claim, if it exists.
+
+        One that exists before binding has begun is left over from a failed attempt.
+        """
         return self.claims.get(f"{pod.metadata.namespace}/{claim_name(pod)}")
 
     def has_binding_conditions(self, info: PodInfo) -> bool:
@@ -277,6 +291,7 @@ class Devices:
         return None
 
     def _regular_claims(self, pod: Pod) -> Iterator[ResourceClaim]:
+        """Yield a pod's existing ResourceClaims, except for its extended claim."""
         for key in dict.fromkeys(device_claims.claim_keys(pod)):
             claim = self.claims.get(key)
             if claim is not None and device_claims.EXTENDED_CLAIM not in claim.metadata.annotations:

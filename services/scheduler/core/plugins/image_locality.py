@@ -23,6 +23,7 @@ class ImageLocality:
     name = "ImageLocality"
 
     def __init__(self, images: Images, release: Release = DEFAULT) -> None:
+        # From Kubernetes 1.37 on, image volumes count like containers in `max_size_of`.
         self._counts_volumes = not release.disables("1.37")
         self.images = images
 
@@ -36,7 +37,8 @@ class ImageLocality:
             for name, share in image_shares(pod, self.images).items()
         )
         max_size = self.max_size_of(pod)
-        return SCORE_MAX * (min(max(size, SIZE_MIN), max_size) - SIZE_MIN) // (max_size - SIZE_MIN)
+        clamped_size = min(max(size, SIZE_MIN), max_size)
+        return SCORE_MAX * (clamped_size - SIZE_MIN) // (max_size - SIZE_MIN)
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
         return scores
@@ -53,7 +55,8 @@ class ImageLocality:
 def image_shares(pod: PodInfo, images: Images) -> dict[str, float]:
     """Return the fraction of nodes that have each of a pod's images, omitting zeros.
 
-    This weighting keeps a single node with an image from attracting all pods.
+    This weighting keeps a single node with an image from attracting all pods. If the pod uses an
+    image several times, its fraction is added once for each use.
 
     Kubernetes: `scaledImageScore`.
     """
