@@ -27,7 +27,7 @@ from pybernetes.services.nodeagent.runtime.protocol import (
 from pybernetes.services.nodeagent.volumes import layers
 from tests.support.image_layers import Entry, busybox, image, layer
 from tests.support.image_registry import ImageRegistry
-from tests.support.local_containerd import PAUSE
+from tests.support.local_containerd import PAUSE, local_containerd
 from tests.support.requirements import require_runtime
 from tests.support.runtime_bench import IMAGE, WITHIN_S, Bench, running
 
@@ -223,10 +223,14 @@ async def test_exec_of_a_missing_command_reports_not_found(bench: Bench) -> None
         await session.close()
 
 
-async def test_cri_runtime_pins_the_sandbox_image_and_reports_its_imagefs(bench: Bench) -> None:
-    if bench.kind != "cri":
-        pytest.skip("Docker's images are never collected")
-    images = await bench.runtime.images()
+async def test_cri_runtime_pins_the_sandbox_image_and_reports_its_imagefs(
+    tmp_path: Path, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    require_runtime("cri")
+    # The shared containerd may hold images that other tests have loaded, which are pinned too.
+    with local_containerd(tmp_path_factory.mktemp("cri")) as socket:
+        async with running("cri", tmp_path, socket) as bench:
+            images = await bench.runtime.images()
     now = datetime.now(UTC)
     first_seen = {each.id: now - timedelta(days=1) for each in images}
     collected = removable_images(images, (), first_seen, Policy(), now)
