@@ -5,6 +5,10 @@ matter for the way in which containers run, and looks for a directory that has n
 
 A fault is something that a file system denies, such as chown. A container is traced if it runs
 without namespaces, under a tracer that redirects its paths and records the owners of its files.
+The tracer keeps those records in extended attributes; `Fault.NO_RECORDS` means that there are none.
+
+An image store is either in a cluster's data directory, or shared between clusters. The user selects
+it with the environment variable PYBERNETES_IMAGE_STORE (`location.VARIABLE`).
 
 `nosuid` is no fault: it affects only setuid programs in volumes, as on any Kubernetes node.
 """
@@ -34,7 +38,7 @@ class Problem(NamedTuple):
 
     restriction: Restriction
     is_fatal: bool
-    """Whether no image can be run or, for a build, made. `up` only warns all the same."""
+    """Whether the fault prevents running or building any image. Even then, `up` only warns."""
 
 
 class _Effect(NamedTuple):
@@ -49,7 +53,7 @@ _Effects = Mapping[Fault, _Effect]
 
 _OWNERS_LOST: Final = _Effect("the files of images lose their owners")
 _NO_UNPACKING: Final = _Effect("images cannot be stored, or lose their owners")
-"""For root, a refused chown is an error. But some file systems only ignore the call."""
+"""The effect of NO_CHOWN for root: a refused chown fails, and an ignored one loses the owner."""
 
 
 def cluster_problems(spec: ClusterSpec) -> list[Problem]:
@@ -61,6 +65,7 @@ def cluster_problems(spec: ClusterSpec) -> list[Problem]:
 def store_problems(spec: ClusterSpec) -> list[Problem]:
     """Return the problems of the directory into which a cluster unpacks its images."""
     own = spec.image_store
+    # Check the store that the cluster has chosen, or else the one that it would choose.
     store = location.chosen(own) or _shared_store(own) or own
     return _problems("image store", store, spec, partial(_store_effects, spec))
 
@@ -98,6 +103,7 @@ def _data_dir_effects(spec: ClusterSpec) -> _Effects:
         if spec.images != "never":  # a traced container's root is a plain directory in there
             effects[Fault.NOEXEC] = _Effect("pods cannot start from an image", is_fatal=True)
     elif spec.privileged or host_isolation.has_real_ids(spec):
+        # Pods switch users here: the cluster runs as root, or has subordinate IDs (/etc/subuid).
         effects[Fault.NO_CHOWN] = _Effect("fsGroup and chown fail in volumes")
     return effects
 
@@ -139,7 +145,7 @@ def _runtime_of(spec: ClusterSpec) -> str:
     from pybernetes.services.nodeagent.runtime.choice import recorded_runtime
     from pybernetes.services.nodeagent.runtime.detect import detect_runtime
 
-    if not spec.nodes:  # no container runs, as with that runtime
+    if not spec.nodes:  # without nodes no container runs, just as with the fake runtime
         return "fake"
     if spec.runtime != "auto":
         return spec.runtime
@@ -148,6 +154,7 @@ def _runtime_of(spec: ClusterSpec) -> str:
 
 
 def _shared_store(own: Path) -> Path | None:
+    """Return the shared store that a new cluster would use; None if it would use `own`."""
     try:
         return location.for_new_cluster(own)
     except OSError:

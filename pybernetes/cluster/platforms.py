@@ -9,7 +9,10 @@ from .settings import HOST
 from .spec import ClusterError, ClusterSpec
 
 USUAL_TRANSPORT = "grpcio" if IS_LINUX else "h2"
-"""The default transport of a cluster without simulated nodes."""
+"""The default transport of a cluster without simulated nodes.
+
+A transport is an implementation of gRPC: the library "grpcio", or our own "h2".
+"""
 
 
 def default_transport(spec: ClusterSpec) -> str:
@@ -21,7 +24,10 @@ def default_transport(spec: ClusterSpec) -> str:
 
 
 def require_linux(what: str, alternative: str = "") -> None:
-    """Raise ClusterError, saying that `what` needs Linux, unless this system is Linux."""
+    """Raise ClusterError, saying that `what` needs Linux, unless this system is Linux.
+
+    `alternative` is advice that goes before the advice to use Docker. It ends with "or ".
+    """
     if not IS_LINUX:
         raise ClusterError(
             f"{what} needs Linux, and this is {sys.platform}; {alternative}run a cluster in Docker"

@@ -42,7 +42,8 @@ class Cluster:
         """Create the shared state.
 
         `tasks` is for work that outlives a page's request; a task that fails ends the console.
-        `hint` makes the `pybernetes` commands in a message select this cluster.
+        `hint` rewrites the `pybernetes` commands in a message so that they select this cluster; the
+        default leaves the message unchanged.
         """
         self.rest = clients.rest
         self.server = clients.access.url
@@ -74,7 +75,7 @@ class Cluster:
             await self.kinds()
         elif is_stale and self.connection.connected:
             try:  # no retry: an action must not be delayed until an outage ends
-                async with self.connection.guard():
+                async with self.connection.guard():  # raises Unavailable if an outage begins
                     await self._discover()
             except ApiError as error:
                 if not is_transient(error):

@@ -17,6 +17,7 @@ PORT_MAX = 65_535
 _NAME_LENGTH_MAX = 63
 _PORT_NAME_LENGTH_MAX = 15
 
+# These patterns are quoted in the error messages. The `_RULE` texts below say them in words.
 _LABEL = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 _SUBDOMAIN = rf"{_LABEL}(\.{_LABEL})*"
 _SEARCH_LABEL = r"_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?"
@@ -54,6 +55,7 @@ _LABEL_VALUE_RULE = (
     f"'-', '_' or '.', and {_ENDS}"
 )
 _USUAL_CONFIG_KEY = "[a-zA-Z0-9][-._a-zA-Z0-9]{0,62}"
+"""Matches most config keys, and only valid ones, so a match needs no further check."""
 _CONFIG_KEY_RULE = "a valid config key must consist of alphanumeric characters, '-', '_' or '.'"
 _WILDCARD_RULE = (
     "a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, which "
@@ -167,6 +169,7 @@ def legacy_env_var_name(value: str) -> Messages:
     if value == "." or value.startswith(".."):
         return ("must not be '.' or start with '..'",)
     examples = ("my.env-name", "MY_ENV.NAME", "MyEnvName1")
+    # This name has no maximum length, so its own length is passed as the limit.
     return _check(value, len(value), _LEGACY_ENV, _LEGACY_ENV_RULE, *examples)
 
 

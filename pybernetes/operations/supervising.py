@@ -37,9 +37,10 @@ def start_supervisor(spec: ClusterSpec, sockets: list[socket.socket], owner: int
         return systemd.start(spec, unit)
     sockets = [control.listen(spec), *sockets]
     main = partial(_supervise_detached, spec, sockets, owner)
+    # `run_as` calls `main`. On macOS it does so in a new interpreter with this process title.
     pid = forks.fork(partial(forks.run_as, f"{run_dir.SUPERVISE}{spec.data_dir}", main))
-    for reservation in sockets:
-        reservation.close()
+    for sock in sockets:  # the supervisor has inherited its own copies
+        sock.close()
     return pid
 
 
@@ -65,9 +66,11 @@ def supervise(
     `sockets` are its control socket and the reservations from `preparation.prepare`. The cluster
     also stops when the process `owner` exits.
     """
-    os.environ[VARIABLE] = spec.transport  # this process is the supervisor: its services inherit it
+    # The services inherit this variable, which selects their implementation of gRPC.
+    os.environ[VARIABLE] = spec.transport
     try:
-        issuing = certificates.Issuing(spec)  # a fork, which works during the import below
+        # A forked process issues the certificates while this one imports the supervisor.
+        issuing = certificates.Issuing(spec)
     except BlockingIOError:  # the limit on processes is reached
         print(f"pybernetes: {forks.TOO_MANY}", file=sys.stderr)
         return 1

@@ -2,6 +2,9 @@
 
 `testbed/explore` does the exploring. This module adapts the user's blocking function to it. pyb.py
 turns `explore` into a method, which is why its first parameter is `self`.
+
+A `Pyb` is the value of the `pyb` fixture: a client for a test's namespace. A plan names the fault
+of one run. Each `Step` carries source code, from which a test that reproduces a finding is written.
 """
 
 import asyncio
@@ -118,6 +121,7 @@ async def _run_exploration(
 
 
 def _scenario(cluster: Any, function: Function) -> Scenario:
+    """Wrap the user's function as a `Scenario`. A function that does not yield is one step."""
     is_async = inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)
     if is_async or not callable(function):
         raise ValueError("scenario: must be a function of a Pyb, and not an async one")
@@ -167,6 +171,7 @@ async def _run_steps(
         try:
             while True:
                 step = asyncio.wrap_future(thread.submit(next, steps, None))
+                # The result is None once the scenario has no more steps.
                 # `wait` does not raise the step's error, which may be a BaseException, as pytest's
                 # are.
                 try:

@@ -14,6 +14,7 @@ ALL = "*"
 """The `containerName` of the default container policy."""
 
 CONTROLLED = ("cpu", "memory")
+"""The resources that are scaled if a policy has no `controlledResources`."""
 
 
 def mode_of(vpa: Json) -> str:
@@ -46,6 +47,7 @@ def clamp(amounts: Mapping[str, str], policy: Json) -> dict[str, str]:
             continue
         if name in minimum and quantity.parse(amount) < quantity.parse(minimum[name]):
             amount = minimum[name]
+        # A maximum of 0 means that there is none.
         if name in maximum and 0 < quantity.parse(maximum[name]) < quantity.parse(amount):
             amount = maximum[name]
         clamped[name] = amount
@@ -127,13 +129,14 @@ def _fit_to_limit_range(
 
 
 def _scale(amount: str, old_base: str | None, new_base: str, resource: str) -> str:
-    """Scale an amount by `new_base / old_base`, as a limit follows its request, or the reverse.
+    """Return `amount * new_base / old_base`, rounded down.
 
+    For example, a limit of 200m becomes 300m when its request, the base, grows from 100m to 150m.
     Without an old base, the result is the new base.
     """
-    before = quantity.parse(old_base) if old_base else Decimal(0)
-    if not before or before == quantity.parse(amount):
+    old_value = quantity.parse(old_base) if old_base else Decimal(0)
+    if not old_value or old_value == quantity.parse(amount):
         return new_base
     unit = Decimal("0.001") if resource == "cpu" else Decimal(1)
-    exact = quantity.parse(amount) * quantity.parse(new_base) / before
+    exact = quantity.parse(amount) * quantity.parse(new_base) / old_value
     return quantity.format_like(exact.quantize(unit, rounding=ROUND_FLOOR), amount)

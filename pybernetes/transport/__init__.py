@@ -16,7 +16,8 @@ the event loop, without threads, and writes once per loop iteration.
     ...
     await channel.close()
 
-`ServerConnection` is HTTP/2 alone, for other protocols.
+`failure` maps a handler's exception to a gRPC status; `unexpected` logs it and returns UNKNOWN.
+Protocols other than gRPC can use `ServerConnection`, which implements only HTTP/2.
 
 Framing is libnghttp2's, through the package ngh2, and grpcio supplies types and status codes.
 ADR 47 says where each implementation is used. Of several servers, `connector.py` picks one, and

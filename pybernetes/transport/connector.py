@@ -9,7 +9,8 @@ When a ping is overdue, the connector probes the other targets, and drops the si
 if one of them responds.
 
 Failover needs short timeouts, which would only harm a channel with one server. So a connection
-starts with patient limits, and gets the channel's own once there is another target.
+starts with the long timeouts of `CLIENT_LIMITS`, and gets the channel's own `Limits` once there is
+another target. Only limits for failover set `suspect_s`, the time after which a ping is overdue.
 """
 
 import asyncio
@@ -134,7 +135,7 @@ class Connector:
         connection = self._connection
         if connection is not None:
             self._on_draining(connection)
-            connection.leave()
+            connection.leave()  # it closes after its last open request
 
     def fail_over(self) -> None:
         """Send new calls to another server, if one responds."""
@@ -143,7 +144,10 @@ class Connector:
             self.renew()
 
     def _close_superseded(self) -> None:
-        """Close connections from before the previous certificate, which long watches keep open."""
+        """Close all connections but the current one, when the certificate is replaced.
+
+        Those were already draining, but a long watch can keep such a connection open indefinitely.
+        """
         for connection in list(self._connections):
             if connection is not self._connection:
                 connection.reason = "the connection's client certificate was replaced twice"
@@ -234,7 +238,7 @@ class Connector:
         self, loop: asyncio.AbstractEventLoop, targets: list[str]
     ) -> ClientConnection | None:
         """Try the targets in order; one that is slow to respond does not hold up the next."""
-        self._error = self._targets.problem
+        self._error = self._targets.problem  # "", unless the file that lists them is unusable
         if len(targets) == 1:
             return await self._attempt(loop, targets[0])
         attempts: list[asyncio.Task[ClientConnection | None]] = []
@@ -243,6 +247,7 @@ class Connector:
             while first is None and (targets or not all(task.done() for task in attempts)):
                 if targets:
                     attempts.append(loop.create_task(self._attempt(loop, targets.pop(0))))
+                # Start the next attempt when one has failed, or after STAGGER_S at the latest.
                 await asyncio.wait(
                     [task for task in attempts if not task.done()],
                     timeout=STAGGER_S if targets else None,
@@ -251,6 +256,7 @@ class Connector:
                 results = (task.result() for task in attempts if task.done())
                 first = next(filter(None, results), None)
         finally:
+            # Cancel the attempts that still run, and close every connection but the winner.
             for attempt in attempts:
                 was_running = attempt.cancel()
                 connection = None if was_running else attempt.result()
@@ -281,7 +287,7 @@ class Connector:
         def lost(connection: ClientConnection) -> None:
             if not ready.done():
                 ready.set_exception(ConnectionError(connection.reason))
-                ready.exception()  # not awaited if connecting fails or is cancelled first
+                ready.exception()  # stops asyncio from logging it if `ready` is never awaited
             self._on_lost(connection)
 
         def on_ready(connection: ClientConnection) -> None:
@@ -314,6 +320,7 @@ class Connector:
                 ssl=self._context,
                 server_hostname=(self._server_name or host) if self._tls else None,
             )
+            # The connection calls `before_tick` once in each keepalive period.
             connection.before_tick = partial(self._prepare_failover, connection, transport)
             connection.before_tick()
         self._connections[connection] = target
@@ -331,7 +338,10 @@ class Connector:
     def _prepare_failover(
         self, connection: ClientConnection, transport: asyncio.BaseTransport
     ) -> None:
-        """Apply the limits for failover once there is another server; a file may gain one later."""
+        """Apply the limits for failover once there is another server.
+
+        This is checked repeatedly, because the targets may come from a file that changes.
+        """
         if connection.limits is not self._limits and len(self._targets.in_order()) > 1:
             connection.limits = self._limits
             if self._limits.unacknowledged_s is not None:

@@ -26,8 +26,9 @@ class Stream:
     """
 
     is_open = True
+    """False once the stream has been reset or released."""
     is_ended = False
-    """Whether END_STREAM has been queued."""
+    """Whether this side has queued END_STREAM. The stream may still be open for receiving."""
     is_writable = True
     unconsumed = 0
     """Body bytes passed to the handler but not yet reported as consumed."""
@@ -77,7 +78,10 @@ class Stream:
             self.sent(end=True)
 
     def sent(self, *, end: bool) -> None:
-        """Schedule a flush of the queued frames."""
+        """Schedule a flush after frames have been queued.
+
+        `end` says that they include END_STREAM.
+        """
         self._carrier.schedule_data_flush()
         if end:
             self.is_ended = True
@@ -148,7 +152,10 @@ class MultiplexedConnection(Http2Connection):
             self.loop.call_soon(self.abort)
 
     def flushed(self) -> None:
-        """Wake the streams whose send queue has drained."""
+        """Wake the streams whose send queue has drained.
+
+        The base class calls this after a flush.
+        """
         if self._waiting:
             unblocked = [stream for stream in self._waiting.values() if stream.unblock_if_drained()]
             for stream in unblocked:

@@ -1,7 +1,7 @@
 """The rules of `pybernetes why` for one container, above all for one that keeps exiting.
 
-`pods` calls `check` for each container. A container that cannot start at all is passed on to
-`start_errors`, and one that runs to `probes`.
+pods.py calls `check` for each container. start_errors.py explains a container that cannot start at
+all, and probes.py one that runs. An `Inquiry` has the snapshot of the cluster and the current time.
 
 A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. A
 `ContainerRun` is a container with its pod and status, and `end` is its latest termination. The
@@ -50,6 +50,7 @@ def check(inquiry: Inquiry, run: ContainerRun) -> Cause | None:
     status = run.status
     waiting = status.state.waiting
     end = status.state.terminated
+    # If the host forbids something that the container needs, the waiting message says so.
     restriction = host_restrictions.parse_waiting(waiting.message) if waiting else None
     if waiting and restriction:
         requirement = host_restrictions.parse_requirement(waiting.message)
@@ -68,6 +69,7 @@ def check(inquiry: Inquiry, run: ContainerRun) -> Cause | None:
     if end is not None and end.exit_code == 0 and run.restart_policy != "Always":
         return None
     if end is not None and _will_not_restart(run):
+        # For a few seconds (APPLY_GRACE) after the exit, the failure is shown only on request.
         return explain_exit(inquiry, run, end)._replace(
             report_after=clamp_time(end.finished_at) + APPLY_GRACE
         )
@@ -165,7 +167,7 @@ def _cause_of_exit_code(
     if inquiry.warning_events(pod, "FailedPostStartHook") and container.lifecycle:
         evidence.append("Its postStart hook has failed, which stops the container.")
     elif probe and code in probes.SIGNALLED_EXIT_CODES:
-        # Only a Normal event, which is not read, would confirm this.
+        # Only the Killing event would confirm this, but the snapshot has no Normal events.
         evidence.append(f"It may have been killed for failing its probe: {probes.describe(probe)}")
         next_steps = steps.kubectl("Look for a Killing event", "describe", ref)
     elif code == 0:
@@ -228,6 +230,7 @@ def _is_crash_looping(inquiry: Inquiry, run: ContainerRun, end: ContainerStateTe
         return restarts > 0
     if restarts < LOOP_RESTARTS_MIN:
         return False
-    # Restarts of the node also count as restarts, but cause no back-off.
+    # The container is running again. Restarts of the node also raise its restart count, but cause
+    # no back-off. So a BackOff event is required, provided that the events were read.
     has_events = inquiry.snapshot.has_read(Event, run.pod.metadata.namespace)
     return not has_events or bool(inquiry.warning_events(run.pod, "BackOff"))

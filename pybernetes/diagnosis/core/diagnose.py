@@ -7,6 +7,10 @@ A diagnosis has four stages:
    Ingress -> Service -> Deployment -> ReplicaSet for a pod.
 3. Fallback causes, such as "the rollout is late", are dropped if another cause explains them.
 4. The causes that have the same root are merged into one `Finding`.
+
+A `Ref` names an object. A cause's `chain` is a tuple of refs that leads from the `examined` object
+to the `root`, which is at fault. Its grace period lasts until `report_after`. An `Inquiry` gives
+the rules the snapshot and the current time.
 """
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
@@ -116,6 +120,7 @@ def explain(snapshot: Snapshot, ref: Ref, now: datetime) -> list[Finding]:
     inquiry = Inquiry(snapshot, now, wants_details=True)
     if isinstance(obj, Namespace) and obj.metadata.deletion_timestamp is None:
         return everything(snapshot, now, ref.name)
+    # This maps each object to examine to the path that leads to it from `obj`.
     path_to = paths.dependencies_of(inquiry, obj)
     if isinstance(obj, Namespace):
         for content in snapshot.terminating():
@@ -125,7 +130,7 @@ def explain(snapshot: Snapshot, ref: Ref, now: datetime) -> list[Finding]:
     for dependency in path_to:
         causes += _examine(inquiry, snapshot.find(dependency))
     causes += (cause for cause in other.check_sync_errors(inquiry) if cause.examined in path_to)
-    # `everything` omits failed pods once they have been replaced.
+    # The ordinary rules skip a failed pod that has been replaced. Here the user asks about it.
     if not causes and isinstance(obj, Pod) and obj.status.phase == "Failed":
         causes.append(pods.explain_failure(inquiry, obj))
     elif not causes and isinstance(obj, Job):
@@ -238,7 +243,8 @@ def _examine(inquiry: Inquiry, obj: Any) -> Iterable[Cause]:
     rule = gateways.check if isinstance(obj, GatewayObject) else _RULES.get(type(obj))
     causes = list(rule(inquiry, obj)) if rule else []
     causes += warning_events.check(inquiry, obj)
-    if inquiry.wants_details and isinstance(obj, Pod):  # `everything` starts from the policy
+    # For a whole cluster, the rule for NetworkPolicies reports blocked DNS instead.
+    if inquiry.wants_details and isinstance(obj, Pod):
         causes += dns.check_pod(inquiry, obj)
     return causes
 
@@ -257,6 +263,7 @@ def _without_explained_fallbacks(causes: list[_LocatedCause]) -> list[_LocatedCa
     explained: set[Ref] = set()
     retained = []
     for located in ordinary + fallbacks:
+        # An ordinary cause is always retained, since its `fallback_for` is None.
         if located.cause.fallback_for not in explained:
             retained.append(located)
             explained.add(located.cause.examined)
@@ -300,6 +307,7 @@ def _finding_for(inquiry: Inquiry, group: list[_LocatedCause]) -> Finding:
     examined_refs = {located.cause.examined for located in group}
     affected = examined_refs.union(*{located.affected for located in group})
     also_affects = sorted(filter(is_top_level, affected.difference(chain)))
+    # If a tool that manages the object would undo a step, point the user to that tool instead.
     next_steps, manager_evidence = managers.choose(
         inquiry.snapshot, cause.examined, cause.next_steps
     )

@@ -59,7 +59,7 @@ class Placement:
         """Return where a single file goes: to the destination, or into it if it is a directory."""
         path = self.resolve(self._step.destination)
         if self._is_directory(path):
-            path += clean_path(name)
+            path += clean_path(name)  # a clean path starts with a slash
         if self._is_directory(path):
             raise ValueError(f"{name} is a file, but {path} is a directory in the image")
         return path
@@ -74,7 +74,7 @@ class Placement:
         self._add(header, path)
 
     def make_directories(self, path: str, *, chmod: str = "") -> Iterator[Member]:
-        """Yield a directory and those above it, as far as they are missing."""
+        """Yield a tar member for each directory on `path` that is missing, parents first."""
         # As in BuildKit, only an octal mode applies to them, and without its special bits.
         mode = int(chmod, 8) & ACCESS_BITS if chmod.isdigit() else DIRECTORY_MODE
         for directory in self._missing_directories(path):
@@ -87,7 +87,7 @@ class Placement:
             yield Member(header)
 
     def make_implied_directories(self, path: str) -> Iterator[Member]:
-        """Like `make_directories`, for those that an archive uses without having them.
+        """Like `make_directories`, for directories that an archive has files in but no entry for.
 
         As in BuildKit, they get neither the owner of --chown nor their parent's setgid bit.
         """
@@ -126,7 +126,7 @@ class Placement:
         if directory in self._setgid_groups:
             return self._setgid_groups[directory]
         node = self.get(directory)
-        if not directory or node is None:  # the root has no mode of the image's
+        if not directory or node is None:  # an image does not set the mode of its root
             return None
         return _setgid_group_of(header_of_file(node, os.lstat(node.host_path), self._image.owners))
 

@@ -192,6 +192,7 @@ class Console:
                 events |= select.POLLIN
             poll.register(descriptor, events)
         if self._pending_input and self._stdin is not None:
+            # A PTY master is already registered as an output, if output is being read.
             if self._stdin != self._terminal:
                 poll.register(self._stdin, select.POLLOUT)
             elif reads_output:
@@ -203,7 +204,7 @@ class Console:
             if descriptor == self._stdin and events & (select.POLLOUT | select.POLLERR):
                 self._flush_input()
             if descriptor in self._outputs:
-                if events != select.POLLOUT:  # a PTY master may be ready for input only
+                if events != select.POLLOUT:  # a PTY master may be writable but not readable
                     self._forward_output(descriptor)
             elif descriptor == self._listener.fileno():
                 self._accept_client()
@@ -336,7 +337,8 @@ class Pipes(NamedTuple):
 def streams(spec: Spec) -> Pipes:
     """Create the pipes of a container.
 
-    A container with a TTY gets none. It creates its PTY in its own /dev, where the name resolves.
+    A container with a TTY gets none. It creates a PTY in its own /dev, so that the terminal's path
+    is valid inside the container.
     """
     if spec.tty:
         return Pipes(container_ends=None, outputs={}, stdin=None)

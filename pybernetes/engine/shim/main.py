@@ -14,16 +14,16 @@ from pybernetes.linux.mounting import MS, copy_mount
 def protect_interpreter() -> None:
     """Re-exec from a read-only mount of the interpreter.
 
-    During an exec, container processes can reach it through /proc/PID/exe, and root in a container
-    could otherwise overwrite the host's binary.
+    During a `kubectl exec`, the container's processes can reach the interpreter through
+    /proc/PID/exe. Root in a container could otherwise overwrite the host's binary.
     """
     if os.statvfs("/proc/self/exe").f_flag & MS.RDONLY:
         return
     try:
-        copy = copy_mount(os.path.realpath("/proc/self/exe"), MS.RDONLY, deep=False)
+        mount_fd = copy_mount(os.path.realpath("/proc/self/exe"), MS.RDONLY, deep=False)
     except OSError:  # without the right to mount, root's files are not at risk
         return
-    os.execv(f"/proc/self/fd/{copy}", sys.orig_argv)
+    os.execv(f"/proc/self/fd/{mount_fd}", sys.orig_argv)
 
 
 if __name__ == "__main__":

@@ -17,6 +17,7 @@ def notes(spec: ClusterSpec) -> Iterator[str]:
     from pybernetes.services.nodeagent.runtime.choice import NO_ENGINE, recorded_runtime
 
     choice = recorded_runtime(spec.image_store) if spec.runtime == "auto" else None
+    # Say which runtime was detected, unless the reason is simply that the host has no Docker.
     if choice and choice.reason != NO_ENGINE.cause:
         yield f"Runtime: {choice.runtime} ({choice.reason})"
     if note := rootless_note(spec):
@@ -26,8 +27,10 @@ def notes(spec: ClusterSpec) -> Iterator[str]:
         *host_network.route_restrictions(spec),
     ]
     # A rootless cluster keeps the owners of files with the user's subordinate IDs (/etc/subuid).
-    if lost := subordinate_data.restriction(spec):
-        restrictions.append(lost._replace(fix=f"{lost.fix}; then {RESTART}"))
+    if ownership_restriction := subordinate_data.restriction(spec):
+        restrictions.append(
+            ownership_restriction._replace(fix=f"{ownership_restriction.fix}; then {RESTART}")
+        )
     elif not spec.privileged and spec.images == "always":
         from pybernetes.cluster.host_isolation import namespace_restriction, user_id_restriction
 
@@ -54,15 +57,17 @@ def rootless_note(spec: ClusterSpec) -> str:
     from pybernetes.linux.rootless_network import failure
 
     shared = "share the host's network and have no cluster DNS"
-    network_failure = failure(spec.run)
+    network_failure = failure(spec.run)  # the recorded reason why there is no pod network
     shares_host_network = bool(network_failure) or not spec.has_rootless_network
     if shares_host_network:
         from pybernetes.cluster.host_isolation import restart_restriction, with_restart
         from pybernetes.engine.host import restrictions
 
+        # If the host forbids namespaces, say so, with a fix that also restarts the cluster.
         if restriction := restrictions.restriction(network=False):
             restriction = with_restart(restriction, spec)
             return _without_namespaces(spec, restriction, can_trace=restrictions.can_trace())
+        # The host allows namespaces, but the cluster may have started before it did.
         if restriction := restart_restriction(spec):
             return f"Pods have no isolation, because {restriction}"
     if network_failure:
@@ -74,7 +79,10 @@ def rootless_note(spec: ClusterSpec) -> str:
 
 
 def _without_namespaces(spec: ClusterSpec, restriction: Restriction, *, can_trace: bool) -> str:
-    """Return the note for a host without namespaces, where ptrace can emulate containers or not."""
+    """Return the note for a host that forbids namespaces.
+
+    `can_trace` says whether the host allows ptrace, with which containers can be emulated.
+    """
     if can_trace:
         lacks = "isolation, resource limits or NetworkPolicies"
         if not spec.has_rootless_network:

@@ -47,8 +47,9 @@ async def observe(spec: ClusterSpec) -> Json:
 async def _list(spec: ClusterSpec) -> pb.ListMachinesReply:
     """Return the first reply of a control-plane machine. Raises ApiError, OSError.
 
-    The usual one is asked at once. The others are asked after RETRY_S, without waiting for its
-    error, because a machine that is cut off is slow to fail.
+    The first call starts at once, and prefers the first server in this machine's list. Each other
+    server is asked after RETRY_S, even if that call has not failed yet, because a machine that is
+    cut off is slow to fail.
     """
     request = pb.ListMachinesRequest(secret=local.secret(spec))
     failures: list[ApiError | OSError] = []
@@ -131,6 +132,7 @@ def _advice(listing: Json) -> Iterator[str]:
         yield from (problem, ADVICE)
     must_rejoin = [machine for machine in listing["machines"] if machine["state"] == MUST_REJOIN]
     current = [machine for machine in listing["machines"] if machine not in must_rejoin]
+    # Only control-plane machines have a `port`, and only members of the store a `peer_port`.
     servers = [machine for machine in current if machine["port"]]
     if must_rejoin and servers:
         server = servers[0]

@@ -30,8 +30,8 @@ UNLIMITED: Final = str(2**64 - 1)
 def enter(directory: Path) -> Callable[[], None]:
     """Start moving this process into a scope; return a function that waits and logs a failure.
 
-    A cluster whose pods still run reuses their scope. If no scope is possible, nothing happens: the
-    node agent reports why.
+    `directory` is the cluster's data directory. A cluster whose pods still run reuses their scope.
+    If the host allows no scope, nothing happens: the node agent reports why.
     """
     if delegation.scope_restriction() or shutil.which("busctl") is None:
         return lambda: None
@@ -39,6 +39,8 @@ def enter(directory: Path) -> Callable[[], None]:
     parent = delegation.user_manager() / SLICE
     pid = str(os.getpid())
     if scope := next(filter(_is_populated, parent.glob(f"{prefix}-*.scope")), None):
+        # A cgroup that passes controllers to its children cannot hold processes itself. So the
+        # supervisor joins the child cgroup `LEAF`.
         with suppress(FileExistsError, FileNotFoundError):  # busctl reports a scope that is gone
             (scope / delegation.LEAF).mkdir()
         # busctl takes a method, its D-Bus signature and the values. An array starts with its
@@ -89,7 +91,8 @@ def _wait_for_scope(response: str) -> None:
     is_pending = response.startswith("o ")
     until_s = time.monotonic() + TIMEOUT_S
     while is_pending and not delegation.own_scope() and time.monotonic() < until_s:
-        state = _start_busctl("get-property", SYSTEMD, job, f"{SYSTEMD}.Job", "State")()
+        read_state = _start_busctl("get-property", SYSTEMD, job, f"{SYSTEMD}.Job", "State")
+        state = read_state()
         is_pending = state.startswith("s ")
     if not delegation.own_scope():
         print(f"cannot enter a systemd scope, so limits are not enforced: {response}")
@@ -103,7 +106,7 @@ def _is_populated(scope: Path) -> bool:
 
 
 def _keep_session(directory: Path, scope: Path, supervisor: int) -> int:
-    """Stay in the login session until the cluster has stopped.
+    """In a forked process, stay in the login session until the cluster has stopped.
 
     Without lingering, logind stops the user's systemd, and so the scope, with the last session.
     After logout it keeps a session that still has a process, unless KillUserProcesses is set.
@@ -115,5 +118,5 @@ def _keep_session(directory: Path, scope: Path, supervisor: int) -> int:
     # Pods outlive a supervisor that is killed. Reading fails once the scope is removed.
     with suppress(OSError), (scope / "cgroup.events").open("rb") as events:
         while b"populated 1" in os.pread(events.fileno(), 4096, 0):
-            select.select([], [], [events])
+            select.select([], [], [events])  # the kernel reports a change as an exceptional event
     return 0

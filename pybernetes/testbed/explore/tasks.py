@@ -17,7 +17,7 @@ from pybernetes.tasks import TaskGroup
 from .scenario import JOBS_MAX
 
 RUNS_PER_CORE = 2
-"""How many runs work on each core. A run spends about half its time waiting for quiet."""
+"""How many runs work on each core. Half of a run is spent waiting for the operator to go idle."""
 LIVE_PER_CORE = 12
 """How many runs may exist for each core, including those that only wait."""
 SLOWDOWN_MAX = 10.0
@@ -54,18 +54,22 @@ class Slots:
 
     def __init__(self, jobs: int | None, on_change: Callable[[], None]) -> None:
         cores = usable_cpus()
-        working = jobs or min(cores * RUNS_PER_CORE, JOBS_MAX)
-        live = min(max(working, cores * LIVE_PER_CORE), JOBS_MAX, _free_bytes() // RUN_BYTES)
+        working_max = jobs or min(cores * RUNS_PER_CORE, JOBS_MAX)
+        live_max = min(
+            max(working_max, cores * LIVE_PER_CORE), JOBS_MAX, _free_bytes() // RUN_BYTES
+        )
         self.is_exclusive = jobs == 1
-        self._free = working
+        self._free = working_max
         """The number of free slots; negative after runs have taken back the slots that they
         lent.
         """
         self._freed = asyncio.Event()
         self._queue = asyncio.Lock()
-        self.live = asyncio.Semaphore(max(1, live))
+        """Makes runs take their slots in the order of arrival."""
+        self.live = asyncio.Semaphore(max(1, live_max))
         """Limits the runs that exist. It is held during the first run of each fault plan."""
         self.waiting = 0
+        """The number of runs that are inside `lend`."""
         self._on_change = on_change
 
     @asynccontextmanager

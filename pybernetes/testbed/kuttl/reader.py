@@ -50,8 +50,10 @@ class CaseStep:
 
     name: str
     step: TestStep = field(default_factory=TestStep)
+    """The step's TestStep object, read from `step_path`; the default if it has none."""
     step_path: Path | None = None
     checks: TestAssert = field(default_factory=TestAssert)
+    """The step's TestAssert object, read from `checks_path`; the default if it has none."""
     checks_path: Path | None = None
     programs: dict[Expression, Program] = field(default_factory=dict)
     """The compiled CEL expressions of `checks`."""
@@ -70,6 +72,8 @@ class CaseStep:
 
 
 class _TestFile(msgspec.Struct, rename="camel"):
+    """kuttl's TestFile header, which restricts its file to test runs with certain labels."""
+
     test_run_selector: LabelSelector | None = None
 
 
@@ -149,6 +153,7 @@ class Case:
                 self.manifests.append(_document(path, tree, "apply", is_alone=len(trees) == 1))
 
     def _files_by_step(self, setup: Path) -> dict[int, list[Path]]:
+        """Return the case's files by step number: `01-assert.yaml` belongs to step 1."""
         steps: dict[int, list[Path]] = {}
         others = []
         for path in sorted(self.directory.iterdir()):
@@ -208,6 +213,7 @@ class Case:
         ]
         for tree in headers:
             selector = self._parse(path, tree, _TestFile).test_run_selector
+            # A run has no labels here, so the selector must match an empty set.
             if not labels.from_label_selector(selector).matches({}):
                 self.notes.append(f"{path}: ignored, as by kuttl without --test-run-labels")
                 return

@@ -98,7 +98,8 @@ class FaultProxy:
     async def idle(self, quiet_s: float) -> None:
         """Wait, without a deadline, for `quiet_s` seconds without a request or a watch event.
 
-        Leader election does not count, nor does what a fault holds back until it is removed.
+        Leader election does not count as activity. Neither does anything that a fault holds back
+        indefinitely.
         """
         await self._activity.wait_until_quiet(quiet_s)
 
@@ -108,6 +109,7 @@ class FaultProxy:
         Writes that have been sent to the API server complete, and are recorded.
         """
         self._session.ended.set()
+        # Wake the calls that a fault holds back, so that they see that their session has ended.
         self.faults.notify()
         for task, call in self._calls.items():
             if not call.request.is_write and task is not asyncio.current_task():
@@ -179,16 +181,16 @@ class FaultProxy:
         async with TaskGroup() as self._tasks:
             front = Front(self._handle, self._tasks, SystemClock(), context=context)
             try:
-                number = await front.start(f"{HOST}:0")
+                port_number = await front.start(f"{HOST}:0")
             except OSError as error:
                 port.set_exception(error)
                 return
             try:
                 if not port.cancelled():
-                    port.set_result(number)
+                    port.set_result(port_number)
                 await stop.wait()
             finally:
-                write_to(NullOutput())  # it is no news that open watches are aborted
+                write_to(NullOutput())  # silences the log, since aborting open watches is expected
                 await front.drain(0)
                 for task in self._calls:
                     task.cancel()

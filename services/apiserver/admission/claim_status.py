@@ -47,6 +47,8 @@ class ResourceClaimStatus:
             requirement = f'resource="resourceclaims/binding", verb="{verb}" permission: {denial}'
             detail = f"changing status.allocation or status.reservedFor requires {requirement}"
             causes.append(checks.forbidden("status.allocation", detail))
+        # A driver needs one of two special RBAC verbs: `arbitrary-node:` covers any claim, and
+        # `associated-node:` only claims whose devices are on the driver's own node.
         verbs = [f"arbitrary-node:{verb}"]
         if _is_on_allocated_node(user, new):
             verbs.insert(0, f"associated-node:{verb}")
@@ -102,6 +104,7 @@ def _changed_drivers(new: Json, old: Json) -> list[str]:
 
 def _is_on_allocated_node(user: Requester, status: Json) -> bool:
     """Return whether the user is a service account on the one node that has the devices."""
+    # A pod's service account token names the pod's node, in the user's extra attributes.
     nodes = list(dict(user.extra).get(NODE_NAME, ()))
     term = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": nodes}]}
     terms = trees.items(status, "allocation.nodeSelector.nodeSelectorTerms")

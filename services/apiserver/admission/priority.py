@@ -37,7 +37,7 @@ class Priority:
         name = spec.get("priorityClassName") or ""
         classes = self._classes.get()
         if name and name not in classes.by_name:
-            await self._objects.catch_up()
+            await self._objects.catch_up()  # the cache may not have a new class yet
             classes = self._classes.get()
         if name:
             priority_class = classes.by_name.get(name)
@@ -52,7 +52,7 @@ class Priority:
         """Raise Forbidden for a second default class or the deletion of a system class."""
         if attributes.resource.plural != CLASSES.plural:
             return
-        if attributes.new is None:
+        if attributes.new is None:  # a deletion
             if attributes.name in SYSTEM_PRIORITIES:
                 raise attributes.forbidden("this is a system priority class and cannot be deleted")
             return
@@ -64,5 +64,7 @@ class Priority:
             raise attributes.forbidden(f"{reason}Only one default can exist")
 
     def cache_key(self, attributes: Attributes) -> int:
-        """Return the PriorityClass change counter."""
+        """Return a counter that grows with each PriorityClass change, to invalidate cached
+        results.
+        """
         return self._classes.changes

@@ -40,7 +40,11 @@ class RuntimeClass:
             raise attributes.forbidden(reason)
 
     def cache_key(self, attributes: Attributes) -> int | None:
-        """Return the revision of the pod's class; 0 without one."""
+        """Return what a cached result of this plugin depends on: the revision of the pod's class.
+
+        It is 0 if the pod names no class. It is None, which prevents caching, if the class is
+        missing.
+        """
         name = trees.text(attributes.new, "spec.runtimeClassName")
         if not name:
             return 0

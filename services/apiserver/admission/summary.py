@@ -44,7 +44,10 @@ class Manifests:
 
 
 class Summary(Generic[T]):
-    """A lazily computed value over all objects of a resource; those of manifests come first."""
+    """A lazily computed value over all objects of a resource.
+
+    `compute` gets the objects from manifest files first, and then the stored ones.
+    """
 
     def __init__(
         self,
@@ -60,7 +63,7 @@ class Summary(Generic[T]):
         self._prefix = paths.prefix(resource)
         self._compute = compute
         self._cached: list[T] = []
-        """The value, or nothing if it must be computed. The value itself may be None."""
+        """`[value]`, or `[]` if it must be computed. It is a list because the value may be None."""
         self.changes = 0
         """A change counter; the value is unchanged as long as the counter is."""
         self._cache.listen(self.forget)

@@ -61,7 +61,9 @@ class ConfigController:
         self._clock = clock
         self._changed = asyncio.Event()
         self._next_restore_s: dict[tuple[str, str], float] = {}
+        """When each default may be restored again, by its resource's plural and its name."""
         self._postponed: dict[tuple[str, str], asyncio.TimerHandle] = {}
+        """The timers that trigger a reconcile at those times."""
 
     async def run(self) -> None:
         """Reconcile until cancelled."""
@@ -75,6 +77,7 @@ class ConfigController:
         """Reconcile all objects once. Raises ApiError."""
         levels = await self._ensure_defaults(self._levels, LEVELS)
         schemas = await self._ensure_defaults(self._schemas, SCHEMAS)
+        # Put the objects into effect only once the mandatory `exempt` and `catch-all` exist.
         if levels.keys() >= MANDATORY and schemas.keys() >= MANDATORY:
             valid = [schema for schema in schemas.values() if _level_of(schema) in levels]
             self._control.use(valid, levels.values())
@@ -117,6 +120,7 @@ class ConfigController:
                     continue  # the watch will trigger another reconcile
                 log.info("created", resource=resource_type.resource.plural, name=name)
             elif (updated := reconciled(existing[name], default)) is not None:
+                # The stored object deviates from its default, and `updated` corrects that.
                 key = (resource_type.resource.plural, name)
                 now_s = self._clock.monotonic_s()
                 # Servers of different versions would otherwise overwrite each other without pause.

@@ -1,7 +1,8 @@
 """Decides what one update, patch or apply stores.
 
 The three differ only in their `Change`: how they get from the stored object to the requested one.
-The transactor calls `Update.decide`, and calls it again whenever the stored object has changed.
+The `Transactor`, which writes to the store, calls `Update.decide`, and calls it again whenever the
+stored object has changed. `served` is the resource in the API version that the client uses.
 For the scale subresource, the client and the admission plugins see a Scale, which is written back
 into its workload before validation.
 
@@ -90,7 +91,7 @@ class Update:
         if old is None and (change.is_patch or not may_create):
             raise errors.not_found(served.resource, attributes.name)
         if old is not None and self._is_scale:
-            old = scale.with_managers(old, served)
+            old = scale.with_managers(old, served)  # the workload's Scale, with managedFields
         decoded = change.apply_to(old or {})
         new = decoded.tree
         self.sent_version = trees.text(new, "metadata.resourceVersion")
@@ -99,9 +100,8 @@ class Update:
             meta.check_has_name(new, attributes.name)
             meta.match_request_name(new["metadata"], attributes.name)
         if not self._is_scale:
-            # A status update's spec is discarded later, by `Strategy.keep_all_but_status`. So two
-            # earlier steps skip it for speed: the comparison for managedFields, and this
-            # defaulting, unless a mutating plugin will see the spec.
+            # The spec of a status update is discarded later, by `Strategy.keep_all_but_status`. So
+            # its defaults are skipped for speed, unless a mutating plugin will see the spec.
             keeps_spec = attributes.subresource == "status" and not self._review.has_mutation
             strategies.of(served).default_update(new, old or {}, keeps_spec=keeps_spec)
         if change.managed_fields is not None:
@@ -121,6 +121,8 @@ class Update:
         if version in self._awaiting_conversion:  # see the end of this method
             return Store(versions.to_storage(self._awaiting_conversion[version], served))
         current = None if old is None else versions.from_storage(old, served)
+        # This takes the result of mutating admission if that has run, and otherwise calls
+        # `requested_object`.
         desired = self._review.take_desired(current, self.requested_object)
         decision = self._decide_in_served_version(current, desired)
         if isinstance(decision, Leave) and current and versions.needs_migration(old, served):
@@ -133,6 +135,8 @@ class Update:
         else:
             assert current is not None
             new = current
+        # Validating plugins see the object with its allocated values, such as a cluster IP. If the
+        # allocation fails, the error is raised later, by the write.
         allocated = self._transactor.try_allocate(
             served.resource, current, new, self._options.dry_run
         )
@@ -161,6 +165,7 @@ class Update:
             meta.match_request_name(metadata, attributes.name)
             if self._change.is_patch:
                 scale.check_patched_uid(metadata, old, self._served)
+            # From here on, `new` and `managed_fields` belong to the workload, not to its Scale.
             new = scale.apply(old, new, self._served)
             managed_fields = scale.parent_managers(old, managed_fields, self._served)
         if not self._change.is_patch:  # a patch that changes the UID fails validation instead

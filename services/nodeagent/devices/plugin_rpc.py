@@ -26,6 +26,7 @@ CONNECT_TIMEOUT_S: Final = 10.0
 CALL_TIMEOUT_S: Final = 30.0
 """The timeout of a device plugin call. Source: the kubelet's timeout for PreStartContainer."""
 INNER_SOCKET: Final = ".registration.sock"
+"""The name of the gRPC server's private socket; see `Registration.serve`."""
 Response = TypeVar("Response")
 
 log = get_logger("device-plugins")
@@ -45,7 +46,7 @@ class Plugin:
     def __init__(self, resource: str, path: str) -> None:
         self.resource = resource
         self.options = pb.DevicePluginOptions()
-        self._channel = dial(f"unix:{path}", None)
+        self._channel = dial(f"unix:{path}", tls=None)
         self._stub = pb_grpc.DevicePluginStub(self._channel)
 
     async def connect(self) -> None:
@@ -128,12 +129,13 @@ class Registration(pb_grpc.RegistrationServicer):
         return pb.Empty()
 
     async def serve(self, listener: socket.socket, first: socket.socket | None) -> None:
-        """Serve until cancelled; `first` is an already accepted connection.
+        """Serve the plugins that connect to `listener`, until cancelled.
 
-        An RpcServer binds a socket of its own, to which connections are relayed.
+        `first` is a connection that the caller has already accepted. An RpcServer cannot take over
+        these sockets, so it binds INNER_SOCKET, and each connection is relayed to that.
         """
         path = f"{self._directory}/{INNER_SOCKET}"
-        server = RpcServer(f"unix:{path}", None)
+        server = RpcServer(f"unix:{path}", tls=None)
         pb_grpc.add_RegistrationServicer_to_server(self, server.server)
         await server.start()
         try:
@@ -147,7 +149,7 @@ class Registration(pb_grpc.RegistrationServicer):
                         first = None
                     tasks.create_task(_forward(peer, path), name="device-plugin-registration")
         finally:
-            await server.drain(0)
+            await server.drain(grace_s=0)
             with suppress(FileNotFoundError):  # the server may have removed it
                 os.unlink(path)
 

@@ -23,6 +23,7 @@ def template(config: Config, like: Node, name: str) -> Json:
         taints=taints(config.register_with_taints),
         annotations={},
     ).tree()
-    size = {key: value for key, value in like.status.allocatable.items() if "/" not in key}
+    # Only extended resources have a slash in their name, as in `example.com/gpu`.
+    allocatable = {key: value for key, value in like.status.allocatable.items() if "/" not in key}
     features = like.status.declared_features
-    return {**tree, "status": {"allocatable": size, "declaredFeatures": [*features]}}
+    return {**tree, "status": {"allocatable": allocatable, "declaredFeatures": [*features]}}

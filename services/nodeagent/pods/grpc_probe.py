@@ -19,7 +19,12 @@ _STATUS_NAMES = {
 
 
 async def check(socket_for: SocketFor, action: GRPCAction, ip: str) -> str:
-    """Return an error message if the service is unhealthy, otherwise ""."""
+    """Return an error message if the service is unhealthy, otherwise "".
+
+    If only a special socket from `socket_for` can reach the pod, the call goes through a local
+    relay. Raises OSError if the agent is out of descriptors or memory, which is not the pod's
+    fault.
+    """
     target = f"{ip}:{action.port}"
     try:
         async with reachable_address(socket_for, ip, action.port) as address:
@@ -31,7 +36,7 @@ async def check(socket_for: SocketFor, action: GRPCAction, ip: str) -> str:
 
 async def _check(action: GRPCAction, address: str, target: str) -> str:
     """Call the health service at `address`, which leads to the `target` that messages name."""
-    async with dial(address, None, keepalive=False) as channel:
+    async with dial(address, tls=None, keepalive=False) as channel:
         stub: Any = health_pb2_grpc.HealthStub(channel)
         request = health_pb2.HealthCheckRequest(service=action.service or "")
         try:

@@ -19,7 +19,7 @@ from ..core.images.sources import mirrors
 from ..core.pods.observed import Image
 from .protocol import ContainerConfig, EmitEvent, StartError
 
-MILLI = 1000
+MS_PER_S = 1000
 VERIFIED_MAX = 1024
 """How many pulls by digest are remembered; an older one costs another request."""
 
@@ -45,7 +45,11 @@ class Pulls:
     """Decides when a node pulls an image, and with which credentials."""
 
     def __init__(self, docker_login: Path | None, ignored_mirrors: Sequence[str] = ()) -> None:
-        """`ignored_mirrors` is --registry-mirrors, for a runtime whose engine does the pulls."""
+        """`docker_login` locates the node's own Docker credentials, if they are to be used.
+
+        `ignored_mirrors` is the value of --registry-mirrors if an external container engine does
+        the pulls. Such an engine does not use these mirrors, so they only cause a warning.
+        """
         self._ignored_mirrors = mirrors(ignored_mirrors)
         self._docker_login = None if docker_login is None else DockerLogin(docker_login)
         self._verified: deque[tuple[Reference, frozenset[str]]] = deque(maxlen=VERIFIED_MAX)
@@ -86,17 +90,19 @@ class Pulls:
         return pulled
 
     def _is_current(self, store: ImageStore, config: ContainerConfig, image: Image) -> bool:
-        """Return whether `imagePullPolicy: Always` has nothing to ask the registry.
+        """Return whether `imagePullPolicy: Always` can skip the pull of an image that is present.
 
-        That holds for an image that was loaded and not pulled. Differs: it also holds for an image
-        named by digest, unless the pod lacks the credentials that it was pulled with.
+        That holds for an image that was built or loaded locally. Differs: it also
+        holds for an image named by digest, if the pod may access it: either the store has checked
+        that, or the pod has all the credentials of an earlier pull.
         """
         reference = reference_of(config.image)
         if not reference.digest:
             return is_loaded(reference, image.names)
         keys = _credential_keys(reference, config)
         return store.checks_access or any(
-            pulled == reference and tried <= keys for pulled, tried in self._verified
+            pulled_reference == reference and keys_at_pull <= keys
+            for pulled_reference, keys_at_pull in self._verified
         )
 
     def _warn_of_ignored_mirrors(self, reference: Reference, emit: EmitEvent) -> None:
@@ -138,14 +144,15 @@ def reference_of(name: str) -> Reference:
 
 
 def _credential_keys(reference: Reference, config: ContainerConfig) -> frozenset[str]:
+    """Return a fingerprint of each of the pod's logins that applies to this image."""
     return frozenset(map(key_of, matching(reference, config.logins)))
 
 
 def _format_duration(span_s: float) -> str:
     """Format a duration as Go does, to the millisecond: 250ms, 1.5s, 2m3.25s."""
-    millis = round(span_s * MILLI)
-    if millis < MILLI:
+    millis = round(span_s * MS_PER_S)
+    if millis < MS_PER_S:
         return f"{millis}ms"
-    minutes, rest = divmod(millis, 60 * MILLI)
-    seconds = f"{rest / MILLI:g}s"
+    minutes, rest = divmod(millis, 60 * MS_PER_S)
+    seconds = f"{rest / MS_PER_S:g}s"
     return f"{minutes}m{seconds}" if minutes else seconds

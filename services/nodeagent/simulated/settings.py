@@ -31,6 +31,7 @@ async def changes(
     file: Path, count: int | None, current: Settings
 ) -> AsyncGenerator[Settings, None]:
     """Yield the settings whenever the file changes; an invalid file is logged and skipped."""
+    # The node autoscaler runs only if a node group had a `max` size when the cluster started.
     has_autoscaler = current.is_autoscaled
     watcher = DirectoryWatcher(file.parent)
     try:

@@ -18,7 +18,7 @@ TIMEOUT_S = 120.0
 async def mount(volume: Remote, target: Path) -> Path:
     """Mount a volume if necessary and return its path. Raises ConfigError or OSError."""
     if not await in_thread(is_mounted, target):
-        await finish(_mount(volume, target))
+        await finish(_mount(volume, target))  # a cancellation waits until the mount has ended
     return target
 
 
@@ -43,7 +43,10 @@ async def _mount(volume: Remote, target: Path) -> None:
 
 
 async def run(program: str, *arguments: str, subject: str) -> tuple[int, str]:
-    """Return a program's exit status and output. Raises ConfigError or OSError."""
+    """Return a program's exit status and output. Raises ConfigError or OSError.
+
+    `subject` is what the error message blames for a timeout, such as the NFS export.
+    """
     process = await asyncio.create_subprocess_exec(
         program,
         *arguments,

@@ -2,7 +2,8 @@
 
 There are two nftables tables of our own, which `core.firewall` builds: one isolates the cluster
 from other machines, and one does NAT. In addition, `HostFirewall` adds rules to the host's own
-firewall, so that it lets the cluster's packets through.
+firewall, so that it lets the cluster's packets through. Those rules are called openings. A table is
+written by committing a list of netlink messages.
 
 Like the routes, the tables outlive the process, so pods stay connected while it restarts.
 """
@@ -53,6 +54,7 @@ class Firewall:
         self._extra_networks: frozenset[IPv4Network] = frozenset()
         self._host = HostFirewall(self._pods, config.local_bridge)
         self._changed = asyncio.Event()
+        """Wakes `_maintain_openings`."""
         self.opened = asyncio.Event()
         """Set after the first attempt to add the cluster's allow rules to the host firewall."""
 
@@ -80,7 +82,7 @@ class Firewall:
                 self.opened.set()
 
     def protect(self, networks: Iterable[IPv4Network]) -> None:
-        """Isolate these networks like the first Service network. Blocks. Raises OSError."""
+        """Isolate these further Service networks from other machines. Blocks. Raises OSError."""
         extra_networks = frozenset(networks)
         if extra_networks != self._extra_networks:
             self._extra_networks = extra_networks
@@ -94,7 +96,7 @@ class Firewall:
             self._nftables.remove(firewall.isolation_table(self._config.local_bridge))
         if has_host_bridge(self._config):
             self._nftables.remove(firewall.nat_table(self._pods))
-            self._report([])
+            self._report([])  # deletes the saved report
             self._host.remove()
 
     def _isolation_messages(self) -> list[nft.Message]:
@@ -103,13 +105,15 @@ class Firewall:
 
     def _nat_messages(self) -> list[nft.Message]:
         services, _, load_balancers = cluster_networks(self._config)
-        # A worker routes the addresses of gateways to another machine.
+        # Packets to these networks are not masqueraded. That includes the addresses of load
+        # balancers, which a worker machine routes to another machine.
         exempt = [*self._exempt, services]
         if load_balancers:
             exempt.append(load_balancers)
         return firewall.nat(self._pods, exempt, keeps_clients=is_bridge_filtered())
 
     async def _watch_host(self) -> None:
+        """Set `_changed` whenever another program changes the host's nftables rules."""
         try:
             with self._nftables.notifications() as events:
                 while True:

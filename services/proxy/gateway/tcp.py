@@ -21,7 +21,7 @@ def has_unacknowledged_bytes(transport: asyncio.Transport) -> bool:
         return True
     descriptor = transport.get_extra_info("socket").fileno()
     queued_bytes = fcntl.ioctl(descriptor, termios.TIOCOUTQ, bytes(4))  # a C int
-    return any(queued_bytes)
+    return any(queued_bytes)  # the int is nonzero if any of its bytes is
 
 
 def hold_until_fin(transport: asyncio.Transport) -> None:
@@ -30,7 +30,8 @@ def hold_until_fin(transport: asyncio.Transport) -> None:
     The event loop closes a socket in a later iteration. A client that has its response by then
     closes first, keeps its port in TIME_WAIT for a minute, and under load runs out of ports.
     """
-    if not transport.is_closing() and transport.can_write_eof():  # TLS waits for the peer's alert
+    # A TLS transport cannot write EOF. It is skipped, because its FIN waits for the peer's alert.
+    if not transport.is_closing() and transport.can_write_eof():
         transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
 
 

@@ -50,7 +50,11 @@ class Place(NamedTuple):
 
 
 class _Excluded(frozenset[Backend]):
-    """The set of tried backends, which also contains every backend that policy denies."""
+    """The set of tried backends, which also contains every backend that policy denies.
+
+    A `Chooser` skips the backends that are `in` this set, so the policy is evaluated only for those
+    that it considers.
+    """
 
     allows: Callable[[Backend], bool]
 
@@ -80,7 +84,11 @@ class Network:
         self.nftables: Nftables | None = None if clients is None else Nftables()
         """The ruleset of the namespace that has the pod bridge."""
         self.bound = bound or Bound()
-        """The listening sockets, including those that are inherited from the previous proxy."""
+        """The listening sockets, including those that are inherited from the previous proxy.
+
+        `bound.claim(key, make)` calls `make` with the inherited socket or None, and registers and
+        returns the result.
+        """
 
     def pick(
         self,
@@ -102,7 +110,9 @@ class Network:
         return chooser.pick(client_ip, now_s, excluded)
 
     def socket_to(self, backend_ip: str, client_ip: str, kind: int) -> socket.socket:
-        """Return a non-blocking socket to reach a backend for a client. Raises OSError."""
+        """Like `socket_for`, but let the backend see the client's address where that is
+        possible.
+        """
         sock = self.socket_for(backend_ip, kind)
         if self.clients is not None:
             self.clients.preserve(sock, client_ip, backend_ip)
@@ -128,7 +138,7 @@ class Network:
         return self.bound.claim(place.key(), make)
 
     def listen_directly(self, place: Place) -> socket.socket:
-        """Return a non-blocking TCP listener that holds its port. Raises OSError."""
+        """Like `listen`, but always bind the port, without eBPF steering. Raises OSError."""
         return self.bound.claim(
             place.key(), lambda inherited: inherited or listening_socket(*place)
         )
@@ -159,7 +169,9 @@ class HighPorts(Network):
     def places(self, front: Front) -> list[Place]:
         """Return a frontend's address, with the higher port if its own has been moved."""
         address, port, protocol = front
-        if protocol == TCP and IPv4Address(address) in self._services:  # a NodePort must not move
+        # `real` returns the host port that stands for a port. `divert_if_taken` also picks a spare
+        # one if that is in use, which must not happen to a NodePort.
+        if protocol == TCP and IPv4Address(address) in self._services:
             return [Place(address, self._ports.divert_if_taken(address, port))]
         return [Place(address, self._ports.real(address, port, is_tcp=protocol == TCP))]
 

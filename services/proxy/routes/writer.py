@@ -31,6 +31,7 @@ class Writer:
             retry_max_s=RETRY_MAX_S, moved=client.progress.moved
         )
         self._writes: dict[Key, Write] = {}
+        # `progress` tracks the unfinished work of this process. It uses `name` and `left`.
         client.progress.add(self)
 
     def left(self) -> Iterator[str]:
@@ -49,7 +50,7 @@ class Writer:
             write = self._writes.pop(key)
             try:
                 await write()
-                self._queue.forget(key)
+                self._queue.forget(key)  # resets the key's backoff
             except errors.ApiError as error:
                 is_race = isinstance(
                     error, errors.Conflict | errors.NotFound | errors.AlreadyExists

@@ -55,6 +55,7 @@ class Cluster:
         self._changed_nodes: set[str] | None = None
         """The nodes that changed since the node table last read them; None without a table."""
         self._views: dict[object, Any] = {}
+        """The results of `view`, by the function that made each."""
 
     @property
     def is_large(self) -> bool:
@@ -69,7 +70,10 @@ class Cluster:
         return view
 
     def track_changed_nodes(self) -> set[str]:
-        """Return a set to which the name of every node is added when it or its pods change."""
+        """Return a set to which the name of every node is added when it or its pods change.
+
+        The node table calls this once, and keeps the set to learn which rows to refresh.
+        """
         self._changed_nodes = set(self._nodes)
         return self._changed_nodes
 
@@ -107,7 +111,8 @@ class Cluster:
     def may_fit_on(self, node_name: str) -> Callable[[Size], bool]:
         """Return a predicate for the pod sizes that may fit now that a pod has left this node.
 
-        A pod with a higher priority than some assigned pod always passes, since it may preempt.
+        A `Size` is a pod's priority and requests. A pod with a higher priority than some assigned
+        pod always passes, since it may preempt.
         """
         node = self._nodes.get(node_name)
         min_priority = min(self.priorities, default=0)
@@ -163,11 +168,13 @@ class Cluster:
         has_same_metadata = cached is not None and _has_same_metadata(cached.pod, pod)
         # `held_spec` is the spec with the resources that the pod holds during a resize.
         if cached is not None and has_same_metadata and held_spec(cached.pod) == held_spec(pod):
-            if cached.pod.status.start_time != pod.status.start_time:  # it orders victims
+            # Only the start time needs storing, because preemption sorts its victims by it.
+            if cached.pod.status.start_time != pod.status.start_time:
                 self._nodes[node_name].pods[uid] = replace(cached, pod=pod)
             return frozenset()  # a status-only change, the most frequent event
         info = PodInfo.of(pod)
-        # If the node's totals and counts stay the same, only the entry is replaced.
+        # `weighs_like` is true if both versions affect the scheduling of other pods equally. The
+        # node's totals and counts then stay the same, so only the entry is replaced.
         if cached is not None and old_node_name == node_name and cached.weighs_like(info):
             self._nodes[node_name].pods[uid] = info  # typically the confirmation of an assumed pod
         else:
@@ -178,7 +185,7 @@ class Cluster:
         if cached is not None and (
             old_node_name != node_name or _has_decreased(cached.requests, info.requests)
         ):
-            changes.add(Change.POD_REMOVED)
+            changes.add(Change.POD_REMOVED)  # a move or a shrink frees resources, as a removal does
         if cached is not None and not has_same_metadata:
             changes.add(Change.POD_CHANGED)
         return frozenset(changes)
@@ -237,8 +244,9 @@ class Cluster:
         """
         has_plan = binds_volumes and pod.claims
         plan = self.volumes.plan(pod.pod, self._nodes[node]) if has_plan else Plan(node)
-        if isinstance(plan, str):
+        if isinstance(plan, str):  # the reason why the volumes cannot be bound there
             raise ValueError(f"{node} cannot run {pod.uid}: {plan}")
+        # `concerns` is true for a pod that needs DRA devices.
         if binds_devices and self.devices.concerns(pod):
             self.devices.assume(pod, self._nodes[node])
         self.volumes.assume(plan)
@@ -252,7 +260,8 @@ class Cluster:
         Kubernetes: `ForgetPod`, `RunReservePluginsUnreserve`.
         """
         changes = self.remove_pod(uid) if uid in self._assumed else frozenset()
-        return changes | {Change.DEVICES} if self.devices.forget(uid) else changes
+        had_devices = self.devices.forget(uid)
+        return (changes | {Change.DEVICES}) if had_devices else changes
 
     def put(self, pod: PodInfo, node_name: str) -> None:
         """Add a pod to a node, or replace its entry there."""

@@ -27,7 +27,12 @@ VOLUMES = (PersistentVolumeClaim, PersistentVolume, StorageClass)
 def follow_volumes(
     informers: Informers, volumes: Volumes, on_change: Callable[[str], None], wake: Wake
 ) -> None:
-    """Sync `volumes` with the informers; call `on_change` with each changed PVC's or PV's name."""
+    """Sync `volumes` with the informers.
+
+    `on_change` gets the `namespace/name` of each changed PVC. For a changed PV, it gets the key of
+    the PV's claim ("" without one), and the PV's name. `wake(..., claim=KEY)` retries only the pods
+    that use that PVC; an empty key sets no such restriction.
+    """
 
     def on_claim(old: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None) -> None:
         if new is not None:
@@ -42,9 +47,9 @@ def follow_volumes(
         if new is not None:
             volumes.set_volume(new)
             ref = new.spec.claim_ref
-            pvc = "" if ref is None else f"{ref.namespace}/{ref.name}"
-            wake(frozenset({Change.VOLUME}), claim=pvc)
-            on_change(pvc)
+            claim_key = "" if ref is None else f"{ref.namespace}/{ref.name}"
+            wake(frozenset({Change.VOLUME}), claim=claim_key)
+            on_change(claim_key)
         elif old is not None:
             volumes.remove_volume(old)
         if (volume := new or old) is not None:
@@ -70,7 +75,8 @@ def follow_attachments(informers: Informers, attachments: Attachments, wake: Wak
 
     def on_node(old: CSINode | None, new: CSINode | None) -> None:
         if new is not None:
-            if attachments.set_limits(new):
+            has_changed = attachments.set_limits(new)
+            if has_changed:
                 wake(frozenset({Change.ATTACHMENTS}))
         elif old is not None:
             attachments.remove_limits(old.metadata.name)

@@ -22,7 +22,7 @@ from ..rules.checks import Causes
 from .coercion import EMBEDDED
 
 Check = Callable[[Any, str, list[Cause]], None]
-"""A check function: takes a value, its path and the causes so far."""
+"""A check function: takes a value, its path, and a list to which it appends its field errors."""
 CheckFactory = Callable[[Json], Check | None]
 """Builds the check for one schema node, without its subschemas."""
 
@@ -121,6 +121,8 @@ def _duplicate_indexes(items: list[Any]) -> Iterator[int]:
     counts: dict[Any, int] = {}
     for index, item in enumerate(items):
         is_tree = item.__class__ is dict or item.__class__ is list
+        # Dicts and lists are unhashable, so their JSON is the key. For a scalar, the type keeps
+        # `True` apart from `1`.
         key = orjson.dumps(item, option=orjson.OPT_SORT_KEYS) if is_tree else (item.__class__, item)
         counts[key] = counts.get(key, 0) + 1
         if counts[key] == 2:

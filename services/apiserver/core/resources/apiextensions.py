@@ -1,5 +1,8 @@
 """The strategy for apiextensions.k8s.io/v1 CustomResourceDefinitions (CRDs).
 
+A strategy holds a resource's defaults, validation and table columns. Objects are JSON, which the
+`trees` helpers read by dotted path. Validators yield field errors (`Causes`).
+
 Kubernetes validates a CRD in its internal form, in which the fields that are equal in all versions
 move up into `spec`. This module calls them "shared" fields, and reports their errors at the same
 paths: at `spec.validation`, for example, for the schema of a CRD with only one version.
@@ -131,7 +134,7 @@ class CustomResourceDefinitions(Strategy):
 
     def validate_metadata(self, obj: Json) -> Causes:
         """Require a new CRD's name to be `<plural>.<group>`; both parts are immutable."""
-        if trees.text(obj, "metadata.resourceVersion"):
+        if trees.text(obj, "metadata.resourceVersion"):  # the CRD is not new
             return
         expected = f"{trees.text(obj, 'spec.names.plural')}.{trees.text(obj, 'spec.group')}"
         for field in ("metadata.generateName", "metadata.name"):
@@ -210,7 +213,9 @@ class CustomResourceDefinitions(Strategy):
         for path in immutable_paths:
             yield from checks.immutable(path, trees.text(new, path), trees.text(old, path))
         yield from _validate_stored_versions(new)
-        # The next two rules apply only if the stored CRD obeys them, so that it stays writable.
+        # The next two rules require a valid CA bundle, and forbid `$schema`. Each applies only if
+        # the stored CRD obeys it, so that the CRD stays writable. `bundle_fault` returns the error
+        # in the conversion webhook's CA bundle, or "".
         if is_established and not naming.bundle_fault(old):
             fault = naming.bundle_fault(new)
             if fault and trees.text(new, "spec.conversion.strategy") == "Webhook":
@@ -372,6 +377,10 @@ def _validate_column(path: str, column: Json) -> Causes:
 
 
 def _validate_selectable_field(field: str, path: str, schema: Json) -> Causes:
+    """Require the JSON path `path`, such as `.spec.color`, to name a selectable field of `schema`.
+
+    Errors are reported at `field`.
+    """
     if not path:
         yield checks.required(field)
         return
@@ -449,6 +458,7 @@ def _validate_stored_versions(obj: Json) -> Causes:
         if name not in stored_versions:
             yield checks.invalid(field, stored_versions, f"must have the storage version {name}")
     version_names = {version_spec.get("name") for version_spec in trees.items(obj, "spec.versions")}
+    # A name that is listed twice is reported once, at its last index.
     last_indexes = {name: index for index, name in enumerate(stored_versions)}
     for name, index in last_indexes.items():
         if name not in version_names:

@@ -31,6 +31,7 @@ _EXCLUSIVE = (
 
 def validate_job_status(new: Json, old: Json) -> Causes:
     """Require a consistent status, and forbid undoing a Job's progress."""
+    # Errors that the stored Job already has are not reported, so that it stays writable.
     yield from checks.newly_invalid(_validate_consistency, new, old)
     after = trees.members(new, "status")
     before = trees.members(old, "status")
@@ -118,7 +119,7 @@ def _validate_indexes(job: Json, status: Json) -> Causes:
     if _is_indexed(job):
         for key in ("completedIndexes", "failedIndexes"):
             try:
-                count_indexes(trees.text(status, key), completions)
+                count_indexes(trees.text(status, key), completions)  # called only for its error
             except ValueError as error:
                 yield checks.invalid(f"status.{key}", status[key], f"error parsing {key}: {error}")
     elif completed := status.get("completedIndexes"):

@@ -1,5 +1,8 @@
 """Validation of probes and lifecycle hooks.
 
+Each function returns or yields a `Cause`, which is a field error, for each violation. `field` is
+the path that the error names, such as `spec.containers[0].livenessProbe`.
+
 Source: Kubernetes pkg/apis/core/validation/validation.go (validateProbe, validateHandler,
 validateLifecycle).
 """
@@ -44,7 +47,7 @@ _STOP_SIGNALS = {"linux": _LINUX_SIGNALS, "windows": ("SIGKILL", "SIGTERM")}
 
 
 def validate_probe(probe: Any, field: str, kind: str) -> Causes:
-    """Validate a liveness, readiness or startup probe, if set."""
+    """Validate a probe, if it is set. `kind` is one of PROBES."""
     if not isinstance(probe, dict):
         return
     yield from _validate_handler(probe, field, _PROBE_HANDLERS, grace_s=None)
@@ -52,12 +55,14 @@ def validate_probe(probe: Any, field: str, kind: str) -> Causes:
         if (probe.get(key) or 0) < 0:
             yield from checks.at_least(f"{field}.{key}", probe[key], 0)
     grace_s = probe.get("terminationGracePeriodSeconds")
-    path = "terminationGracePeriodSeconds"
+    grace_key = "terminationGracePeriodSeconds"
     if grace_s is not None and grace_s <= 0:
-        yield checks.invalid(f"{field}.{path}", grace_s, "must be greater than 0")
+        yield checks.invalid(f"{field}.{grace_key}", grace_s, "must be greater than 0")
     if kind == "readinessProbe":
         if grace_s is not None:
-            yield checks.invalid(f"{field}.{path}", grace_s, "must not be set for readinessProbes")
+            yield checks.invalid(
+                f"{field}.{grace_key}", grace_s, "must not be set for readinessProbes"
+            )
     elif probe.get("successThreshold", 1) != 1:
         yield checks.invalid(f"{field}.successThreshold", probe["successThreshold"], "must be 1")
 

@@ -171,7 +171,8 @@ def _is_starting(pod: Pod, sample: Sample, delays: ReadinessDelays, now: datetim
     if started + timedelta(seconds=delays.cpu_initialization_s) > now:
         sample_began_before_ready = sample.at < since + timedelta(seconds=sample.window_s)
         return is_unready or sample_began_before_ready
-    # An older pod is still starting only if it has never been ready.
+    # An older pod is still starting only if it has never been ready. That is assumed if its Ready
+    # condition last changed within the initial readiness delay.
     return is_unready and started + timedelta(seconds=delays.initial_readiness_delay_s) > since
 
 
@@ -182,8 +183,8 @@ def for_pods(current: int, groups: PodGroups, target: UsageTarget, tolerance: To
     """
     milli = {pod: sample.milli for pod, sample in groups.samples.items()}
     ratio = target.ratio(milli)
-    waits_for_unready = bool(groups.unready) and ratio > 1.0
-    if not waits_for_unready and not groups.missing:
+    scales_up_with_unready = bool(groups.unready) and ratio > 1.0
+    if not scales_up_with_unready and not groups.missing:
         return current if tolerance.contains(ratio) else _ceil(ratio * groups.ready)
     # Compute the ratio again, assuming for the pods without a usable sample a usage that works
     # against the change: a high one on scale-down, and none on scale-up.
@@ -191,9 +192,10 @@ def for_pods(current: int, groups: PodGroups, target: UsageTarget, tolerance: To
         milli |= {pod: target.fallback_usage(pod) for pod in groups.missing}
     elif ratio > 1.0:
         milli |= dict.fromkeys(groups.missing, 0)
-    if waits_for_unready:
+    if scales_up_with_unready:
         milli |= dict.fromkeys(groups.unready, 0)
     adjusted_ratio = target.ratio(milli)
+    # The product is negative if one ratio is above 1 and the other below.
     has_crossed_target = (ratio - 1.0) * (adjusted_ratio - 1.0) < 0
     if tolerance.contains(adjusted_ratio) or has_crossed_target:
         return current
@@ -250,6 +252,7 @@ def _request(pod: Pod, resource: str, container_name: str) -> int:
         amount = pod_resources.requested(pod.spec).get(resource)
         if amount is None:
             raise MetricError(f"missing pod-level request for {resource} in Pod {name}")
+        # `requested` returns CPU in milli-units, and other resources in whole units.
         return amount if resource == pod_resources.CPU else amount * 1000
     containers = [
         container

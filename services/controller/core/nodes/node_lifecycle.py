@@ -123,7 +123,7 @@ def _sync_taints(observed: Observed) -> Iterator[Action]:
 def _sync_beta_labels(node: Node) -> Iterator[Action]:
     """Copy the OS and architecture labels to their old keys. Kubernetes: `reconcileNodeLabels`."""
     labels = node.metadata.labels
-    beta = {copy: labels[key] for key, copy in _BETA_LABELS.items() if key in labels}
+    beta = {beta_key: labels[key] for key, beta_key in _BETA_LABELS.items() if key in labels}
     if not beta.items() <= labels.items():
         yield Patch(node, {"metadata": {"labels": beta}})
 
@@ -154,7 +154,9 @@ def _evicts_at(observed: Observed) -> datetime | None:
     if observed.any_ready_since is None:
         return None
     if _evicting_taint(observed.node) is not None:
-        return observed.now  # a restart of the controller does not restart the tolerations
+        # Keep the taint. Removing it and adding it again after a restart of the controller would
+        # restart the pods' `tolerationSeconds`.
+        return observed.now
     return observed.any_ready_since + timedelta(seconds=observed.recovery_s)
 
 
@@ -173,6 +175,7 @@ def _unknown_conditions(node: Node, now: datetime) -> tuple[NodeCondition, ...]:
         type_: _unknown_condition(before.get(type_), type_, node, now)
         for type_ in _AGENT_CONDITION_TYPES
     }
+    # Existing conditions keep their position. Those left in `unknown` are new, and go last.
     updated = tuple(unknown.pop(condition.type, condition) for condition in node.status.conditions)
     return (*updated, *unknown.values())
 
@@ -227,7 +230,8 @@ def _required_taints(node: Node) -> Iterator[tuple[str, str]]:
         yield (readiness, "NoSchedule")
         yield (readiness, "NoExecute")
     elif not (node.status.conditions or node.status.allocatable):
-        # Differs: our agent registers without a status, and its first may say that it is not ready
+        # Differs: our agent registers its node without a status. Keep pods off the node
+        # until the first status arrives, since that may say that the node is not ready.
         yield (well_known.NOT_READY, "NoSchedule")
     for type_, key in _CONDITION_TAINTS.items():
         if _status(node, type_) == "True":
@@ -239,7 +243,8 @@ def _required_taints(node: Node) -> Iterator[tuple[str, str]]:
 def _mark_pods_not_ready(observed: Observed) -> Iterator[Action]:
     """Mark the pods on an unreachable node as not ready.
 
-    Differs: also if the node reported `Ready=False` before. Kubernetes keeps those in Services.
+    Differs: this also happens if the node reported `Ready=False` before it became unreachable.
+    Kubernetes keeps the pods of such a node in their Services.
 
     Kubernetes: `MarkPodsNotReady`, `processPod`.
     """

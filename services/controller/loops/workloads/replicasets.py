@@ -41,9 +41,11 @@ def _replica_controller(
     reports_terminating = not config.release.disables("DeploymentReplicaSetTerminatingReplicas")
 
     async def observe(key: Key) -> replicaset.Observed | None:
+        """Collect the input of one reconcile from the caches; None if the owner is gone."""
         owner = owners.get(*key)
         if owner is None:
             return None
+        # The candidates are the pods that the owner controls, and the orphans that it may adopt.
         candidate_pods = candidates(caches.pods, owner, replicaset.selector_of(owner))
         active = sum(pods.is_active(pod) for pod in candidate_pods)
         # Related pods are needed only to choose which surplus pods to delete.

@@ -16,7 +16,7 @@ from pybernetes.formats.platforms import go_architecture
 
 IMAGE = "pybernetes/pause:2"
 PROGRAM = "/pause"
-_BASE = 0x400000
+_LOAD_ADDRESS = 0x400000
 _ELF_HEADER_BYTES = 64
 _PROGRAM_HEADER_BYTES = 56
 _HEAD_BYTES = _ELF_HEADER_BYTES + _PROGRAM_HEADER_BYTES
@@ -71,7 +71,7 @@ def executable(machine: str) -> bytes:
         2,  # e_type: ET_EXEC
         number,  # e_machine
         1,  # e_version
-        _BASE + _HEAD_BYTES,  # e_entry
+        _LOAD_ADDRESS + _HEAD_BYTES,  # e_entry
         _ELF_HEADER_BYTES,  # e_phoff
         0,  # e_shoff
         0,  # e_flags
@@ -87,8 +87,8 @@ def executable(machine: str) -> bytes:
         1,  # p_type: PT_LOAD
         5,  # p_flags: readable and executable
         0,  # p_offset
-        _BASE,  # p_vaddr
-        _BASE,  # p_paddr
+        _LOAD_ADDRESS,  # p_vaddr
+        _LOAD_ADDRESS,  # p_paddr
         size,  # p_filesz
         size,  # p_memsz
         0x1000,  # p_align

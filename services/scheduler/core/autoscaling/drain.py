@@ -1,9 +1,15 @@
 """For the node autoscaler: predicts where a node's pods would go if it were drained.
 
-The scheduler picks among the nodes that fit, so a prediction holds for one pod only. Pods therefore
-move one at a time, and the rest is predicted anew after each. Meanwhile the tainted node is still a
-topology domain: a strict spread may reject a replacement until the node has been removed. Such pods
-are evicted last and together, and must then fit in whichever order the scheduler takes them.
+The real scheduler may pick any node that fits, so a prediction is reliable only for the next pod.
+The autoscaler therefore evicts one pod at a time, and predicts again after each.
+
+During a drain, the node is tainted but still counts as a topology domain. A strict spread
+constraint may therefore reject a pod's replacement until the node has been removed. Such pods are
+evicted last and together, and must then fit in whichever order the scheduler takes them.
+
+`group_by_kind` groups similar pods. `simulation.place` puts a pod on a node and returns the node's
+name, or "" if none fits. It also deletes from the list of candidates the nodes that cannot take a
+similar pod, which is why each group gets its own copy of that list.
 """
 
 from collections.abc import Sequence
@@ -50,6 +56,7 @@ def predict(simulation: Simulation, node: NodeInfo, targets: Sequence[str]) -> D
     `targets` are the nodes that may get pods; the last is tried first. Raises PluginError.
     """
     assert node.node is not None
+    # All pods start in `last`. Each that fits elsewhere is then transferred to `moving`.
     drain = Drain(last=workload_pods(node))
     if drain.last:
         simulation.set_node(with_taints(node.node, TAINT))
@@ -64,7 +71,8 @@ def predict(simulation: Simulation, node: NodeInfo, targets: Sequence[str]) -> D
         candidate_nodes = list(targets)
         rivals = [pod for other in pod_groups if other is not similar_pods for pod in other]
         for pod in similar_pods:
-            # With pod affinity, the room depends on where the scheduler puts the first of them.
+            # A pod with pod affinity counts as not fitting: the room for its group depends on where
+            # the scheduler puts the group's first pod.
             if pod.terms.affinity or not simulation.place(pod, candidate_nodes, beside=rivals):
                 return pod
         simulation.undo(checkpoint)

@@ -27,6 +27,7 @@ IMPLICIT = "deviceclass.resource.kubernetes.io/"
 """The prefix of a DeviceClass's implicit extended resource name."""
 
 RequestMapping = ContainerExtendedResourceRequest
+"""Says which request of the ResourceClaim serves one container's extended resource."""
 
 
 class ExtendedResources:
@@ -57,6 +58,7 @@ class ExtendedResources:
         newest = {}
         for resource in names:
             by_name = self._classes[resource]
+            # Among classes of equal age, the first by name wins.
             newest[resource] = max((by_name[name] for name in sorted(by_name)), key=_created_s)
         return newest
 
@@ -82,9 +84,9 @@ def claim_for(pod: Pod, classes: Mapping[str, DeviceClass]) -> ExtendedClaim:
     requests: list[DeviceRequest] = []
     mappings: list[RequestMapping] = []
     for resource, device_class in classes.items():
-        more, mapped = _requests(pod, resource, device_class.metadata.name)
-        requests += more
-        mappings += mapped
+        resource_requests, resource_mappings = _requests(pod, resource, device_class.metadata.name)
+        requests += resource_requests
+        mappings += resource_mappings
     requests.sort(key=lambda request: request.name)
     meta = pod.metadata
     owner = OwnerReference(
@@ -115,7 +117,7 @@ def _requests(
     Kubernetes: `createResourceRequestAndMappings`.
     """
     init_containers = pod.spec.init_containers
-    long_running: dict[int, DeviceRequest] = {}
+    long_running: dict[int, DeviceRequest] = {}  # by container index, init containers first
     mappings: list[RequestMapping] = []
     for index, container in enumerate([*init_containers, *pod.spec.containers]):
         amount = _amount(container, resource)

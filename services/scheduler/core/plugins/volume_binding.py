@@ -45,7 +45,9 @@ class VolumeBinding:
         return Rejection(self.name, (error,)) if error else None
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        """Reject a node for which there is a reason (a string) instead of a binding plan.
+        """Reject a node on which the pod's PVCs cannot be bound or provisioned.
+
+        `Volumes.plan` returns either a plan for binding them, or a string that says why it cannot.
 
         Kubernetes: `VolumeBinding.Filter`.
         """
@@ -70,13 +72,15 @@ class VolumeBinding:
         plan = self.volumes.plan_unbound(pod.pod, node) if pod.claims else ""
         if isinstance(plan, str):
             return 0
+        # For each StorageClass, the shape maps the utilization in percent to a score.
         scores = [
             interpolate(self._shape, min(100, int(100 * used // size)) if size else 100)
             for used, size in self.volumes.usage(plan, node)
         ]
         if not scores:
             return 0
-        return (2 * sum(scores) + len(scores)) // (2 * len(scores))  # rounds to the nearest
+        # The mean, rounded to the nearest integer: floor(sum / count + 1 / 2).
+        return (2 * sum(scores) + len(scores)) // (2 * len(scores))
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
         return scores
