@@ -11,14 +11,14 @@ import sys
 from pybernetes import bytecode
 
 is_claimed = False
-"""Whether `claim` has run. It has not in a user's program, such as pytest."""
+"""Whether `claim` has run. It stays False in a user's program, such as pytest."""
 
 
 def claim() -> None:
     """Mark this process as our own and set it up. Call this before importing anything else."""
     global is_claimed
     is_claimed = True
-    bytecode.cache_if_missing()
+    bytecode.cache_if_missing()  # keep .pyc files in a private cache if the installation has none
     disable_grpc_fork_handlers()
     # If the caller has left SIGCHLD ignored, the kernel would discard the children's exit codes.
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
@@ -36,9 +36,10 @@ def disable_grpc_fork_handlers() -> None:
 def configure_grpcio_for_service() -> None:
     """Configure grpcio for a service, before it creates its first channel or server."""
     disable_grpc_fork_handlers()
-    # Otherwise its core writes a line in its own format for every failed TLS handshake.
+    # Otherwise grpcio logs a line in its own format for every failed TLS handshake.
     os.environ.setdefault("GRPC_VERBOSITY", "ERROR")
-    # Resolve names with getaddrinfo, as h2 does. The default, c-ares, loads no NSS modules.
+    # Resolve names with getaddrinfo, like `h2`, our other gRPC implementation. grpcio's default
+    # resolver, c-ares, loads no NSS modules.
     os.environ.setdefault("GRPC_DNS_RESOLVER", "native")
 
 

@@ -15,10 +15,10 @@ from .types import CelType
 
 
 def same(cel_type: CelType, left: Any, right: Any, spend: Spend, *, nested: bool = False) -> bool:
-    """Return whether two values are equal, given the first one's type.
+    """Return whether two values are equal. `cel_type` is the type of `left`.
 
-    `spend` charges the evaluation's cost budget; the cost of nested lists and objects is charged
-    here.
+    `spend` charges the evaluation's cost budget. `nested` is set in recursive calls: only the lists
+    and objects inside a value are charged for their length here.
     """
     if type(left) is not type(right) or type(left) not in (list, dict):
         if equal(left, right, spend):
@@ -34,7 +34,7 @@ def same(cel_type: CelType, left: Any, right: Any, spend: Spend, *, nested: bool
     if cel_type.kind == "object" and type(left) is dict:
         return _same_fields(cel_type, left, right, spend)
     if cel_type.kind == "map" and type(left) is dict:
-        element_type = cel_type.parameters[1]
+        element_type = cel_type.parameters[1]  # the parameters are the key and value types
         return all(
             has_key(right, key) and same(element_type, value, right[key], spend, nested=True)
             for key, value in left.items()
@@ -45,10 +45,10 @@ def same(cel_type: CelType, left: Any, right: Any, spend: Spend, *, nested: bool
 def _same_fields(cel_type: CelType, left: Any, right: Any, spend: Spend) -> bool:
     """Compare objects; a null field equals an absent one."""
     for key, value in left.items():
-        escaped = escape(key)
+        escaped = escape(key)  # the name in CEL, such as `a__dash__b`; None if it has none
         field = cel_type.fields(escaped) if cel_type.fields and escaped else None
         counterpart = right.get(key)
-        if field is None:
+        if field is None:  # not in the schema, so it is compared only if both objects have it
             if key in right and not equal(value, counterpart, spend):
                 return False
             continue
@@ -62,7 +62,7 @@ def _same_fields(cel_type: CelType, left: Any, right: Any, spend: Spend) -> bool
 def _same_items(cel_type: CelType, left: list[Any], right: list[Any], spend: Spend) -> bool:
     """Compare lists: in order, or by each item's identity if the list type is set or map."""
     element_type = cel_type.parameters[0]
-    if cel_type.keys is None:
+    if cel_type.keys is None:  # an ordinary list; a set has (), and a map has its key fields
         pairs = zip(left, right, strict=True)
         return all(
             same(element_type, item, counterpart, spend, nested=True) for item, counterpart in pairs
@@ -101,5 +101,8 @@ def _identity(keys: tuple[str, ...]) -> Callable[[Any], Any]:
 
 
 def _hashable(value: Any) -> Any:
-    """Return a hashable key that distinguishes `true` from 1, unlike Python."""
+    """Return a dictionary key for a value. Lists and objects are represented by their `repr`.
+
+    The key includes whether the value is a bool, because Python considers True equal to 1.
+    """
     return type(value) is bool, value if value.__hash__ else repr(value)

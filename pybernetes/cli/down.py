@@ -27,7 +27,8 @@ def _down(arguments: argparse.Namespace) -> int:
     except DisplacedError as error:  # the data directory has been moved or copied
         if not (arguments.purge and error.is_duplicate):
             raise
-        purge(directory)  # the processes and containers that it names are the original's
+        # Stop nothing: the processes and containers that a copy lists belong to the original.
+        purge(directory)
         print("The duplicate is deleted.")
         return 0
     if saved is None:
@@ -35,14 +36,16 @@ def _down(arguments: argparse.Namespace) -> int:
         print(f"There is no cluster in {directory}; nothing to stop.{hint}")
         return 0
     spec = existing_cluster(arguments)
-    supervisor = run_dir.locked_by(spec.run)
-    stop(spec, supervisor, remove_pods=arguments.purge)
+    supervisor_pid = run_dir.locked_by(spec.run)  # None if the cluster is not running
+    stop(spec, supervisor_pid, remove_pods=arguments.purge)
     if arguments.purge:
+        # `spec.machine` is set only in a multi-machine cluster. The file REMOVED shows that this
+        # machine has already left it.
         if spec.machine and not (spec.data_dir / local.REMOVED).exists():
             print(f"If other machines remain, run `pybernetes remove {spec.machine}` on one.")
         activity.doing("deleting the data directory")
         # A rootless cluster's files may belong to subordinate user IDs that the user can no longer
-        # use. That would explain a failure.
+        # use. If so, `lost_access` describes that, and is shown if the deletion fails.
         lost_access = subordinate_data.restriction(spec)
         try:
             purge(spec.data_dir)
@@ -52,6 +55,6 @@ def _down(arguments: argparse.Namespace) -> int:
             raise ClusterError(f"cannot delete {error.filename}: {lost_access}") from error
         print("The cluster is down.")
     else:
-        hint = "" if supervisor else running_clusters_hint(arguments, ["down"])
+        hint = "" if supervisor_pid else running_clusters_hint(arguments, ["down"])
         print(f"The cluster is down. Data directory: {spec.data_dir}{hint}")
     return 0

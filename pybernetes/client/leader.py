@@ -45,6 +45,7 @@ JITTER = 0.2
 """Candidates wait up to this fraction longer, so that they do not retry in step."""
 
 Lead = Callable[[asyncio.TaskGroup], Awaitable[None]]
+"""The leader's work. It may start tasks in the group, which end when the Lease is lost."""
 
 log = get_logger("leader")
 
@@ -114,7 +115,7 @@ class Elected:
                 await self._lead(lead, deadline_s)
             finally:
                 self.is_leader = False
-                self._allow_writes(-math.inf)
+                self._allow_writes(-math.inf)  # a deadline in the past forbids all writes
                 await self._release()
             log.warning("lease lost", lease=self._lease, identity=self._identity)
 
@@ -124,6 +125,7 @@ class Elected:
             started_s = _now_s()
             outcome = await self._try_acquire_or_renew()
             if outcome is not _Outcome.UNKNOWN:
+                # Tell those who wait for this component's work that a standby has none pending.
                 self._client.progress.stand_by(stands_by=outcome is _Outcome.HELD_BY_OTHER)
             if outcome is _Outcome.HELD:
                 return started_s + self._renew_s
@@ -143,6 +145,9 @@ class Elected:
                 raise
 
     async def _renew(self, term: asyncio.Timeout) -> None:
+        """Renew the Lease at every multiple of `retry_s`, and extend the term after each
+        success.
+        """
         started_s = _now_s()
         while True:
             await asyncio.sleep(until_tick_s(self._retry_s, after_s=started_s))
@@ -154,12 +159,13 @@ class Elected:
                 term.reschedule(started_s + self._renew_s)
                 self._allow_writes(started_s + self._renew_s)
             elif outcome is _Outcome.HELD_BY_OTHER:
-                term.reschedule(_now_s())
+                term.reschedule(_now_s())  # end the term at once
 
     def _allow_writes(self, deadline_s: float) -> None:
         """Let the client write only until a deadline, which is in the event loop's time.
 
-        A process that was frozen runs briefly before it notices that it has lost the Lease.
+        After `fence.until_s`, the client refuses to send writes. This is needed because a process
+        that was frozen runs briefly before it notices that it has lost the Lease.
         """
         self._client.fence.until_s = time.monotonic() + deadline_s - _now_s()
 
@@ -194,6 +200,10 @@ class Elected:
         return _Outcome.HELD
 
     def _is_held_by_another(self, lease: Lease) -> bool:
+        """Return whether another replica holds the Lease, and it has not expired.
+
+        Expiry counts from when we first saw this version of the Lease, which is recorded here.
+        """
         holder = lease.spec.holder_identity or ""
         version = lease.metadata.resource_version
         now_s = _now_s()

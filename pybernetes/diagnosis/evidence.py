@@ -73,12 +73,17 @@ async def with_logs(rest: Rest, findings: Sequence[Finding]) -> tuple[list[Findi
     async with TaskGroup() as tasks:
         for request in requests[:LOGS_MAX]:
             tasks.create_task(read(request))
+    # A finding that wants no log has the key None, which is never in `logs`.
     completed = [with_log(finding, logs.get(finding.wants_log, ())) for finding in findings]
     return completed, sorted(gaps)
 
 
 def with_log(finding: Finding, log: Sequence[str]) -> Finding:
-    """Return a finding with its log, and with a hint if the log shows a known cause."""
+    """Return a finding with its log attached, and with a hint if the log shows a known cause.
+
+    The known causes are a limit of the ptrace-based tracer, which runs containers where user
+    namespaces are forbidden, and a port conflict between hostNetwork pods.
+    """
     return shared_ports.with_hint(tracer.with_log(finding, log))
 
 
@@ -126,7 +131,8 @@ async def read_reports(
     snapshot.routes = {}
     async with TaskGroup() as tasks:
         tasks.create_task(read("controller", read_controller))
-        # A cluster on macOS has no proxy. If no address is known, the call records a gap.
+        # Skip the proxy if the cluster is known to have none, as on macOS. If no address at all is
+        # known, try anyway, so that the failure is recorded as a gap.
         if "proxy" in addresses or not addresses:
             tasks.create_task(read("proxy", read_proxy))
     return sorted(gaps)

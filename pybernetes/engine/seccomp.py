@@ -35,6 +35,8 @@ JsonObject = Mapping[str, Any]
 
 
 class Machine(NamedTuple):
+    """A CPU architecture. `MACHINES` has one for each name that `uname -m` reports."""
+
     name_in_profiles: str
     other_architectures: tuple[int, ...] = ()
     """The 32-bit ABIs whose programs the machine also runs."""
@@ -61,9 +63,9 @@ ACTIONS: Final = {
 }
 PERMISSIVE_ACTIONS: Final = (ACTIONS["SCMP_ACT_ALLOW"], ACTIONS["SCMP_ACT_LOG"])
 OPERATORS = ("", "NE", "LT", "LE", "EQ", "GE", "GT", "MASKED_EQ")
-"""The members of enum scmp_compare, in order."""
+"""The members of enum scmp_compare, each at the index of its value. The enum starts at 1."""
 FLAGS: Final = {
-    "SECCOMP_FILTER_FLAG_TSYNC": 0,  # holds anyway, because the program starts with one thread
+    "SECCOMP_FILTER_FLAG_TSYNC": 0,  # needs no bit, because the program starts with one thread
     "SECCOMP_FILTER_FLAG_LOG": 2,
     "SECCOMP_FILTER_FLAG_SPEC_ALLOW": 4,
 }
@@ -75,7 +77,10 @@ BINARY_TREE = 2
 
 UNKNOWN_CALL = -1
 ARM_PRIVATE_CALLS = 0xF0000
-"""Calls below this number are numbered by age. ARM's private calls start here, and x32's follow."""
+"""The first number of ARM's private system calls. The numbers of x32 are higher still.
+
+Below it are the ordinary calls, where a higher number means a newer call.
+"""
 
 
 class Filter(NamedTuple):
@@ -243,7 +248,9 @@ def _newer_calls_guard(
         numbers = [library.seccomp_syscall_resolve_name_arch(token, name) for name in names]
         ordinary_numbers = [number for number in numbers if 0 <= number < ARM_PRIVATE_CALLS]
         if ordinary_numbers:
-            program += [  # every jump leads past the RETURN
+            # If the architecture matches and max(ordinary_numbers) < number < ARM_PRIVATE_CALLS,
+            # return ENOSYS. Otherwise a jump skips the rest of these six instructions.
+            program += [
                 instruction(LOAD_WORD, ARCHITECTURE_OFFSET),
                 instruction(JUMP_IF_EQUAL, architecture, skip_unless=4),
                 instruction(LOAD_WORD, NUMBER_OFFSET),

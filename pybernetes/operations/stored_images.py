@@ -35,7 +35,7 @@ class Space:
     """The layers of the images that were asked about: a cluster's, or the user's."""
     unreferenced_bytes: int
     build_cache_bytes: int
-    """The cache mounts, and the layers that only the build cache has."""
+    """The directories of `RUN --mount=type=cache`, and the layers that only the build cache has."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -87,10 +87,10 @@ def space_of(store: Store) -> Space:
 
 
 def remove_images(stores: Stores, references: Sequence[str]) -> Iterator[str]:
-    """Remove names, or images by ID, and yield a line for each. Raises ClusterError.
+    """Remove names, or images by ID, and yield a message for each. Raises ClusterError.
 
-    If both stores have one, the cluster's is removed. An image without a name is freed once no
-    container uses it.
+    If a reference matches in both stores, only the cluster's image is affected. An image without a
+    name is freed once no container uses it.
     """
     # All are looked up first, so that an unknown reference removes nothing.
     selections = [_select(stores, reference) for reference in references]
@@ -101,7 +101,7 @@ def remove_images(stores: Stores, references: Sequence[str]) -> Iterator[str]:
         remaining = next((other for other in store.images() if other.image.id == image_id), None)
         if remaining is None:
             note = ""
-        elif any("@" not in name for name in remaining.names):
+        elif any("@" not in name for name in remaining.names):  # a tag, not a NAME@DIGEST
             note = "; the image has another name"
         else:
             note = "; the image is freed once no container uses it"
@@ -112,7 +112,7 @@ def remove_images(stores: Stores, references: Sequence[str]) -> Iterator[str]:
 def remove_user_images() -> list[str]:
     """Remove the images that the user has built without a cluster; return their names.
 
-    `prune_images` frees their layers, and the clusters that have loaded one keep it.
+    Their layers stay until `prune_images`. A cluster that has loaded such an image keeps it.
     """
     store = built.open_user_images()
     if store is None:
@@ -129,6 +129,7 @@ def prune_images(spec: ClusterSpec | None, *, with_names: bool) -> int:
     This removes the cluster's unused nameless images, the layers that no image refers to, and the
     build cache. `with_names` also removes the cluster's unused images that have a name.
     """
+    # The cluster's store exists if it has a directory for image names or for builds.
     has_store = spec and any((spec.image_store / name).exists() for name in ("names", BUILDS))
     store = Store(spec.image_store) if spec and has_store else None
     layer_stores = _open_layer_stores(store)
@@ -142,6 +143,7 @@ def prune_images(spec: ClusterSpec | None, *, with_names: bool) -> int:
         store.remove_nameless()
         if with_names:
             for entry in list(store.images()):
+                # `remove` leaves an image alone while a container uses it.
                 store.remove(entry.image.id)
     if user_images := built.open_user_images():
         user_images.remove_nameless()
@@ -210,6 +212,7 @@ def _store_of(spec: ClusterSpec) -> Store:
     """Return the store of a cluster that uses the process runtime. Raises ClusterError."""
     runtime = runtime_of(spec)
     if runtime != "process":
+        # This is an error. Its message mentions our build cache, which exists with any runtime.
         cache = BuildCache(LayerStore(location.for_builds() or spec.image_store))
         size_mb = space_of(cache.base_images).build_cache_bytes / 1e6 if cache.path.exists() else 0
         note = f". The build cache has {size_mb:.1f} MB, which `pybernetes images prune` frees"
@@ -218,6 +221,7 @@ def _store_of(spec: ClusterSpec) -> Store:
             f" `docker images` or `crictl images`{note if size_mb else ''}"
         )
     store = Store(spec.image_store)
-    if spec.data_dir.stat().st_uid == os.geteuid():  # root must create nothing for another user
+    # Opening creates files, which root must not do in another user's data directory.
+    if spec.data_dir.stat().st_uid == os.geteuid():
         store.open()
     return store

@@ -22,12 +22,12 @@ _QUANTITY: Final = "quantity"
 def aligned(type_: Type, old: Json, new: Json, *, is_status: bool = False) -> Json:
     """Return the old object with equal quantities written as in the new one.
 
-    This also modifies `new`: where a list or map is empty or missing in both objects, `new` gets
-    the form of `old`, because both forms are stored identically. A quantity is stored as written,
-    so there the old object follows the new one.
+    This also modifies `new`: if one object has an empty list or map and the other omits it, `new`
+    is changed to match `old`. That is harmless, because both forms are stored identically. The
+    quantities in `new` are left alone, because a quantity is stored as it was written.
 
-    Either the status or the rest is aligned, since a write changes only one. Custom resources need
-    no alignment.
+    With `is_status` only the status is aligned, and otherwise only the rest, since a write changes
+    just one of them. Custom resources need no alignment.
     """
     if type_.handling is not None:  # a custom resource
         return old
@@ -44,9 +44,9 @@ def _written_fields(type_: Type, is_status: bool) -> tuple[Field, ...]:
 
 def _align_members(fields: tuple[Field, ...], old: Json, new: Json) -> Json:
     """Align these fields of two objects; return `old` itself if it needs no change."""
-    result: Json | None = None
+    result: Json | None = None  # a copy of `old`, made at the first change
     for field in fields:
-        name = field.json
+        name = field.json  # the field's name in JSON
         old_value = old.get(name)
         new_value = new.get(name)
         if old_value == new_value and (name in old) == (name in new):
@@ -58,19 +58,17 @@ def _align_members(fields: tuple[Field, ...], old: Json, new: Json) -> Json:
             else:
                 del new[name]
             continue
-        if old_value is None or new_value is None or field.type is None:
+        if old_value is None or new_value is None or field.type is None:  # a scalar has no type
             continue
-        aligned = _align_field(field, field.type, old_value, new_value)
-        if aligned is not old_value:
+        aligned_value = _align_field(field, field.type, old_value, new_value)
+        if aligned_value is not old_value:
             result = dict(old) if result is None else result
-            result[name] = aligned
+            result[name] = aligned_value
     return old if result is None else result
 
 
 def _align_field(field: Field, type_: Type, old_value: Any, new_value: Any) -> Any:
-    """Align a field's map, list or single value; return `old_value` itself if it needs no
-    change.
-    """
+    """Align a field's map, list or single value; return `old_value` itself if unchanged."""
     if field.map:
         values = {
             key: _align_value(type_, value, new_value.get(key)) for key, value in old_value.items()
@@ -81,12 +79,12 @@ def _align_field(field: Field, type_: Type, old_value: Any, new_value: Any) -> A
         pairs = zip(old_value, new_value, strict=False)  # the lengths may differ
         items = [_align_value(type_, before, after) for before, after in pairs]
         changed = any(item is not before for item, before in zip(items, old_value, strict=False))
-        return items + old_value[len(items) :] if changed else old_value
+        return items + old_value[len(items) :] if changed else old_value  # keep unpaired items
     return _align_value(type_, old_value, new_value)
 
 
 def _align_value(type_: Type, old_value: Any, new_value: Any) -> Any:
-    if type_.json == _QUANTITY:
+    if type_.json == _QUANTITY:  # a type's `json` names its special JSON form, if it has one
         is_same = new_value is not None and quantity.parse(old_value) == quantity.parse(new_value)
         return new_value if is_same else old_value
     if old_value.__class__ is not dict or new_value.__class__ is not dict:

@@ -44,12 +44,16 @@ class Running:
     stopping: asyncio.Event
     connections: AsyncExitStack = field(default_factory=AsyncExitStack)
     rewinder: Rewinder | None = None
+    """Set by `prepare`; None if the cluster cannot be rewound."""
 
     async def prepare(self) -> None:
-        """Settle the cluster, and remember its state if the store holds all of it."""
+        """Wait until the cluster has settled, and remember its state for `rewind` if possible.
+
+        Rewinding restores only the store. Real containers and the autoscaler have state outside it.
+        """
         components = await components_of(self.spec, self.connections)
         try:
-            await components.settle(ignore_blocked=True)
+            await components.settle(ignore_blocked=True)  # do not wait for pods that cannot start
         except (NotSettledError, ApiError) as error:
             raise ClusterError(f"a new cluster is not ready: {cause_of(error)}") from None
         if self.spec.runtime == "fake" and not self.spec.has_autoscaler:
@@ -57,9 +61,9 @@ class Running:
 
     @property
     def may_rewind(self) -> bool:
-        """Whether `rewind` can succeed; a clock cannot go back."""
-        is_on_time = self.clock.offset == _clock_offset(self.origin)
-        return self.rewinder is not None and is_on_time and not self.life.done()
+        """Whether `rewind` can succeed. It cannot if a test has moved the cluster's clock."""
+        is_clock_unmoved = self.clock.offset == _clock_offset(self.origin)
+        return self.rewinder is not None and is_clock_unmoved and not self.life.done()
 
     async def rewind(self) -> bool:
         """Undo all changes since `prepare`, and return whether that succeeded."""
@@ -84,7 +88,7 @@ class Host:
 
     async def start(self, origin: Origin) -> Running:
         """Return a new cluster once it is ready. Raises ClusterError."""
-        keys = self._directory / "keys"
+        keys = self._directory / "keys"  # a cache of keys and certificates that clusters share
         if isinstance(origin, Snapshot):
             template = origin.spec
             restore = partial(snapshot.restore, origin)
@@ -119,6 +123,7 @@ class Host:
         spare = self._spare
         self._spare = None
         if spare is not None:
+            # Stop the spare unless it is reused: `pop_all` cancels the callback.
             async with AsyncExitStack() as unless_rewound:
                 unless_rewound.push_async_callback(spare.stop)
                 if spare.origin == origin and await spare.rewind():

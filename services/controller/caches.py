@@ -74,7 +74,10 @@ class Caches:
         self._add_indexes()
 
     def of(self, kind: type[T], *, field_selector: str = "", namespace: str = "") -> Informer[T]:
-        """Return the informer for a kind, and register it for `find`."""
+        """Return the informer for a kind, and register it for `find`.
+
+        If a kind has several informers, `find` returns the unfiltered one, or else the first.
+        """
         informer = self._informers.of(kind, field_selector=field_selector, namespace=namespace)
         if not field_selector and not namespace:
             self._by_kind[kind] = informer
@@ -96,7 +99,8 @@ class Caches:
         informer = self._unfiltered.pop((resource.group, resource.plural))
         del self._by_kind[informer.kind]
         self._informers.drop(informer)
-        informer.synced.set()  # its first list may never come; waiters check `is_dropped`
+        # Wake those who wait for its first list, which may never come. They check `is_dropped`.
+        informer.synced.set()
         for handler in self.drop_handlers:
             handler((resource.group, resource.plural))
         return informer.list()
@@ -111,12 +115,13 @@ class Caches:
 
     def _add_indexes(self) -> None:
         for children in (self.pods, self.replicasets, self.revisions):
-            index = cast("Informer[Any]", children)
-            index.add_index("controller", controller_keys)
-            index.add_index("orphan", _orphan_keys)
+            informer = cast("Informer[Any]", children)
+            informer.add_index("controller", controller_keys)
+            informer.add_index("orphan", _orphan_keys)
         self.pods.add_index("label", label_keys)
         self.pods.add_index("node", lambda pod: (pod.spec.node_name,))
         self.pods.add_index("claim", consumers.claim_keys)
+        # All terminal pods share the one key "", so that a single lookup lists them.
         self.pods.add_index("terminal", lambda pod: ("",) if pods.is_terminal(pod) else ())
         self.replicasets.add_index("selector", lambda rs: (selector_key(rs, rs.spec.selector),))
         self.deployments.add_index("selector", lambda d: (selector_key(d, d.spec.selector),))
@@ -126,6 +131,7 @@ class Caches:
 
 def metadata_type(resource: Resource) -> type[Metadata]:
     """Return a type that reads the metadata of one resource's objects."""
+    # This is a frozen subclass of Metadata, with two class attributes that the lambda sets.
     kind = types.new_class(
         f"{resource.kind}Metadata",
         (Metadata,),
@@ -139,7 +145,7 @@ def key_for(namespace: str, labels: Mapping[str, str]) -> str:
     """Return one index key that every object with all these labels has among its `label_keys`."""
     if not labels:
         return f"{namespace}/"
-    key, value = min(labels.items())
+    key, value = min(labels.items())  # any label would do; `min` makes the choice stable
     return f"{namespace}/{key}={value}"
 
 

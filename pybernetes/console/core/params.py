@@ -20,7 +20,7 @@ Text = Annotated[str, Meta(max_length=NAME_CHARS_MAX)]
 Name = Annotated[str, Meta(min_length=1, max_length=NAME_CHARS_MAX)]
 Search = Annotated[str, Meta(max_length=SEARCH_CHARS_MAX)]
 Count = Annotated[int, Meta(ge=0, le=INT32_MAX)]
-ChannelId = Annotated[int, Meta(ge=0, le=2**53)]
+ChannelId = Annotated[int, Meta(ge=0, le=2**53)]  # JavaScript's integers are exact up to here
 
 
 class Hello(Struct, frozen=True):
@@ -31,7 +31,7 @@ class Hello(Struct, frozen=True):
 
 
 class Request(Struct, frozen=True):
-    """Opens or closes a channel."""
+    """Opens the channel `id`, of the type named in `open`, or closes the channel `close`."""
 
     id: ChannelId | None = None
     open: Text = ""
@@ -40,7 +40,7 @@ class Request(Struct, frozen=True):
 
 
 class Nothing(Struct, frozen=True, kw_only=True):
-    """No parameters, and the base of all others.
+    """The parameters of a channel that takes none, and the base of all other parameter classes.
 
     Unknown fields are allowed, so that the page can pass any object that has the required ones.
     """

@@ -1,8 +1,9 @@
-"""A step is one piece of advice of `pybernetes why`, usually with a command to paste.
+"""Builds steps: the pieces of advice of `pybernetes why`, usually with a command to paste.
 
-It also records which field the command changes, and what it deletes or interrupts (its harm). Rules
-build commands only with this module and `changes`. `managers.choose` then decides which steps a
-finding shows, and in which order.
+A step also records which field its command changes, and what the command deletes or interrupts (its
+*harm*). The diagnosis rules build commands only with this module and `changes.py`.
+`managers.choose` then decides which steps are shown for a finding (a diagnosed problem), and in
+which order.
 """
 
 import shlex
@@ -54,6 +55,7 @@ class Step(NamedTuple):
     target: Ref | None = None
     """The object that is changed, if a controller could undo that."""
     field: Field = SPEC
+    """The field of `target` that the step changes."""
     harm: str = ""
     """What is deleted or interrupted, as the rest of a sentence that starts with "This"."""
     host_fix: HostFix | None = None
@@ -70,7 +72,10 @@ class Step(NamedTuple):
 
 
 Steps = tuple[Step, ...]
-"""Alternatives, the most likely first. Join them with `+`."""
+"""Alternative steps, the most likely fix first.
+
+The functions below return one step in a tuple, so that callers can join alternatives with `+`.
+"""
 
 
 def advise(advice: str, target: Ref | None = None, harm: str = "") -> Steps:
@@ -125,7 +130,7 @@ def with_cause(finding: Finding, cause: str, steps: Steps) -> Finding:
 
 def kubectl_command(verb: str, ref: Ref, *arguments: str) -> str:
     """Return a kubectl command about one object, quoted for a shell."""
-    _, _, group = ref.resource.partition(".")
+    _, _, group = ref.resource.partition(".")  # such as `deployments.apps`
     kind = ref.kind.lower() if group in _BUILT_IN_GROUPS else ref.resource
     return _command(ref.namespace, *verb.split(), f"{kind}/{ref.name}", *arguments)
 

@@ -3,6 +3,10 @@
 A login has a scope: a registry, which may have wildcards, and optionally a path, such as
 `*.example.com/team`.
 
+`DockerConfig` reads the node's own config.json. `by_registry` and `matching` select among other
+entries of that format, such as those of pull secrets. JSON is read as Go reads it: `first_value`
+ignores trailing text, and `fields` returns an object with its keys in lower case.
+
 Source: Kubernetes, pkg/credentialprovider/config.go and keyring.go; docker/cli, cli/config.
 """
 
@@ -26,7 +30,11 @@ HUB_SERVER = f"https://{HUB_LOGIN}/v1/"
 TOKEN_USER = "<token>"
 """The user name with which a credential helper marks an identity token."""
 HOST_CHARACTERS_MAX = 260
-"""The longest DNS name, with a port. A longer pattern is not compiled, since `re` would keep it."""
+"""The length of the longest DNS name with a port.
+
+A longer host pattern matches nothing. It is not compiled, so that it cannot bloat the cache of
+`re`.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,8 +136,9 @@ def matching(image: Reference, logins: Mapping[str, Sequence[Login]]) -> tuple[L
 
 
 def key_of(login: Login | None) -> str:
-    """Return the fingerprint of a login; "" for no login or the node's own, which any pull may
-    use.
+    """Return the fingerprint that records which login an image was pulled with.
+
+    It is "" for an anonymous pull and for the node's own login, because every pod may use those.
     """
     return "" if login is None or login.is_of_node else fingerprint(login)
 
@@ -168,7 +177,7 @@ def _scope(url: str) -> str:
 
 
 def _docker_scope(url: str) -> str:
-    """Like `_scope`, but with the name that references have for Docker Hub."""
+    """Like `_scope`, but return `docker.io`, as in image names, for `index.docker.io`."""
     scope = _scope(url)
     return HUB if scope == HUB_LOGIN else scope
 

@@ -1,7 +1,7 @@
 """Creates the user and PID namespaces that several containers share.
 
-A pod needs these for `hostUsers: false` and for `shareProcessNamespace`. Each function runs in its
-own child of the fork server (`server.py`).
+A pod needs these for `hostUsers: false` and for `shareProcessNamespace`. Each public function runs
+in a process of its own, which `server.py` forks for the request.
 """
 
 import json
@@ -52,6 +52,7 @@ def create_user_namespace(directory: str, *, first_user: int) -> None:
 
 
 def _unshare_in_turns(parent: socket.socket) -> NoReturn:
+    """Create the user namespace, and then the other two. Wait for the parent after each step."""
     with suppress(OSError):  # the parent then finds the socket closed
         for kinds in (namespaces.USER, namespaces.NET | namespaces.IPC):
             namespaces.unshare(kinds)
@@ -61,7 +62,11 @@ def _unshare_in_turns(parent: socket.socket) -> NoReturn:
 
 
 def hold_pid_namespace(client: socket.socket) -> None:
-    """Fork the pause process of a new PID namespace, send both PIDs, and wait for its end."""
+    """Fork the pause process of a new PID namespace, and wait until it exits.
+
+    The client is sent the PID of the pause process as `first`, and the PID of this process as
+    `shim`.
+    """
     namespaces.unshare(namespaces.PID)
     pid = os.fork()
     if pid == 0:
@@ -84,15 +89,16 @@ def _be_pause_process() -> NoReturn:
 
 def _drop_mounts_and_privileges() -> None:
     """Give up what containers could otherwise reach through /proc/1."""
-    last = users.last_ids()
+    last = users.last_ids()  # our user namespace may not map an ID as high as UNUSED_UID
     uid = min(UNUSED_UID, last.uid)
     gid = min(UNUSED_UID, last.gid)
     if users.may_set_groups():
         os.setgroups([])
+    # Replace the root with an empty tmpfs. `pivoted` unmounts the old root after its block.
     namespaces.unshare(namespaces.MOUNT)
     change("/", MS.REC | MS.PRIVATE)
     mount("tmpfs", "/tmp", "tmpfs", MS.RDONLY, "size=4k")
     with pivoted("/tmp"):
-        capabilities.keep_after_exec(())
+        capabilities.keep_after_exec(allowed=())
     os.setresgid(gid, gid, gid)
     os.setresuid(uid, uid, uid)

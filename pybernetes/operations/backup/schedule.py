@@ -23,7 +23,10 @@ FAILED = 3
 
 
 class Schedule:
-    """Starts one backup at a time. The last one's time is on disk, so restarts do not delay it."""
+    """Starts one backup at a time, in a forked worker process.
+
+    `history` keeps the last backup's time on disk, so a restart does not postpone the next backup.
+    """
 
     def __init__(self) -> None:
         self._worker_pid = 0
@@ -36,10 +39,13 @@ class Schedule:
     def poll(
         self, spec: ClusterSpec, close_inherited: Callable[[], None], *, is_ready: bool
     ) -> None:
-        """Start or reap the worker; never blocks. `close_inherited` runs first in the fork."""
+        """Reap a finished worker, and start one if a backup is due. This never blocks.
+
+        `close_inherited` runs first in the worker. `is_ready` is whether the cluster is ready.
+        """
         if self._worker_pid and not self._reap(spec):
             return
-        if spec is not self._spec:
+        if spec is not self._spec:  # the first call, or the settings have been reloaded
             self._spec = spec
             self._history = history.read(spec)
             self._retry_at_s = 0.0
@@ -50,6 +56,7 @@ class Schedule:
         if now_s < history.due_s(spec, self._history, now_s):
             return
         self._started_s = time.monotonic()
+        # Set in advance, in case this attempt fails.
         self._retry_at_s = self._started_s + min(RETRY_MAX_S, spec.backup_interval_s)
         try:
             self._worker_pid = forks.fork(lambda: _work(spec, close_inherited))

@@ -22,17 +22,20 @@ AWS_FILES = {
     "AWS_CA_BUNDLE": "",
     "AWS_WEB_IDENTITY_TOKEN_FILE": "",
 }
-"""Variables that are saved as absolute paths, since $HOME and the working directory may differ
-after a reboot.
+"""The variables that name files, each with its default path, if any.
+
+They are saved as absolute paths, since $HOME and the working directory may differ after a reboot.
 """
 
 
 def check(spec: ClusterSpec, explicit_fields: Collection[str]) -> None:
     """Raise ClusterError if scheduled backups cannot work.
 
-    The destination is probed only if --backup-to is in `explicit_fields`: a cluster must be able
-    to start while it is unreachable.
+    `explicit_fields` are the fields of `spec` that the user has set in this run of `up`. The
+    destination is probed only if `backup_to` is among them, because an existing cluster must be
+    able to start while its destination is unreachable.
     """
+    # An explicit `--backup-to ''` is valid: it ends the schedule.
     if not spec.backup_to and "backup_to" not in explicit_fields:
         raise ClusterError("--backup-interval and --backup-keep need --backup-to")
     if spec.backup_to.startswith(S3) and find_spec("boto3") is None:
@@ -63,13 +66,13 @@ def _probe_in_fork(spec: ClusterSpec) -> str:
             target = destination(spec.backup_to)
             with target.create(name):
                 pass
-            target.names(name)
+            target.names(name)  # only to test that listing works
             target.delete(name)
         except ClusterError as error:
             os.write(write_end, str(error).encode())
         except OSError as error:
             os.write(write_end, f"cannot write to {spec.backup_to}: {error.strerror}".encode())
-        return 0
+        return 0  # the child's exit code; a problem is reported through the pipe
 
     with open(read_end, "rb") as pipe:
         try:

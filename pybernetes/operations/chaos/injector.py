@@ -1,4 +1,8 @@
-"""Injects a schedule of faults, and measures each target's recovery time."""
+"""Injects a schedule of faults, and measures each target's recovery time.
+
+A fault kills a process, freezes it, or fills the disk. The cluster's supervisor process restarts
+killed services. If the supervisor itself is killed, the injector restarts it with `pybernetes up`.
+"""
 
 import asyncio
 import math
@@ -39,7 +43,7 @@ class Injector:
         self._spec = spec
         self._log = log
         self._command = command
-        self._starting = asyncio.Lock()
+        self._restart_lock = asyncio.Lock()
         self._started_s = 0.0
         self._remaining = 0
         self.outcomes: list[Outcome] = []
@@ -55,15 +59,15 @@ class Injector:
                 for fault in schedule:
                     tasks.create_task(self._inject(fault))
         except asyncio.CancelledError:
-            await self._replace_supervisor()
+            await self._replace_supervisor()  # in case a fault has killed it
             raise
-        self.all_ended.set()
+        self.all_ended.set()  # for an empty schedule; otherwise `_inject` has set it
 
     async def _inject(self, fault: Fault) -> None:
         await asyncio.sleep(self._started_s + fault.at_s - time.monotonic())
         started_s = time.monotonic()
         try:
-            killed_pid = await self._hold(fault)
+            killed_pid = await self._apply_fault(fault)
         except NotRunning:
             self._log_progress(f"{fault.label}: skipped, it is not running")
             return
@@ -72,7 +76,7 @@ class Injector:
             if not self._remaining:
                 self.all_ended.set()
         ended_s = time.monotonic()
-        recovered_s = math.inf
+        recovered_s = math.inf  # stays infinite if the target does not recover in time
         with suppress(TimeoutError):
             async with asyncio.timeout(RECOVERY_TIMEOUT_S):
                 if (fault.kind, fault.target) == (KILL, SUPERVISOR):
@@ -83,7 +87,7 @@ class Injector:
                 recovered_s = time.monotonic()
         self.outcomes.append(Outcome(fault, started_s, ended_s, recovered_s))
 
-    async def _hold(self, fault: Fault) -> int:
+    async def _apply_fault(self, fault: Fault) -> int:
         """Inject a fault for its duration; return the pid of the killed process, or 0."""
         killed_pid = faults.kill(self._spec, fault.target) if fault.kind == KILL else 0
         if fault.kind == FREEZE:
@@ -109,8 +113,9 @@ class Injector:
                 await asyncio.sleep(RETRY_S)
 
     async def _replace_supervisor(self) -> None:
-        """Retry `pybernetes up` until it succeeds or the cluster is stopped with `down`."""
-        async with self._starting:
+        """If no supervisor is running, retry `pybernetes up` until one is."""
+        async with self._restart_lock:
+            # `launch.exists` is false after `pybernetes down`. `locked_by` is the supervisor's PID.
             while launch.exists(self._spec) and run_dir.locked_by(self._spec.run) is None:
                 try:
                     await asyncio.to_thread(faults.resume, self._spec, SUPERVISOR, self._command)
@@ -126,6 +131,7 @@ class Injector:
         return not control.unready(self._spec, status)
 
     async def _wait_until(self, predicate: Callable[[Status], bool]) -> None:
+        """Read the supervisor's status reports, one per line, until one satisfies `predicate`."""
         while True:
             with suppress(ConnectionError):  # the supervisor is being replaced
                 reader, writer = await asyncio.open_unix_connection(self._spec.control_address)

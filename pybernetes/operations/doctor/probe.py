@@ -1,8 +1,8 @@
 """The program of the test pods of `pybernetes doctor`. It is passed to Python with `-c`.
 
 `serve` listens on PORT. `probe TARGETS` tries each target of a JSON object, which maps names to a
-host and port. If one fails, it prints the errors by target and exits with 1, so that they become
-its termination message. It uses only the standard library.
+host and port. If any fails, the program prints the errors by target and exits with 1, so that the
+errors become the pod's termination message. Only the standard library is used.
 """
 
 import json
@@ -52,13 +52,14 @@ def attempt(name: str, host: str, port: int) -> None:
             try:
                 connection.recv(1)  # a rootless cluster resets it if the server is unreachable
             except TimeoutError:
-                return
+                return  # success: the connection has stayed open
         elif connection.recv(len(GREETING)) != GREETING:
             raise OSError("the connection was closed")
 
 
 def probe(targets: dict[str, tuple[str, int]]) -> dict[str, str]:
     """Try all targets at once; return the last error of each one that never worked."""
+    # Each target's thread retries until it succeeds, and then removes the target from here.
     errors = dict.fromkeys(targets, "timed out")
 
     def repeat(name: str) -> None:
@@ -81,6 +82,6 @@ def probe(targets: dict[str, tuple[str, int]]) -> dict[str, str]:
 
 if __name__ == "__main__":
     if sys.argv[1] == "serve":
-        serve(os.environ["POD_IP"])
+        serve(os.environ["POD_IP"])  # never returns
     if failed := probe(json.loads(sys.argv[2])):
         sys.exit(json.dumps(failed))

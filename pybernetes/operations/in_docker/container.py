@@ -1,8 +1,11 @@
 """Manages the Docker container in which `up --in-docker` runs a whole cluster.
 
-The cluster's data is in a Docker volume. The host's data directory only names the container, and
-has copies of the credentials and logs. Commands run inside with `docker exec`, and the paths in
-their output are rewritten to the host's.
+The cluster's data is in a Docker volume. The host's data directory only holds a file with the
+container's name, and copies of the credentials and logs. Commands run inside with `docker exec`,
+and the paths in their output are rewritten to the host's.
+
+`docker(...)` and `engine.attempt(...)` both run the Docker CLI. The first raises ClusterError if
+the command fails, and the second returns the completed process.
 """
 
 import hashlib
@@ -37,7 +40,7 @@ from .engine import docker
 
 VOLUME = "/var/lib/pybernetes"
 IMAGE_STORE = "PYBERNETES_IMAGE_STORE"
-"""Set so that the layers are in the volume, which outlives the container."""
+"""This variable is set to `private`, so that image layers are stored in the volume."""
 DATA = f"{VOLUME}/data"
 HOST_FILES = f"{VOLUME}/host"
 """The prefix for copies of host files; the file's absolute path on the host follows."""
@@ -47,9 +50,16 @@ ON_HOST = re.compile(rf"{DATA}(?=/kubeconfig|/logs|/pki/(ca\.crt|admin\.)|[^/])"
 Those are the kubeconfig, the logs, the CA, the admin's credentials, and the directory itself.
 """
 ORIGIN = "origin"
-"""The file with the data directory's own path, by which a duplicate is recognised."""
+"""A file in the host's data directory that records the directory's path, to detect a copy."""
 MODULES = "--mount=type=bind,source=/lib/modules,target=/lib/modules,readonly"
 """The mount that `modprobe` needs. Unlike --volume, it fails if the host lacks the directory."""
+
+
+class Failed(Exception):
+    """A command in the container failed, and has already printed the reason."""
+
+    def __init__(self, code: int) -> None:
+        self.code = code
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,10 +72,10 @@ class Container:
     """The name of the container and of its volume."""
     base_image: str = ""
     ingress: str = "auto"
-    """The --ingress flag as given; the cluster receives the ports chosen for `auto`."""
+    """The --ingress flag as the user gave it, before `auto` is resolved to port numbers."""
 
     def save(self) -> None:
-        """Write the file. Raises OSError."""
+        """Write the fields and the ORIGIN file to the host's data directory. Raises OSError."""
         self.directory.mkdir(parents=True, exist_ok=True, mode=0o700)
         self.directory.chmod(0o700)  # the user may have created the directory
         content = asdict(self)
@@ -86,7 +96,7 @@ class Container:
         return bool(inspection and inspection["State"]["Running"])
 
     def replace(self, image_name: str) -> None:
-        """Create the container, unless it exists and has this image. The volume is kept."""
+        """Create the container, replacing one that has another image. The volume is kept."""
         inspection = self.inspect()
         if inspection is not None:
             if inspection["Config"]["Image"] == image_name:
@@ -95,7 +105,8 @@ class Container:
                 print("The image has changed: restarting the cluster and its pods.", flush=True)
                 self.stop()
             docker("container", "rm", self.name)
-        # The token is passed in the environment, so that the process list does not show it.
+        # The host reaches the cluster's ports through a tunnel, which this token protects. The
+        # token is passed in the environment, so that the process list does not show it.
         os.environ[tunnel.TOKEN_VARIABLE] = secrets.token_hex(tunnel.TOKEN_BYTES)
         arguments = (
             f"--name={self.name}",
@@ -118,6 +129,7 @@ class Container:
             "-m",
             f"{__package__}.agent",
         )
+        # Try with the kernel modules mounted, and then without them.
         if engine.attempt("create", MODULES, *arguments).returncode != 0:
             self._run_privileged("create", *arguments)
         image.remove_unused([inspection["Config"]["Image"]] if inspection else [])
@@ -129,6 +141,7 @@ class Container:
         self._run_privileged("start", self.name)
 
     def _run_privileged(self, *arguments: str) -> None:
+        """Run `docker create` or `docker start`. On failure, raise ClusterError with advice."""
         result = engine.attempt(*arguments)
         if result.returncode != 0:
             error = result.stderr.strip().partition("\n")[0]
@@ -145,7 +158,10 @@ class Container:
 
     @contextmanager
     def started(self) -> Iterator[None]:
-        """Run the container during the block, if the cluster is down."""
+        """Keep the container running during the block.
+
+        If it was stopped, stop it again afterwards.
+        """
         if self.is_running():
             yield
             return
@@ -173,7 +189,8 @@ class Container:
             yield from map(self._rewrite_for_host, process.stdout or ())
             code = process.wait()
             errors.seek(0)
-            print(self._rewrite_for_host(REPORT.sub("", errors.read())), end="", file=sys.stderr)
+            error_text = REPORT.sub("", errors.read())  # drop the "still ..." progress lines
+            print(self._rewrite_for_host(error_text), end="", file=sys.stderr)
         if code != 0:
             raise Failed(code)
 
@@ -183,7 +200,10 @@ class Container:
             print(line, end="", flush=True)
 
     def attach(self, arguments: Sequence[str]) -> subprocess.Popen[bytes]:
-        """Start `pybernetes` inside, with this process's output, until its `stdin` is closed."""
+        """Start `pybernetes` in the container, printing directly to this process's output.
+
+        Closing the `stdin` of the returned process kills the command.
+        """
         # Docker itself leaves a command running when its client exits. So a background job reads
         # standard input to its end, and then kills the shell's PID, which `pybernetes` has taken
         # over.
@@ -192,7 +212,11 @@ class Container:
         return subprocess.Popen((*command, *arguments), stdin=subprocess.PIPE)
 
     def _rewrite_for_host(self, text: str) -> str:
-        """Rewrite the paths and the advised commands in the container's output for the host."""
+        """Rewrite the container's output, so that its paths and suggested commands suit the host.
+
+        For example, the advice `pybernetes down` gains the flag that selects this cluster:
+        `pybernetes down --name dev`.
+        """
         directory = str(self.directory)
         flag = hints.flag_for(self.directory)
         if text.startswith(("{", "[")):  # JSON, so the replacements need its escapes
@@ -203,7 +227,11 @@ class Container:
         return hints.with_flag(text, flag)
 
     def _prepare_variables(self) -> dict[str, str]:
-        """Return the variables to pass on; copy the files that they name."""
+        """Return the environment variables to pass to a command in the container.
+
+        If a service's setting names a host file, the file is copied in, and the variable names the
+        copy.
+        """
         variables = {
             name: value
             for name, value in os.environ.items()
@@ -224,7 +252,9 @@ class Container:
             return self.write(path, file)
 
     def write(self, path: str, content: IO[bytes]) -> str:
-        """Write the copy of a host's file; return its path in the container."""
+        """Store `content` as the copy of the host file `path`; return the copy's path in the
+        volume.
+        """
         script = 'umask 077 && mkdir -p "${1%/*}" && cat >"$1.partial" && mv "$1.partial" "$1"'
         target = HOST_FILES + path
         docker("exec", "--interactive", self.name, "sh", "-c", script, "sh", target, stdin=content)
@@ -240,7 +270,8 @@ class Container:
 
     def save_logs(self) -> None:
         """Copy the services' logs to the host, where messages point. There may be none yet."""
-        # Docker's snap cannot write to a hidden directory, such as ~/.pybernetes.
+        # Docker writes a tar archive to stdout, and we unpack it. If installed as a snap, Docker
+        # cannot itself write to a hidden directory such as ~/.pybernetes.
         command = ("docker", "cp", f"{self.name}:{DATA}/logs", "-")
         with suppress(subprocess.SubprocessError, tarfile.ReadError):
             packed = subprocess.run(
@@ -256,20 +287,13 @@ class Container:
                         target.write_bytes(file.read())
 
 
-class Failed(Exception):
-    """A command in the container failed, and has already printed the reason."""
-
-    def __init__(self, code: int) -> None:
-        self.code = code
-
-
 def name_of(directory: Path) -> str:
     """Return the --name of a cluster; empty if it has none."""
     return directory.name if directory.parent.name == CLUSTERS else ""
 
 
 def of(directory: Path) -> Container:
-    """Return the container that a data directory names, or that it would get.
+    """Return the Container saved in a data directory, or else a new one with a generated name.
 
     Raises ClusterError.
     """
@@ -283,8 +307,9 @@ def of(directory: Path) -> Container:
         )
     except (ValueError, TypeError) as error:
         raise ClusterError(f"{file} is damaged, or from a newer release: {error}") from error
-    # A copy of a data directory names the same container as its original. There is no original if
-    # the directory was moved, and no ORIGIN file if an older release created it.
+    # Reject a copied data directory, because it would share the container with its original. A
+    # missing file is fine: the directory was moved rather than copied, or an older release wrote no
+    # ORIGIN file.
     with suppress(FileNotFoundError, PermissionError):
         origin = Path(os.fsdecode((directory / ORIGIN).read_bytes()))
         original = origin / data_dirs.IN_DOCKER

@@ -64,7 +64,8 @@ def has(kind: str, name: str) -> bool:
 def require() -> None:
     """Raise ClusterError, with the cause and the fix, unless the engine can run a cluster."""
     template = "--format={{.Endpoints.docker.Host}}"
-    # If this fails, as with Podman, `docker info` shows why.
+    # If `context inspect` fails, as with Podman, the endpoint is empty and counts as local. `docker
+    # info` below then finds the cause.
     endpoint = (
         os.environ.get("DOCKER_HOST") or attempt("context", "inspect", template).stdout.strip()
     )
@@ -93,6 +94,7 @@ def endpoint_restriction(endpoint: str) -> Restriction | None:
 def info_restriction(info: dict[str, list[str]], stderr: str, endpoint: str) -> Restriction | None:
     """Return why the output of `docker info` rules the engine out; None if it is usable."""
     if not info.get("ServerVersion"):
+        # Podman's `info` has a `host` section, which Docker's lacks.
         is_podman = "host" in info or "Cannot connect to Podman" in stderr
         if is_podman:
             return PODMAN

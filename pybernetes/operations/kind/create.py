@@ -3,8 +3,8 @@
 `release_fields` and `spec_fields` convert the config to fields of ClusterSpec. `start` brings the
 cluster up with them, and adds the objects that scripts expect to find in a kind cluster.
 
-kind runs its control plane in pods. Here *mirror pods* stand in for those, so that scripts can wait
-for them.
+kind runs its control plane in pods, but ours runs as plain processes. *Mirror pods* are Pod objects
+that stand in for kind's pods, so that scripts can wait for them.
 """
 
 import asyncio
@@ -36,12 +36,12 @@ SETTINGS = {
 }
 """Environment variables for flags of `pybernetes up` that kind does not have."""
 VERSION_VARIABLE = "PYBERNETES_KIND_KUBERNETES_VERSION"
-"""The version of a cluster whose node images name none."""
+"""Sets the Kubernetes version if no node image has a version in its tag."""
 STRICT_VARIABLE = "PYBERNETES_KIND_STRICT_VERSION"
 """If `true`, a node image whose version cannot be emulated is an error."""
 ISSUER_VARIABLE = "PYBERNETES_APISERVER_SERVICE_ACCOUNT_ISSUER"
 PATCHED_FIELDS = ("cluster_domain", "certificate_lifetime", "cloud_provider")
-"""The keys of `kubeadm.Settings.values` that are fields of ClusterSpec."""
+"""The settings from kubeadmConfigPatches that become ClusterSpec fields of the same name."""
 
 
 def release_fields(
@@ -49,6 +49,7 @@ def release_fields(
 ) -> dict[str, str]:
     """Return the version and the feature gates, as fields of ClusterSpec. Raises ClusterError."""
     choice = release.choose(cluster, image, _default_version())
+    # `unmet` has a warning for each node image whose tag does not name the chosen version.
     for subject, warning in choice.unmet.items():
         if os.environ.get(STRICT_VARIABLE) == "true":
             raise ClusterError(
@@ -64,6 +65,7 @@ def release_fields(
 
 def _default_version() -> release.Default:
     """Return the version that the environment asks for. Raises ClusterError."""
+    # The environment may name a release of kind, such as 0.31.0, which implies a version.
     requested_kind = kind_release.requested()
     if version := os.environ.get(VERSION_VARIABLE):
         try:
@@ -95,12 +97,13 @@ def spec_fields(
     except ValueError as error:
         raise ClusterError(f"kubeadmConfigPatches: {error}") from error
     registries = containerd.parse(cluster.containerd_config_patches)
-    # These are stored in cluster.json, where each node's agent reads its own; see `node`.
+    # These entries are stored in cluster.json. Each node's agent reads its own, in `node.py`.
     nodes = [
         {
             "name": names[index],
             "taints": config.taints(cluster, index),
-            "mirrors": index == config.api_server_node(cluster),  # whether it has the mirror pods
+            # Whether the node has the mirror pods, and whether these include kind's addons.
+            "mirrors": index == config.api_server_node(cluster),
             "addons": True,
             "mounts": [mount.flag for mount in node.extra_mounts],
             "port_mappings": list(_port_mappings(names[index], node, warn, log)),
@@ -124,7 +127,7 @@ def spec_fields(
         "context": f"kind-{name}",
         "api_address": config.api_address(networking),
         "api_port": port if port > 0 else ports.free_port(),
-        "images": "always",
+        "images": "always",  # never run a host program in place of a container's image
         **patched_fields,
         **config.subnets(networking, is_privileged=preflight.is_privileged()),
         **settings,
@@ -138,17 +141,17 @@ def _patched_fields(
 
     Raises ValueError.
     """
-    nodes = [config.kubeadm_settings(cluster, index) for index in range(len(cluster.nodes))]
+    node_settings = [config.kubeadm_settings(cluster, index) for index in range(len(cluster.nodes))]
     control_plane_index = config.api_server_node(cluster)
-    control_plane = nodes[control_plane_index]
-    values = {key: value for node in nodes for key, value in node.values.items() if value}
+    control_plane = node_settings[control_plane_index]
+    values = {key: value for node in node_settings for key, value in node.values.items() if value}
     fields: dict[str, Any] = {key: values[key] for key in PATCHED_FIELDS if key in values}
     unique_sans = dict.fromkeys(name.lower() for name in control_plane.cert_sans if name)
     fields["tls_sans"] = ",".join(unique_sans)
     fields["environment"] = {}
-    kubelets = [node.kubelet for node in nodes]
-    if any(node.arguments or node.kubelet for node in nodes):
-        from . import components, kubelet  # they import parts of the services
+    kubelets = [node.kubelet for node in node_settings]
+    if any(node.arguments or node.kubelet for node in node_settings):
+        from . import components, kubelet  # imported late, because they load parts of the services
 
         warnings: list[str] = []
         mounts = [
@@ -159,7 +162,7 @@ def _patched_fields(
         )
         kubelets = [
             kubelet.configuration(node, node_mounts, warnings.append)
-            for node, node_mounts in zip(nodes, mounts, strict=True)
+            for node, node_mounts in zip(node_settings, mounts, strict=True)
         ]
         for text in dict.fromkeys(warnings):
             warn(f"kubeadmConfigPatches: {text}")
@@ -175,11 +178,14 @@ def _patched_fields(
 def _port_mappings(
     name: str, node: config.Node, warn: Callable[[str], None], log: Callable[[str], None]
 ) -> Iterator[list[Any]]:
-    """Yield address, host port, node port and protocol of each mapping that needs a route."""
+    """Yield `[host address, host port, node port, protocol]` for a node's extraPortMappings.
+
+    A mapping whose host port is unavailable causes a warning, but is still yielded.
+    """
     for mapping in node.extra_port_mappings:
         port = mapping.host_port if mapping.host_port > 0 else ports.free_port()
         protocol = mapping.protocol.upper()
-        if protocol == "SCTP":
+        if protocol == "SCTP":  # unsupported; `config.py` has the warning for it
             continue
         if not ports.is_free(port, mapping.address, is_udp=protocol == "UDP"):
             warn(f"hostPort {port} is in use or needs root: {name} cannot listen there")
@@ -195,7 +201,8 @@ def _port_mappings(
 def _listen_addresses(address: str) -> list[str]:
     """Return the host's addresses that a listenAddress stands for. Raises ClusterError.
 
-    A socket on 0.0.0.0 would take the port from the nodes, whose addresses are on our bridges.
+    0.0.0.0 is expanded to all addresses except those on our bridges (named `pyb...`). These belong
+    to the nodes, and a socket on 0.0.0.0 would keep the nodes from using the same port.
     """
     if address.startswith("127."):
         return [address]
@@ -219,6 +226,7 @@ def start(
         for mount in node.extra_mounts:
             if not os.path.lexists(mount.host_path):
                 os.makedirs(mount.host_path)  # as Docker does
+    # The patches may contain registry credentials. Save them in a file, and add its path.
     overrides = overrides | containerd.save_logins(cluster.containerd_config_patches, directory)
     # The output of `bring_up` is dropped, since it has process names, not kind's node names.
     with redirect_stdout(io.StringIO()):
@@ -250,7 +258,8 @@ async def _add_kind_objects(spec: ClusterSpec, cluster: config.Cluster) -> None:
             await client.create(Deployment, deployment_of(addon), addon.namespace)
         for index in range(len(cluster.nodes)):
             patch = {"metadata": {"labels": config.labels(cluster, index)}}
-            await client.patch(Node, spec.node_name(index + 1), patch)
+            await client.patch(Node, spec.node_name(index + 1), patch)  # nodes count from 1
+        # Wait for one ready container for each control-plane component and each addon.
         while True:
             pods = await client.list(Pod)
             ready = [
@@ -263,4 +272,4 @@ async def _add_kind_objects(spec: ClusterSpec, cluster: config.Cluster) -> None:
                 return
             version = pods.resource_version
             async with aclosing(client.watch(Pod, resource_version=version)) as events:
-                await anext(events, None)
+                await anext(events, None)  # wait for any change, and then list again

@@ -23,8 +23,9 @@ from ..joining import NAMESPACE
 NAME: Final = "pybernetes-rotation"
 """The Secret with the latest phase."""
 SERIAL = "serial"
+"""The Secret's data key for the phase's sequence number, which is not encrypted."""
 SEALED = "sealed"
-"""The Secret's data keys. The serial is only a hint that avoids decryption."""
+"""The Secret's data key for the encrypted phase and its keys."""
 RETRY_S: Final = 2.0
 
 log = get_logger("rotation")
@@ -54,9 +55,12 @@ async def follow(spec: ClusterSpec, client: ObjectsClient, installed: Callable[[
 
 
 async def _install(spec: ClusterSpec, secret: Secret) -> None:
-    if b64decode(secret.data.get(SERIAL, "")) == str(rotation_state.installed(spec)).encode():
+    """Install the phase in the Secret, unless this machine already has it or a later one."""
+    published_serial = b64decode(secret.data.get(SERIAL, ""))
+    installed_serial = str(rotation_state.installed(spec)).encode()
+    if published_serial == installed_serial:  # only a shortcut that avoids decryption
         return
-    # These load the cryptography package.
+    # Imported late, because they load the cryptography package.
     from . import keys, sealing
 
     sealed = b64decode(secret.data.get(SEALED, ""))
@@ -64,5 +68,6 @@ async def _install(spec: ClusterSpec, secret: Secret) -> None:
     if state is None:
         log.error("ignoring a Secret that was not sealed with this cluster's CA key", secret=NAME)
         return
-    state = await asyncio.to_thread(keys.install, load(spec.data_dir) or spec, state)
+    latest_spec = load(spec.data_dir) or spec
+    state = await asyncio.to_thread(keys.install, latest_spec, state)
     log.info("keys installed", phase=state.phase, serial=state.serial)

@@ -1,8 +1,14 @@
 """Admission plugins for pod placement.
 
 They are TaintNodesByCondition, PodTopologyLabels, PodNodeSelector and
-LimitPodHardAntiAffinityTopology. The admission chain may reuse a plugin's result for an equal
-object. A plugin's `cache_key` stands for what else the result depends on; None forbids the reuse.
+LimitPodHardAntiAffinityTopology. A plugin's `admit` changes `attributes.new`, the JSON object being
+written, in place.
+
+The admission chain may reuse a plugin's result for an equal object. Here `cache_key` returns "" to
+allow that, and None to forbid it.
+
+`trees.text`, `trees.items` and `trees.members` read the string, list or dictionary at a dotted
+path, and return an empty one if it is missing. `trees.ensure` creates a missing dictionary.
 """
 
 from collections.abc import Mapping
@@ -81,6 +87,7 @@ class PodNodeSelector:
     def __init__(self, objects: Objects, configuration: Json) -> None:
         self._objects = objects
         self._selectors = trees.members(configuration, "podNodeSelectorPluginConfig")
+        """The allowed labels of each namespace, and the entry `clusterDefaultNodeSelector`."""
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         return (verb, resource.group, resource.plural, subresource) == ("create", "", "pods", "")
@@ -124,7 +131,10 @@ def _check_no_conflict(
 
 
 def selector_of(text: str) -> dict[str, str]:
-    """Parse `key=value,key=value` into labels. Raises Unexplained."""
+    """Parse `key=value,key=value` into labels.
+
+    Raises Unexplained, an API error without a `reason`, in Kubernetes' wording.
+    """
     if not text:
         return {}
     selector = {}

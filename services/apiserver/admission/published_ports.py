@@ -1,8 +1,11 @@
 """The PublishedPorts admission plugin: publishing a Service on the host needs the verb `publish`.
 
-An annotation, which Kubernetes does not have, makes a Service listen on ports of the host.
-Permission to edit Services is not enough for that: it would let any namespace listen on the host's
-loopback.
+Two annotations, which Kubernetes does not have, make a Service listen on ports of the host.
+`pybernetes.io/publish` (ANNOTATION) lists ports in the syntax of `docker run -p`.
+`pybernetes.io/localhost-ports` (LOCALHOST_PORTS) is for the Services of Ingresses and Gateways.
+
+Permission to edit Services is not enough to set them: it would let any namespace listen on the
+host's loopback.
 """
 
 from pybernetes.contracts import published_ports
@@ -38,12 +41,13 @@ class PublishedPorts:
         """Raise Forbidden without the permission, and Invalid for a value that cannot be served."""
         new = trees.annotations_of(attributes.new)
         old = trees.annotations_of(attributes.old)
+        # Removing an annotation, or keeping its value, needs no permission.
         changed = [key for key in _ANNOTATIONS if new.get(key) not in (None, old.get(key))]
         if not changed:
             return
         resource = attributes.resource
         name = attributes.shown_name
-        user = attributes.user
+        user = attributes.user  # None if the API server itself is writing
         access = Access(verb=VERB, resource="services", namespace=attributes.namespace, name=name)
         if user is not None and not (await self._authorizers.authorize(user, access)).allowed:
             reason = f'the annotation {changed[0]} needs the verb "{VERB}" on services'
@@ -61,6 +65,9 @@ class PublishedPorts:
             raise errors.invalid(resource, name, [cause]) from error
 
     def cache_key(self, attributes: Attributes) -> str | None:
-        """Not cacheable if the Service has a port publishing annotation."""
+        """Return "" if the result may be reused for an equal Service, and None if it may not.
+
+        With one of the annotations, the result also depends on the user's permissions.
+        """
         annotations = trees.annotations_of(attributes.new)
         return None if any(key in annotations for key in _ANNOTATIONS) else ""

@@ -30,7 +30,7 @@ class Settings:
     enabled: frozenset[str]
     """Names of the enabled plugins."""
     minor: int = LATEST
-    """The emulated Kubernetes release."""
+    """The minor version of the emulated Kubernetes release, such as 35 for 1.35."""
     toleration_s: int
     """Default tolerationSeconds for not-ready and unreachable nodes."""
     controlled_toleration_s: int | None = None

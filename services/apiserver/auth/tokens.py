@@ -103,7 +103,8 @@ class TokenRequests:
         bound = await self._bound_refs(request, namespace, name)
         issued_s = int(self._clock.now().timestamp())
         expires_s = issued_s + lifetime_s
-        # A pod's default projected token is recognised by its lifetime.
+        # A pod's default projected token is recognised by its odd lifetime of 3607 s. The response
+        # reports the requested expiry, but the token itself is valid for EXTENDED_S.
         is_extended = (
             lifetime_s == TOKEN_LIFETIME_S and "pod" in bound and audiences == self._audiences
         )
@@ -203,7 +204,10 @@ class ServiceAccountTokens:
         self._check_at_s = 0.0
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
-        """Authenticate a token. Raises Unauthorized if it is expired or invalidated."""
+        """Authenticate a token; return None if this cluster is not its issuer.
+
+        Raises Unauthorized if it is forged, expired, invalidated, or for other audiences.
+        """
         if self._cache and self._clock.monotonic_s() >= self._check_at_s:
             self._clear_cache_if_keys_changed()
         cached = self._cache.get(token) or self._verify(token)
@@ -224,11 +228,13 @@ class ServiceAccountTokens:
         for plural, ref in _bound_objects(claims):
             bound_object = await self._existing_object(plural, claims.namespace, ref, now)
             if plural == "secrets":
+                # Label a legacy token Secret with the day of its last use, for later cleanup.
                 await self._uses.record_use(bound_object, claims.account.name)
         return Identified(user, matching)
 
     def _clear_cache_if_keys_changed(self) -> None:
         self._check_at_s = self._clock.monotonic_s() + KEYS_CHECK_S
+        # The signer returns the same object until its key file changes.
         if (keys := self._signer.keys()) is not self._keys:
             self._keys = keys
             self._cache.clear()
@@ -280,6 +286,7 @@ def issuer_of(token: str) -> str:
     try:
         padded = encoded_payload + "=" * (-len(encoded_payload) % 4)
         payload = orjson.loads(base64.urlsafe_b64decode(padded))
+        # Read the claim as Go would, which ignores the case of JSON keys.
         return trees.text(unmarshal(payload, {"iss": str}, folds_case=True), "iss")
     except ValueError:
         return ""

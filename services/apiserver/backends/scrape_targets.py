@@ -16,7 +16,12 @@ from .resource_metrics import NODES
 
 
 def scrape_targets(local: Sequence[Target], caches: Caches) -> bytes:
-    """Return the Prometheus scrape targets, omitting simulated nodes, which have no kubelet API."""
-    real = Selection(by_labels=labels.parse(f"!{node_labels.SIMULATED}"))
-    nodes = caches.of(NODES).select(paths.prefix(NODES), real)
-    return orjson.dumps(list(groups(local, (node.tree() for node in nodes))))
+    """Return the targets as JSON, for Prometheus' HTTP service discovery.
+
+    They are the `local` components, each Node's kubelet, and the components whose metrics a kubelet
+    relays. Simulated nodes are omitted, because they have no kubelet API.
+    """
+    not_simulated = Selection(by_labels=labels.parse(f"!{node_labels.SIMULATED}"))
+    nodes = caches.of(NODES).select(paths.prefix(NODES), not_simulated)
+    decoded_nodes = (node.tree() for node in nodes)
+    return orjson.dumps(list(groups(local, decoded_nodes)))

@@ -15,6 +15,7 @@ from pybernetes.machinery.errors import ApiError, Internal
 
 from .rules import ips
 
+# The static band has 1/STEP of a range's values, but at least MIN and at most MAX of them.
 _BAND_ADDRESSES_MIN = 16
 _BAND_ADDRESSES_MAX = 256
 _BAND_ADDRESSES_STEP = 16
@@ -35,7 +36,7 @@ class ClusterIps:
         self.network = ipaddress.ip_network(cidr)
         self._base = int(self.network.network_address)
         is_v4 = self.network.version == 4
-        self._size = self.network.num_addresses - (2 if is_v4 else 1)
+        self._size = self.network.num_addresses - (2 if is_v4 else 1)  # IPv6 has no broadcast
         if self._size < 1:
             raise ValueError(f"expected a service CIDR with room for services, got {cidr}")
         self._static_size = static_band(
@@ -48,7 +49,11 @@ class ClusterIps:
     def allocate(
         self, used: Container[str], rng: random.Random, avoided: Container[object] = ()
     ) -> str:
-        """Return a free address, if possible not in `avoided`. Raises RangeFullError."""
+        """Return a free address. Raises RangeFullError.
+
+        `avoided` is an IP network, such as the load balancers' CIDR. Its addresses are chosen only
+        if no other is free.
+        """
 
         def is_used(offset: int) -> bool:
             return self._address(offset) in used
@@ -69,6 +74,7 @@ class ClusterIps:
         return is_inside and address.version == self.network.version
 
     def _address(self, offset: int) -> str:
+        """Return the address at an offset. In 10.0.0.0/24, offset 0 is 10.0.0.1."""
         return str(self.network.network_address + 1 + offset)
 
 

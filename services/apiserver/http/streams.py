@@ -1,6 +1,8 @@
 """Routes streaming subresources, and requests for extension API servers.
 
-Each streaming module is imported on first use, to keep startup fast.
+The subresources are log, exec, attach, portforward and proxy. Most are answered with an `Upgrade`,
+which holds a function that takes over the client's connection (the `Opening`). A "console" is an
+exec or attach session. Each streaming module is imported on first use, to keep startup fast.
 
 Source: Kubernetes pkg/registry/core/pod/rest/subresources.go and pkg/registry/core/pod/strategy.go
 (streamLocation).
@@ -70,6 +72,7 @@ class Streams:
     async def respond(self, target: Target, request: Request) -> Answer:
         """Return the response for a streaming subresource request."""
         if target.subresource == "proxy":
+            # `connect` opens no connection: it only runs admission for the verb `connect`.
             await self._operations.connect(
                 target, partial(_connect_options, request.query, request.path)
             )
@@ -90,16 +93,19 @@ class Streams:
         return self._console(pod, target, request)
 
     async def pod(self, target: Target, query: Query) -> Json:
-        """Run admission for a stream to a pod, and return the pod."""
+        """Return the pod that a stream is for. Unless it is a log, run admission first."""
         if target.subresource != "log":
             await self._operations.connect(target, partial(_connect_options, query, ""))
         return await self._get(target)
 
     async def _proxy(self, target: Target, request: Request) -> Answer:
+        """Return an upgrade that proxies the request to a pod, a Service or a node."""
         from .proxy import Proxying
         from .upstreams import Upstreams
 
         if target.served.resource.plural == "nodes":
+            # The name in the URL may include a port, as in `node-1:9100`. The default is the
+            # kubelet's.
             proxy_name = parse_name(target.name, "node")
             node = await self._get(replace(target, name=proxy_name.name))
             port = str(trees.at(node, KUBELET_PORT) or "")
@@ -190,7 +196,7 @@ def _connect_options(query: Query, path: str, kind: Type) -> Json:
         values = query.all(name)
         if field.scalar is Scalar.BOOL:
             options[name] = query.flag(name)
-        elif field.scalar is Scalar.INT32:
+        elif field.scalar is Scalar.INT32:  # the `ports` of a port-forward, such as `80,443`
             options[name] = [int(port) for port in ",".join(values).split(",") if port.isdecimal()]
         else:
             options[name] = values if field.repeated else values[0]

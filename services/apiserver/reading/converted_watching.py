@@ -1,11 +1,13 @@
 """Watches of custom resources with a conversion webhook: events wait for the conversion.
 
-Events queue up in `_pending`. `take` returns those at the front whose objects are converted
-already. At the first that is not, a task calls the webhook for all pending objects, and then wakes
-the sender, which calls `take` again.
+The sender, which writes the watch's response, calls `take` to get events. Each is a `Delivery` (a
+changed object) or a bookmark. Events queue up in `_pending`, and `take` returns those at the front
+whose objects are converted already. At the first that is not, a task calls the webhook for all
+pending objects, and then wakes the sender. `ensure_converted` returns nothing: it caches the
+converted objects, and `versions.json_of` then finds them.
 
-A field selector may name fields that only the converted object has. That part of it (`_fields`) is
-applied here, after the conversion, and the rest by the watch cache.
+A field selector may name fields that only the converted object has. So it is applied here, after
+the conversion, as `_fields`. That is None if the watch cache can do all the filtering.
 """
 
 from collections.abc import Sequence
@@ -46,7 +48,12 @@ class ConvertedWatch(Watch):
         length_s: float,
         tally: EventCounter,
     ) -> None:
-        """Watch from the revision `after`. Raises Gone if its events are no longer available."""
+        """Watch from the revision `after`. Raises Gone if its events are no longer available.
+
+        With `wants_state`, the base class puts the current objects in `_initial`, to be sent first.
+        The watch ends after `length_s`, and counts its events in `tally`. Call `prepare` before
+        `take`.
+        """
         fields_of = caches.fields_of(versions.stored_as(served))
         stored_selection, self._fields = split_selection(served, selection, fields_of)
         super().__init__(
@@ -115,6 +122,7 @@ class ConvertedWatch(Watch):
         """Call the webhook for the pending events, and then wake the sender."""
         changes = [item for item in self._pending if isinstance(item, Delivery)]
         entries = [item.entry for item in changes]
+        # The field selector also needs the old objects, to see which ones start or stop matching.
         if self._fields is not None:
             entries += [item.previous for item in changes if item.previous is not None]
         try:

@@ -72,9 +72,12 @@ class RequestBody:
 
     tree: Json
     text: bytes
-    """The body re-encoded as JSON, whatever its original format."""
+    """The body re-encoded as JSON by `json_bodies.check`, whatever its original format.
+
+    That function enforces the size and depth limits, and wraps the JSON in extra brackets to do so.
+    """
     repeated: Sequence[StrictError] = ()
-    """Possible strict decoding errors, such as duplicate fields."""
+    """The errors for repeated fields, with candidates for unknown ones; see `_strict_errors`."""
 
 
 @dataclass(slots=True)
@@ -86,7 +89,7 @@ class Decoded:
 
 
 def decode(body: bytes, media_type: str, type_: Type, validation: FieldValidation) -> Decoded:
-    """Return the object in a body, ready for its strategy.
+    """Parse and normalise the object in a body.
 
     Raises BadRequest, UnsupportedMediaType.
     """
@@ -94,7 +97,7 @@ def decode(body: bytes, media_type: str, type_: Type, validation: FieldValidatio
 
 
 def complete(request_body: RequestBody, type_: Type, validation: FieldValidation) -> Decoded:
-    """Normalise a parsed body for its strategy. Raises BadRequest."""
+    """Check the kind of a parsed body, and normalise it. Raises BadRequest."""
     return normalised(tree_of(request_body.tree, type_), type_, validation, request_body.repeated)
 
 
@@ -186,7 +189,10 @@ def _mismatch_message(actual: str, expected: str) -> str:
 
 
 def _check_kind(value: Json, type_: Type) -> Json:
-    """Fill in a missing apiVersion and kind, and return `value`. Raises BadRequest for others."""
+    """Fill in a missing apiVersion and kind, and return `value`.
+
+    Raises BadRequest if they are not those of `type_`.
+    """
     if type_.handling is not None:  # a custom resource
         return _check_custom_kind(value, type_)
     expected_version = type_.api_version
@@ -195,7 +201,7 @@ def _check_kind(value: Json, type_: Type) -> Json:
     kind = value.get("kind") or expected_kind
     value["apiVersion"] = version
     value["kind"] = kind
-    if (version, kind) == _OLD_EVICTION and kind == expected_kind:  # clients have long sent it
+    if (version, kind) == _OLD_EVICTION and kind == expected_kind:  # accepted for old clients
         value["apiVersion"] = version = expected_version
     if version == expected_version and kind == expected_kind:
         return value
@@ -226,19 +232,21 @@ def normalised(
     make_error: Callable[[str], ApiError] | None = None,
     unchanged: Iterable[str] = (),
 ) -> Decoded:
-    """Normalise a tree to its stored form. Raises BadRequest for schema violations.
+    """Normalise a tree in place to its stored form. Raises BadRequest for schema violations.
 
-    `repeated` holds the possible strict decoding errors of the source text; `make_error` overrides
-    the exception that is raised; `unchanged` names the members that are as stored.
+    `repeated` is as in `RequestBody`. `make_error` builds another exception to raise instead.
+    `unchanged` names the top-level fields that equal the stored object's, and so can be skipped.
     """
     metadata = tree.get("metadata")
     if isinstance(metadata, dict) and metadata.get("managedFields") == [] and not type_.handling:
-        # Both reset managedFields, but normalising would drop the empty list.
+        # A client resets managedFields with `[]` or `[{}]`. Normalising a built-in kind (one
+        # without `handling`) would drop the empty list, so use the other form.
         metadata["managedFields"] = [{}]
     problems = normalise(type_, tree, unchanged)
     if not problems and not repeated:
         return Decoded(tree)
     new_error = make_error or partial(_cannot_handle_error, type_)
+    # Unknown fields are handled as `validation` says. Any other problem is always an error.
     errors = [problem for problem in problems if problem.code != "unknown"]
     if errors:
         raise new_error(errors[0].message)
@@ -318,8 +326,12 @@ def _read_yaml(
     text = json_bodies.check(value, len(body))
     if validation is FieldValidation.IGNORE:
         return value, text, ()
-    repeated = yaml_values.duplicates(body)
-    return value, text, [StrictError(repeated, is_certain=True)] if repeated else ()
+    duplicates_message = yaml_values.duplicates(body)
+    return (
+        value,
+        text,
+        [StrictError(duplicates_message, is_certain=True)] if duplicates_message else (),
+    )
 
 
 def _as_object(value: Any) -> Json:

@@ -26,7 +26,10 @@ log = get_logger("devices")
 
 
 async def follow(driver: Driver, report: Callable[[DeviceKey, Health], None]) -> None:
-    """Forward a driver's reports, and their expiry; return if it has no health service."""
+    """Call `report` with each device's health, and with UNKNOWN when that health expires.
+
+    This runs until cancelled, but returns if the driver has no health service.
+    """
     stub = pb_grpc.DRAResourceHealthStub(driver.channel)
     loop = asyncio.get_running_loop()
     expiries: dict[DeviceKey, asyncio.TimerHandle] = {}

@@ -20,8 +20,10 @@ QUEUED_MAX: Final = 16
 """Messages buffered in each direction before the sender blocks."""
 
 _END: Final = object()
+"""Put in a queue to mark the end of its stream."""
 
 Method = Callable[[AsyncIterator[Any], None], AsyncIterator[Any]]
+"""A streaming gRPC handler. It takes the requests and a context, which is None here."""
 
 
 def local_agent(agent: NodeAgent, tasks: asyncio.TaskGroup) -> "pb_grpc.NodeAgentAsyncStub":
@@ -37,7 +39,9 @@ class _LocalStub:
 
 
 class LocalCall:
-    """A bidirectional streaming call."""
+    """A bidirectional streaming call, with the methods of `grpc.aio.StreamStreamCall` that we
+    use.
+    """
 
     def __init__(self, method: Method, tasks: asyncio.TaskGroup, *, timeout: float) -> None:
         self._inputs: asyncio.Queue[Any] = asyncio.Queue(QUEUED_MAX)
@@ -47,7 +51,10 @@ class LocalCall:
         self._task = tasks.create_task(self._run(method, timeout), name="local-call")
 
     async def write(self, message: Any) -> None:
-        """Send a message, blocking while the queue is full. InvalidStateError after the end."""
+        """Send a message, waiting while the queue is full.
+
+        Raises InvalidStateError if the call has ended, before or during the wait.
+        """
         if not self._task.done():
             await self._inputs.put(message)
         if self._task.done():
@@ -86,6 +93,7 @@ class LocalCall:
                 async for response in responses:
                     await self._outputs.put(response)
         except Exception as error:
+            # Convert the exception to the status that a real gRPC server would have sent.
             code, text, trailer = failure(error, "local call")
             initial_metadata = grpc.aio.Metadata()
             self._error = grpc.aio.AioRpcError(

@@ -1,7 +1,9 @@
-"""Applies the rewrites, hosts and forwards of the CoreDNS ConfigMaps to names in wire format.
+"""Applies the rewrites, hosts and forwards of the CoreDNS ConfigMaps to DNS names.
 
-Cluster DNS is not CoreDNS, but it honours these Corefile directives. Each is in a server block,
-which has a zone.
+Cluster DNS is not CoreDNS, but it honours these Corefile directives. Each directive is in a server
+block, and each block serves a zone, such as `example.com.` or the root zone `.`.
+
+A name of type `bytes` is in DNS wire format. A name of type `str` is dotted, with a final dot.
 """
 
 from collections.abc import Iterable
@@ -39,8 +41,10 @@ class CustomNames:
                     break
         target = name if text == original else _wire_name(text)
         addresses = [packed(address) for block in blocks for address in block.hosts.get(text, ())]
+        # `forwarded_as` is the name that selects the upstream servers. In a zone with its own
+        # servers it is the original name, so that they are asked even after a rewrite to another
+        # zone.
         has_own_servers = zone != ROOT and any(block.forwards for block in blocks)
-        # A zone's own servers also get the names that its rules have rewritten to another zone.
         forwarded_as = name if has_own_servers else target
         return Target(target, forwarded_as, address_records(addresses))
 
@@ -50,8 +54,8 @@ def forwarding_of(blocks: Iterable[tuple[str, Block]], own_server: Server) -> Fo
     forwarding = {}
     for zone, block in blocks:
         for domain, servers in block.forwards.items():
-            # A `forward` applies where its domain and the block's zone overlap: in the narrower
-            # one.
+            # A `forward` applies where its domain and the block's zone overlap. For example,
+            # `forward .` in the block of `example.com.` applies to `example.com.`.
             outer, inner = sorted((zone, domain), key=len)
             is_nested = outer == "." or f".{inner}".endswith(f".{outer}")
             if is_nested and own_server not in servers:

@@ -38,11 +38,11 @@ class Gateway:
         self.clients: set[Connection] = set()
         self.exchanges: set[Timed] = set()  # the requests that are being forwarded
         self.subrequests = 0
-        """How many of the exchanges go to mirrors and auth servers."""
+        """How many of the exchanges are extra requests, for request mirroring or external auth."""
         self.sites: dict[tuple[str, int], Site] = {}
         """The sites by the addresses that they are bound to."""
         self.on_forbidden: Callable[[str, str], None] = lambda _owner, _message: None
-        """Reports that an Ingress's external host has resolved to a forbidden address."""
+        """Called with the Ingress and a message if its external host has a forbidden address."""
 
     async def resolve(self, name: ExternalRef, owner: str) -> None:
         """Resolve an external host for the Ingress `owner`. Raises HttpError."""

@@ -3,8 +3,12 @@
 PreBind (`bind`) writes the allocations that the scheduler has chosen, and reserves the claims for
 the pod. Unreserve (`unreserve`) takes the reservations back if the binding fails. PostFilter
 (`post_filter`) frees an *obstacle*: a claim whose allocation keeps its own pod unschedulable.
-If a pod asks for devices as extended resources, the scheduler creates the claim itself. Such a
-claim from an earlier, failed attempt is a *leftover*.
+
+If a pod asks for devices as extended resources, the scheduler creates the claim itself, with the
+name `claim_name(pod)`. Such a claim from an earlier, failed attempt is a *leftover*.
+
+`cluster.devices` is the scheduler's cache of claims. It also holds the *assumed* allocations, which
+are chosen but not yet written. `apply_write` updates it without waiting for the watch event.
 """
 
 import asyncio
@@ -54,6 +58,7 @@ class DeviceBinder:
                 await self._bind_claim(name, devices.claims.get(key), pod, node)
         if (extended := devices.claim_to_create(pod.metadata.uid)) is not None:
             claim = await self._create_claim(extended.claim)
+            # Move the assumed allocation to the real claim, whose uid was unknown until now.
             devices.claim_created(pod.metadata.uid, claim)
             await self._bind_claim(claim.metadata.name, claim, pod, node)
             meta = pod.metadata
@@ -62,12 +67,12 @@ class DeviceBinder:
             change: Json = {"metadata": {"uid": meta.uid}}
             change["status"] = {"extendedResourceClaimStatus": claim_status}
             await self._client.patch(Pod, meta.name, change, meta.namespace, subresource="status")
-            devices.claim_recorded(meta.uid)
+            devices.claim_recorded(meta.uid)  # from here on, `claim_to_create` returns None
 
     async def bind_and_wait(self, pod: Pod, node: str, timeout_s: float) -> str:
         """Bind a pod's devices, and wait for their binding conditions.
 
-        On failure, release them and return the reason.
+        Return "" on success. On failure, release the devices and return the reason.
         """
         uid = pod.metadata.uid
         wakeup = self._waiting[uid] = asyncio.Event()
@@ -91,6 +96,7 @@ class DeviceBinder:
         return failure
 
     def _unready_claims(self, pod: Pod) -> list[ResourceClaim]:
+        """Return the pod's claims that still wait for their binding conditions."""
         return [claim for claim in self._cluster.devices.claims_of(pod) if readiness(claim) is None]
 
     def _shorten_timeout(self, pod: Pod, timeout: asyncio.Timeout, timeout_s: float) -> None:
@@ -104,8 +110,9 @@ class DeviceBinder:
 
     def _outcome(self, pod: Pod) -> str | None:
         """Return "" if a pod's devices are ready, the reason for a failure, or None if pending."""
-        if not self._cluster.is_assumed(pod.metadata.uid):
+        if not self._cluster.is_assumed(pod.metadata.uid):  # it has lost its place on the node
             return PREEMPTED
+        # `readiness` gives the same three kinds of result for a single claim.
         results = [readiness(claim) for claim in self._cluster.devices.claims_of(pod)]
         for failure in results:
             if failure:
@@ -131,7 +138,7 @@ class DeviceBinder:
                 await self._unreserve(claim, pod, deallocates=deallocates)
         except errors.NotFound:
             log.debug("pod or claim deleted before its reservation", pod=meta.name)
-        except errors.ApiError as error:  # the next failed binding removes it
+        except errors.ApiError as error:  # the removal is retried if a later binding fails too
             log.warning("reservation not removed", pod=meta.name, message=error.message)
 
     async def _unreserve(self, claim: ResourceClaim, pod: Pod, *, deallocates: bool) -> None:
@@ -152,12 +159,16 @@ class DeviceBinder:
         return uid in self._waiting and not self._waiting[uid].is_set()
 
     def wake(self, uid: str) -> None:
-        """Wake a waiting pod after one of its ResourceClaims changed, or it was deleted."""
+        """Wake a waiting pod, because one of its ResourceClaims changed or the pod was deleted."""
         if (wakeup := self._waiting.get(uid)) is not None:
             wakeup.set()
 
     def obstacle(self, pod: PodInfo, unschedulable: Unschedulable) -> ResourceClaim | None:
-        """Return a leftover or unshared ResourceClaim that blocks otherwise feasible nodes."""
+        """Return the claim that PostFilter should free for a pod, if there is one.
+
+        That is the pod's leftover claim. Otherwise it is a claim that no other pod has reserved,
+        and whose allocated devices made a node reject the pod.
+        """
         rejections = unschedulable.rejections.items() if pod.device_claims else ()
         if (leftover := self._cluster.devices.extended_claim(pod.pod)) is not None:
             return leftover
@@ -172,13 +183,16 @@ class DeviceBinder:
         if obstacle is not None:
             is_leftover = obstacle.metadata.name == claim_name(pod.pod)
             return f"{'deletion' if is_leftover else 'deallocation'} of ResourceClaim completed"
+        # `concerns` means that the pod uses DRA. `is_for_all` means that a PreFilter rejected the
+        # pod before any node was tried.
         has_claims = self._cluster.devices.concerns(pod) and not unschedulable.is_for_all
         return "still not schedulable" if has_claims else "no new claims to deallocate"
 
     async def post_filter(self, pod: PodInfo, obstacle: ResourceClaim) -> frozenset[str]:
-        """PostFilter: delete or deallocate a pod's `obstacle`, unless it has changed since.
+        """Delete or deallocate a pod's `obstacle`, unless the claim has changed since it was read.
 
-        Return the uids of pods to requeue; on success, the ResourceClaim's watch event does that.
+        Return the uids to requeue: the pod's if the write failed, and otherwise none, because the
+        claim's watch event then requeues the pod.
 
         Kubernetes: `DynamicResources.PostFilter`.
         """

@@ -17,7 +17,11 @@ class PdbIndex(MutableMapping[str, PodDisruptionBudget]):
     """All PDBs by namespace/name, updated by watch events."""
 
     def __init__(self, *, needs_labels: bool = False) -> None:
-        """With `needs_labels`, as in preemption, empty selectors and labels match nothing."""
+        """Create an empty index.
+
+        Preemption sets `needs_labels`. Then an empty selector selects no pod, and no PDB selects a
+        pod without labels.
+        """
         self._needs_labels = needs_labels
         self._all: dict[str, PodDisruptionBudget] = {}
         self._selectors: dict[str, dict[str, Selector]] = {}  # by namespace, then namespace/name
@@ -51,7 +55,7 @@ class PdbIndex(MutableMapping[str, PodDisruptionBudget]):
         return len(self._all)
 
     def of(self, pod: PodInfo) -> Iterable[str]:
-        """Return the PDBs that select a pod, except those that list it in disruptedPods."""
+        """Return the keys of the PDBs that select a pod and do not list it in disruptedPods."""
         meta = pod.pod.metadata
         selectors = self._selectors.get(meta.namespace)
         if not selectors or (self._needs_labels and not meta.labels):

@@ -11,9 +11,11 @@ from pybernetes.component.clock import Clock
 from .engine import Engine
 
 COMMIT_NOTICE_S = 0.005
-"""How long a notice is deferred under steady writes, when the next write may make it needless.
+"""How long a notice is deferred when commits follow each other more closely than this.
 
-A follower whose client is waiting for a write gets the commit index immediately, from `Node`.
+The next write's AppendEntries may deliver the commit index meanwhile, and `Engine.send_commit`
+skips the followers that already have it. A follower whose client is waiting for a write is not
+delayed: the Raft `Node` sends it the commit index immediately.
 """
 
 

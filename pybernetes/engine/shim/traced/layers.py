@@ -1,16 +1,17 @@
 """Assembles a container's root directory without overlayfs, from hard links into its layers.
 
-The tracer emulates a container with ptrace where the host forbids namespaces.
+This serves the tracer, which emulates a container with ptrace where the host forbids namespaces.
+Before the container changes a hard-linked file, the tracer replaces the link with a private copy
+(`shared_files.py`). But a process that already has the file open would keep reading the layer's
+version. So files that may change in place, such as logs, are copied from the start, within a
+budget.
 
-The tracer replaces such a link with a private copy before the container changes the file
-(`shared_files.py`). But a process that already has the file open would keep reading the layer's.
-So files that may change in place, such as logs, are copied from the start, within a budget.
+A file with several names in the image is linked to the layer even if it may change. As on
+overlayfs, the names then start as one file, and a write changes only the name that it uses. If the
+layers are on another file system, all names share one copy instead.
 
-A file with several names in the image is always linked. As on overlayfs, the names then start as
-one file, and a write changes only the name that it uses. If the layers are on another file system,
-all names share one copy instead.
-
-No symlink is followed here.
+Without privileges we cannot chown, so `ownership_records` keeps owners in extended attributes. No
+symlink is followed here.
 """
 
 import errno
@@ -39,7 +40,7 @@ CODE_PATH = re.compile(
 """The paths of files that programs do not change in place while others read them."""
 COPY_BUDGET_BYTES = 16 << 20
 SMALL_FILE_BYTES = 8 << 10
-"""A smaller file costs this much of the budget, which so limits the number of copies too."""
+"""The least that a copy costs of the budget, so that the number of copies is limited too."""
 ROOT_DIRECTORY_OWNERSHIP = Ownership(uid=0, gid=0, mode=stat.S_IFDIR | 0o755)
 
 
@@ -121,9 +122,9 @@ class _Assembler:
             self._copy_once(source, path)
 
     def _undo_copy(self, source: os.DirEntry[str]) -> None:
-        """Link the first name of a file too, now that a second name has turned up.
+        """Replace the copy made for a file's first name with a link, since it has a second name.
 
-        The link count could not tell that earlier, because it includes other containers' links.
+        The link count could not reveal that earlier, because it includes other containers' links.
         """
         inode = source.stat().st_ino
         first_path = self._copies.pop(inode)

@@ -1,8 +1,10 @@
-"""Edits that remove a disabled feature from a written object, where one field is not enough.
+"""Edits that remove a disabled feature from an object that is being written.
 
-`pybernetes/machinery/releases.toml` names them under `edits`, and `writes` applies them. An edit
-receives one part of the object, such as a PodSpec. It returns the fields to change there, with None
-for those to remove, or nothing if the part does not use the feature.
+For most features it is enough to remove one field (`drop_field`). The others need the functions in
+`EDITS`. `pybernetes/machinery/releases.toml` refers to them by key, and `writes.py` applies them.
+
+An edit receives one part of the object, such as a PodSpec. It returns the fields to change there,
+where None means removal. It returns `{}` if the part does not use the feature.
 
 Source: Kubernetes pkg/api/pod/util.go and pkg/api/persistentvolumeclaim/util.go.
 """
@@ -28,8 +30,12 @@ def _drop_pod_generation(pod: Json) -> Json:
     return {"metadata": trees.without(metadata, "generation")} if "generation" in metadata else {}
 
 
-def _reset_proc_mount(context: Json) -> Json:
-    return {} if context.get("procMount", "Default") == "Default" else {"procMount": "Default"}
+def _reset_proc_mount(security_context: Json) -> Json:
+    return (
+        {}
+        if security_context.get("procMount", "Default") == "Default"
+        else {"procMount": "Default"}
+    )
 
 
 def _drop_lone_stop_signal(container: Json) -> Json:
@@ -46,6 +52,7 @@ def _drop_foreign_data_source(spec: Json) -> Json:
 def _drop_restart_policies(spec: Json) -> Json:
     """Remove the restartPolicy of every container that is not a sidecar."""
     changes = {}
+    # A sidecar is an init container with `Always`. A regular container may have no policy.
     for list_name, allowed in (("initContainers", "Always"), ("containers", None)):
         containers = trees.items(spec, list_name)
         edited = []

@@ -18,6 +18,7 @@ _USER_LENGTH_MAX = 104
 
 _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
 _NETBIOS = re.compile(r'[^\\/:*?"<>|.][^\\/:*?"<>|]{0,14}')
+"""A NetBIOS domain: 1 to 15 characters, none of them reserved, and no leading dot."""
 _DNS_LABEL = r"[a-zA-Z0-9](?:[a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?"
 _DNS = re.compile(rf"{_DNS_LABEL}(?:\.{_DNS_LABEL})*")
 _DOTS_AND_SPACES = re.compile(r"[. ]+")

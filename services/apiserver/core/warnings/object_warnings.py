@@ -3,6 +3,9 @@
 `_RULES`, near the end, maps each resource to the function that yields its warnings. Updates repeat
 them only in the cases that `of_write` describes.
 
+`trees` reads JSON by dotted path. `trees.indexed` returns each item of a list with its field path,
+such as `spec.ports[0]`; its third argument is a prefix for these paths.
+
 Source: Kubernetes WarningsOnCreate and WarningsOnUpdate of the strategies, pkg/api/service and
 pkg/api/persistentvolume.
 """
@@ -42,8 +45,8 @@ Rule = Callable[[Json], Warnings]
 def of_request(resource: Resource, obj: Json) -> list[str]:
     """Return the warnings about a new object as it was sent, before `prepare_for_create`.
 
-    That step removes their causes: it copies a pod's AppArmor annotations into fields, and drops a
-    PVC's unsupported `dataSource`. So both have to be read here as well.
+    That step copies a pod's AppArmor annotations into fields, and drops a PVC's unsupported
+    `dataSource`. Afterwards `of_new` could no longer detect either problem.
 
     Differs: Kubernetes has no warning for a dropped `dataSource`.
     """
@@ -85,13 +88,15 @@ def of_write(resource: Resource, new: Json, old: Json | None) -> list[str]:
     rule = None if key in _ONLY_ON_CREATE else _RULES.get(key)
     if rule is None:
         return []
-    after = trees.members(new, "spec")
-    before = trees.members(old, "spec")
+    new_spec = trees.members(new, "spec")
+    old_spec = trees.members(old, "spec")
     if rule is _crd_warnings:
         return sorted(set(_crd_warnings(new)) - set(_crd_warnings(old)))  # only the new ones
-    if key == ("apps", "daemonsets") and after.get("template") == before.get("template"):
-        rule = rollbacks.warnings  # without those about the template
-    if rule is _csi_driver_warnings and after.get("tokenRequests") == before.get("tokenRequests"):
+    if key == ("apps", "daemonsets") and new_spec.get("template") == old_spec.get("template"):
+        rule = rollbacks.warnings  # warn only about automatic rollback, not about the template
+    if rule is _csi_driver_warnings and new_spec.get("tokenRequests") == old_spec.get(
+        "tokenRequests"
+    ):
         return []
     generation = trees.at(new, "metadata.generation")
     is_same_generation = generation == trees.at(old, "metadata.generation")
@@ -102,7 +107,7 @@ def of_write(resource: Resource, new: Json, old: Json | None) -> list[str]:
     if key in _ONCE_PER_GENERATION and is_same_generation:
         return []
     if resource.plural == "replicationcontrollers":
-        return list(rule(old))  # as in Kubernetes, they are about the template that it had
+        return list(rule(old))  # as in Kubernetes, the warnings are about the old template
     return list(rule(new))
 
 
@@ -372,6 +377,7 @@ def _resource_slice_warnings(obj: Json) -> Warnings:
 
 
 def _crd_warnings(obj: Json) -> Warnings:
+    """Search a CRD's schemas for unknown string formats, and for sets of lists or objects."""
     versions = trees.items(obj, "spec.versions")
     schemas = [trees.at(version, "schema.openAPIV3Schema") for version in versions]
     unknown_formats: set[str] = set()

@@ -1,8 +1,8 @@
-"""The recent changes of each resource, which a watch can resume across.
+"""Keeps the recent changes of each resource, so that a watch can resume from a past revision.
 
-A history has every event after its floor. Dropping an event raises the floor, so a watch from an
-older revision gets Gone and never a gap. Events are dropped, oldest first, when one history or all
-of them together are too large, and when they expire.
+A history has every event after a revision called its *floor*. Dropping an event raises the floor,
+so a watch from an older revision gets 410 Gone instead of silently missing events. Events are
+dropped, oldest first, when one history or all of them together are too large, and when they expire.
 """
 
 from collections import deque
@@ -41,11 +41,16 @@ class Event:
 
     @property
     def size(self) -> int:
-        """The bytes that only the history retains. The new object is live or in a later event."""
+        """The memory charged for this event, which includes only the old object.
+
+        The new object is either still in the cache, or charged to a later event as its old object.
+        """
         return EVENT_BYTES + (len(self.previous.raw) if self.previous else 0)
 
     def bare(self) -> "Event":
-        """Return a copy whose objects share only their JSON, and no other encodings."""
+        """Return a copy whose objects keep their JSON, but no cached labels, fields or
+        encodings.
+        """
         entry = self.entry
         previous = self.previous
         return Event(self.revision, entry and entry.bare(), previous and previous.bare())
@@ -59,13 +64,14 @@ class Budget:
         self.added_bytes = 0
         """The size of all events so far, including dropped ones."""
         self.histories: dict[History, None] = {}
-        """The histories that have events."""
+        """The histories that have events. The dictionary serves as an ordered set."""
 
     def enforce(self) -> None:
         """Shorten the largest histories, so that a busy resource does not evict a quiet one."""
         while self.bytes > TOTAL_BYTES_MAX:
             largest = max(self.histories, key=lambda history: history.bytes)
-            largest.shrink_to(largest.bytes * 7 // 8)  # in steps, since the search is linear
+            # Drop an eighth at a time, to avoid searching all histories again for each event.
+            largest.shrink_to(largest.bytes * 7 // 8)
 
 
 class History:
@@ -114,7 +120,7 @@ class History:
         self.floor = max(self.floor, revision)
 
     def expire(self, revision: int) -> None:
-        """Drop the events up to a revision, except the newest few."""
+        """Drop the events up to a revision, but stop once the rest fit the LASTING limits."""
         events = self._events
         while len(events) > LASTING_EVENTS_MAX or self.bytes > LASTING_BYTES_MAX:
             if events[0].revision > revision:

@@ -17,6 +17,7 @@ BYTES_MAX: Final = 64 << 10
 """Larger specs are not cached."""
 
 Key = tuple[Strategy, bytes]
+"""A resource's strategy, which holds its validation rules, and a spec as JSON."""
 
 
 class ValidatedSpecs:
@@ -42,4 +43,5 @@ class ValidatedSpecs:
         """Record a spec as valid."""
         if key is not None and key not in self._keys:
             strategy, raw = key
+            # `trimmed` copies the bytes, because orjson's output holds much unused memory.
             self._keys.put((strategy, trimmed(raw)), None)

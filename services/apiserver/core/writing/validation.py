@@ -1,4 +1,7 @@
-"""Runs all validation of one write: structure, metadata and the kind's own rules."""
+"""Runs all validation of one write: structure, metadata and the kind's own rules.
+
+A `Strategy` holds one kind's own rules, and a `Cause` is one field error.
+"""
 
 from collections.abc import Callable, Iterable
 from dataclasses import replace
@@ -89,7 +92,7 @@ def check_update(
         resource,
         revise,
     )
-    return not strategy_errors
+    return not strategy_errors  # nothing was raised, so any such errors were tolerated
 
 
 def _unreported(

@@ -4,6 +4,9 @@ A finished pod keeps its finalizer until its outcome is in the Job's status. Fir
 is recorded there, then the finalizer is removed, then the uid is moved into the counter. So at any
 time a pod still exists, is recorded, or is counted.
 
+A pod `is_tracked` while it has the finalizer. `match_failure_policy(...).counts` is whether the
+Job's podFailurePolicy counts a pod's failure, rather than ignoring it.
+
 Source: Kubernetes pkg/controller/job/job_controller.go (trackJobStatusAndRemoveFinalizers).
 """
 
@@ -47,6 +50,7 @@ class Counts:
     recorded_indexes: Ranges = ()
     """The indexes in status.completedIndexes."""
     completed_indexes: Ranges = ()
+    """The `recorded_indexes`, and the indexes of newly succeeded pods."""
     failed_indexes: Ranges | None = None
     """The failed indexes; None if the Job has no backoffLimitPerIndex."""
     replaced: Mapping[int, Pod] = field(default_factory=dict)
@@ -72,11 +76,11 @@ def count(job: Job, owned: Iterable[Pod]) -> Counts:
     )
     if not is_indexed(spec):
         return Counts(status.succeeded + len(recorded.succeeded) + len(successes), failed)
-    before = indexes.parse(status.completed_indexes, spec.completions or 0)
-    completed = indexes.union((*before, *indexes.of(map(_index, successes))))
+    recorded_indexes = indexes.parse(status.completed_indexes, spec.completions or 0)
+    completed = indexes.union((*recorded_indexes, *indexes.of(map(_index, successes))))
     succeeded = indexes.total(completed)
     if spec.backoff_limit_per_index is None:
-        return Counts(succeeded, failed, before, completed)
+        return Counts(succeeded, failed, recorded_indexes, completed)
     recorded_failed = indexes.parse(status.failed_indexes, spec.completions or 0)
     newly_failed = indexes.of(_index(pod) for pod in failures if _fails_index(job, pod))
     failed_indexes = indexes.union((*recorded_failed, *newly_failed))
@@ -84,7 +88,7 @@ def count(job: Job, owned: Iterable[Pod]) -> Counts:
     return Counts(
         succeeded=succeeded,
         failed=failed,
-        recorded_indexes=before,
+        recorded_indexes=recorded_indexes,
         completed_indexes=completed,
         failed_indexes=failed_indexes,
         replaced=replaced,
@@ -153,6 +157,7 @@ def _last_failed_pods(job: Job, owned: Iterable[Pod], finished: Ranges) -> dict[
     active = {_index(pod) for pod in owned if pods.is_active(pod)}
     by_index: dict[int, Pod] = {}
     failed = (pod for pod in owned if is_tracked(pod) and has_failed(job.spec, pod))
+    # Sort by the index's number of earlier failures, so that its latest pod is assigned last.
     for pod in sorted(failed, key=lambda pod: (all_failures_before(pod), finish_time(pod))):
         if _index(pod) not in active and not indexes.has(finished, _index(pod)):
             by_index[_index(pod)] = pod

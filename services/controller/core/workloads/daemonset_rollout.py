@@ -27,7 +27,7 @@ class Daemons:
     revision_hash: str
     """The hash of the current ControllerRevision."""
     generation: str | None
-    """The current template generation, if there is one."""
+    """The current template generation, if any. A pod labelled with it also counts as current."""
     fits: Mapping[str, Fit]
     """The eligibility of every node, by node name."""
     pods: Mapping[str, Sequence[Pod]]
@@ -121,7 +121,7 @@ def _step_without_surge(daemons: Daemons) -> Step:
 
 def _step_with_surge(daemons: Daemons, surge_left: int) -> Step:
     """Create new pods beside old ones, and delete old ones whose successor is available."""
-    available = 0
+    available_nodes = 0
     deleted = []
     misscheduled = []  # available old pods on nodes that are no longer eligible
     created = []  # nodes whose old pod is unavailable, which get a new pod regardless of maxSurge
@@ -130,8 +130,8 @@ def _step_with_surge(daemons: Daemons, surge_left: int) -> Step:
         if len(new) > 1 or len(old) > 1:  # it counts as surging until its extra pods are deleted
             surge_left -= 1
             continue
-        if any(map(daemons.is_available, old or new)):
-            available += 1
+        if any(map(daemons.is_available, old or new)):  # the old pod decides, if there is one
+            available_nodes += 1
         if not old:
             continue
         is_eligible = daemons.fits.get(name) is Fit.ELIGIBLE
@@ -139,7 +139,7 @@ def _step_with_surge(daemons: Daemons, surge_left: int) -> Step:
             if daemons.is_available(new[0]):
                 deleted.append(old[0])
             else:
-                surge_left -= 1
+                surge_left -= 1  # this node is already surging
         elif daemons.is_available(old[0]):
             if is_eligible:
                 candidates.append(name)
@@ -149,7 +149,8 @@ def _step_with_surge(daemons: Daemons, surge_left: int) -> Step:
             created.append(name)
         else:
             deleted.append(old[0])
-    spare = max(0, available - daemons.desired)
+    # Misscheduled pods are deleted only while more pods are available than desired.
+    spare = max(0, available_nodes - daemons.desired)
     return Step(
         deleted=[*deleted, *misscheduled[:spare]],
         created=[*created, *candidates[: max(0, surge_left)]],

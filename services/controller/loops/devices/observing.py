@@ -23,7 +23,10 @@ class Observer:
         self.claims = context.caches.of(ResourceClaim)
         self.templates = context.caches.of(ResourceClaimTemplate)
         self.deallocated: set[str] = set()
-        """The uids of ResourceClaims that were just deallocated."""
+        """The uids of ResourceClaims that have lost their allocation but still have the finalizer.
+
+        The watch handler in `resource_claims.py` maintains this set.
+        """
         self._client = context.client
         self.pods.add_index("resource claim", device_claims.claim_keys)
         self.pods.add_index("resource claim template", _template_keys)
@@ -76,7 +79,10 @@ class Observer:
         return pod is not None and pod.metadata.uid == uid and not claims.needs_claims(pod)
 
     async def _is_stale(self, namespace: str, consumer: ResourceClaimConsumerReference) -> bool:
-        """Whether a consumer no longer needs its claim; a live read confirms a cache miss."""
+        """Whether a consumer is a pod that is gone or no longer needs its claim.
+
+        If the cache lacks the pod, the API server is asked, because the cache may be behind.
+        """
         if (consumer.api_group, consumer.resource) != ("", Pod.resource.plural):
             return False
         pod = self.pods.get(namespace, consumer.name)

@@ -43,9 +43,11 @@ class SnapshotTrigger:
         crd = new or old
         assert crd is not None
         plural, _, group = crd.metadata.name.partition(".")
-        if group == SNAPSHOT_GROUP and (old is None or new is None):
+        is_added_or_deleted = old is None or new is None
+        if group == SNAPSHOT_GROUP and is_added_or_deleted:
             from .snapshots import Snapshots
 
             self._snapshots = self._snapshots or Snapshots(self._context)
+            # Start watching the resource of a new CRD, or stop watching that of a deleted one.
             self._snapshots.watch(plural, exists=new is not None)
             self._is_needed.set()

@@ -12,9 +12,10 @@ def node_features(release: Release, *, streams: bool = True) -> tuple[str, ...] 
 
     `streams` is whether the node serves exec, attach and port-forward.
     """
-    if release.disables(GATE):
+    if release.disables(GATE):  # the gate NodeDeclaredFeatures
         return None
-    # Each feature needs all of these feature gates or versions.
+    # `required` maps each feature to all the feature gates that it needs, usually including the
+    # gate of its own name. A version works like a gate: `disables("1.36")` is true before 1.36.
     required = {"ExtendWebSocketsToKubelet": ["1.36"]} if streams else {}
     required[POD_RESIZE] = [POD_RESIZE, "PodLevelResources"]
     required[INIT_RESIZE] = [INIT_RESIZE]
@@ -31,7 +32,7 @@ def as_supported(pod: Pod, release: Release) -> Pod:
         return pod
 
     def without_restart_rules(container: Container, *, is_init: bool = False) -> Container:
-        # A sidecar remains one.
+        # A sidecar keeps its `Always`, which does not depend on this gate.
         policy = "Always" if is_init and container.restart_policy == "Always" else None
         return replace(container, restart_policy=policy, restart_policy_rules=())
 

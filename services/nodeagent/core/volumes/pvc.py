@@ -1,4 +1,7 @@
-"""Resolves a pod's PVC to a path on this node, or to a reason to wait. Pure.
+"""Resolves a pod's PVC to a description of what to mount, or to a reason to wait. Pure.
+
+The description is a `Host` (hostPath), `Local`, `Remote` (NFS) or `Csi`. In each, `name` is the pod
+volume's name, and `volume` is the PV's name. `References` holds the PVCs and PVs already fetched.
 
 Source: kubelet, pkg/kubelet/volumemanager/populator/desired_state_of_world_populator.go.
 """
@@ -80,14 +83,15 @@ def _volume_mode_errors(pod: Pod, volume: Volume, pv: PersistentVolume) -> Itera
 def _resolve_pv(
     pod: Pod, volume: Volume, pv: PersistentVolume, *, read_only: bool
 ) -> Host | Local | Remote | Csi:
-    name = pv.metadata.name
+    pv_name = pv.metadata.name
     spec = pv.spec
+    # A label may name the node that holds the PV's directory. A PV without it passes this check.
     node = pv.metadata.labels.get(local_volumes.NODE, pod.spec.node_name)
     if node != pod.spec.node_name:
-        text = f'MountVolume.NodeAffinity check failed for volume "{name}"'
+        text = f'MountVolume.NodeAffinity check failed for volume "{pv_name}"'
         raise NotMounted(f"{text} : it is on {node}")
     if (path := spec.host_path) is not None:
-        return Host(volume.name, path.path, path.type or "", read_only, name)
+        return Host(volume.name, path.path, path.type or "", read_only, volume=pv_name)
     is_device = spec.volume_mode == "Block"
     if spec.local is not None:
         provisioner = pv.metadata.annotations.get(volumes.PROVISIONED_BY)
@@ -97,19 +101,20 @@ def _resolve_pv(
             name=volume.name,
             path=spec.local.path,
             read_only=read_only,
+            # The agent creates the directory of our own provisioner's PV on its first mount.
             may_create=is_local_provisioner and not is_device and not is_deleted,
             is_device=is_device,
-            volume=name,
+            volume=pv_name,
             type=spec.local.fs_type or "",
             options=spec.mount_options,
         )
     if (nfs := spec.nfs) is not None:
         source = f"{nfs.server}:{nfs.path}"
         read_only = read_only or nfs.read_only
-        return Remote(volume.name, "nfs", source, spec.mount_options, read_only, name)
+        return Remote(volume.name, "nfs", source, spec.mount_options, read_only, pv_name)
     if spec.csi is not None:
         return _resolve_csi(volume, pv, read_only=read_only)
-    raise setup_error(name, "no volume plugin matched")
+    raise setup_error(pv_name, "no volume plugin matched")
 
 
 def _resolve_csi(volume: Volume, pv: PersistentVolume, *, read_only: bool) -> Csi:

@@ -28,8 +28,11 @@ class Changes:
     def __init__(
         self, config: Config, client: CriClient, on_change: OnChange, fault: Callable[[str], None]
     ) -> None:
-        """`fault` receives the error while the runtime is down, and "" once it is back."""
-        self._labels = labels_of(config)
+        """`on_change` receives the UID of each changed pod, which the label POD holds.
+
+        `fault` receives the error message while the runtime is down, and "" once it is back.
+        """
+        self._node_labels = labels_of(config)
         self._client = client
         self._on_change = on_change
         self._set_fault = fault
@@ -47,7 +50,7 @@ class Changes:
                 async for event in self._client.stub.GetContainerEvents(pb.GetEventsRequest()):
                     logged_cause = None
                     labels = dict(event.pod_sandbox_status.labels)
-                    is_on_this_node = self._labels.items() <= labels.items()
+                    is_on_this_node = self._node_labels.items() <= labels.items()
                     if is_on_this_node:
                         self._on_change(labels[POD])
             except RpcError as error:

@@ -1,6 +1,11 @@
-"""CRI pod sandboxes, connected to our bridge unless the runtime has its own network.
+"""Creates, observes and removes pod sandboxes in a CRI runtime, such as containerd.
 
-A dead sandbox is kept with its containers, to preserve their logs and exit codes.
+If the runtime has no network of its own, we install a stub CNI plugin (the module `network`), which
+only reports the address that the agent has recorded for the pod. The agent itself then joins the
+pod's network namespace to the node's Linux bridge (the module `bridges`).
+
+`SandboxFiles` keeps each pod's `SandboxConfig`, hosts file and resolv.conf on disk. A dead sandbox
+is kept with its containers, to preserve their logs and exit codes.
 """
 
 import asyncio
@@ -45,9 +50,10 @@ class CriSandboxes:
         self.uses_bridge = True
         """Whether pods attach to our bridge rather than to the runtime's own network."""
         self.uses_systemd = False
+        """Whether the runtime uses the systemd cgroup driver."""
 
     async def start(self, status: pb.StatusResponse) -> None:
-        """Install our CNI plugin if the runtime has no network."""
+        """Install our CNI plugin if the runtime has no network, and create the bridge if needed."""
         self.uses_systemd = await self._client.has_systemd(status)
         dirs = network.cni_dirs(status.info)
         if not _has_network(status):
@@ -56,10 +62,11 @@ class CriSandboxes:
         self.uses_bridge = await in_thread(network.is_active, dirs)
         if self.uses_bridge:  # also refresh a plugin that an earlier start has installed
             await in_thread(network.install, dirs)
-        # Also needed with another CNI plugin, such as Podman's: the agent listens on the node's IP.
+        # The bridge carries the node's IP, on which the agent listens. So it is also needed with
+        # another CNI plugin, such as Podman's, unless the host already has that address.
         if self.uses_bridge or not await in_thread(_is_local, self._config.node_ip):
-            node = bridges.with_prefix_of(self._config.node_ip, self._config.cluster_cidr)
-            await in_thread(bridges.ensure_bridge, self._config.bridge, node)
+            node_address = bridges.with_prefix_of(self._config.node_ip, self._config.cluster_cidr)
+            await in_thread(bridges.ensure_bridge, self._config.bridge, node_address)
 
     async def _wait_for_network(self) -> None:
         for _ in range(NETWORK_POLLS):
@@ -83,17 +90,20 @@ class CriSandboxes:
         if sandbox is None:
             return None
         pod = self._files.load(uid)
-        is_joined = pod.host_network or not self.uses_bridge
-        if not is_joined:
-            is_joined = await in_thread(bridges.is_joined, bridges.interface_of(uid))
-        return Sandbox(pod.ip, from_nanos(sandbox.created_at)) if is_joined else None
+        is_network_ready = pod.host_network or not self.uses_bridge
+        if not is_network_ready:
+            is_network_ready = await in_thread(bridges.is_joined, bridges.interface_of(uid))
+        return Sandbox(pod.ip, from_nanos(sandbox.created_at)) if is_network_ready else None
 
     def describe(self, pod: SandboxConfig, attempt: int) -> pb.PodSandboxConfig:
         """Return the sandbox config, which is sent on creation and with each container."""
         return sandbox_config(self._config, pod, str(self._logs / pod.uid), attempt)
 
     async def create(self, pod: SandboxConfig) -> None:
-        """Create a sandbox, first stopping the containers of a dead one."""
+        """Create a sandbox, unless the pod has a ready one.
+
+        Its older sandboxes are stopped first.
+        """
         if await self.observe(pod.uid) is not None:
             return
         if not pod.host_users:
@@ -102,13 +112,13 @@ class CriSandboxes:
         await self.stop(pod.uid)
         if self.uses_systemd:
             pod = replace(pod, cgroup=SYSTEMD_PARENT)
-        if not pod.host_network:  # containerd 1 and CRI-O do not set these
+        if not pod.host_network:  # containerd 1 and CRI-O do not set the default network sysctls
             defaults = bridges.default_sysctls()
             own = {normalize(name): value for name, value in pod.sysctls.items()}
             pod = replace(pod, sysctls=defaults | own)
         try:
-            await finish(self._create(pod))
-        except ProcessLookupError as error:
+            await finish(self._create(pod))  # `finish` defers cancellation until the call is done
+        except ProcessLookupError as error:  # the new sandbox's process has already exited
             raise StartError("FailedCreatePodSandBox", str(error)) from error
 
     async def _create(self, pod: SandboxConfig) -> None:
@@ -124,7 +134,7 @@ class CriSandboxes:
         address = bridges.with_prefix_of(pod.ip, self._config.cluster_cidr)
         if self.uses_bridge:
             await in_thread(network.record_address, pod.uid, address)
-        cri_config = self.describe(pod, 1 + max(attempts, default=-1))
+        cri_config = self.describe(pod, attempt=1 + max(attempts, default=-1))
         request = pb.RunPodSandboxRequest(config=cri_config, runtime_handler=pod.handler)
         call = self._client.stub.RunPodSandbox(request, timeout=CALL_TIMEOUT_S)
         id = (await checked_call("FailedCreatePodSandBox", call)).pod_sandbox_id

@@ -1,9 +1,12 @@
 """The process that holds a rootless cluster's user, network and mount namespaces.
 
-Inside them it has root's capabilities, and builds the same bridge and pod networks as a root agent.
-It does so for the agents and the proxy, which stay outside
-(`pybernetes.linux.rootless_network`). Other processes open a pod's network namespace through
-/proc/PID/root, so all sandboxes end with this process.
+Inside them it has root's capabilities, and builds the same bridge and pod networks as a node agent
+that runs as root. The node agents and the proxy stay outside. They send it JSON requests over a
+Unix socket, to change links or to obtain sockets inside the namespaces. Their client is
+`pybernetes.linux.rootless_network`.
+
+Other processes open a pod's network namespace through this process's /proc/PID/root, so all
+sandboxes end with it.
 """
 
 import errno
@@ -39,7 +42,8 @@ class Forbidden(Exception):
 def create(directory: Path, bridge: str, node: IPv4Interface, services: str) -> socket.socket:
     """Enter new namespaces and set them up; return the socket for `serve`.
 
-    The caller has one thread. Raises Forbidden, OSError.
+    `node` is the node's address on the bridge, and `services` is the Service CIDR. The calling
+    process must be single-threaded. Raises Forbidden, OSError.
     """
     if restriction := restrictions.restriction(network=True):
         raise Forbidden(restriction)
@@ -65,8 +69,8 @@ def _run_step(operation: str, work: Callable[[], object]) -> None:
 
 def _set_up(bridge: str, node: IPv4Interface, services: IPv4Network) -> None:
     with Netlink() as links:
-        network.route_loopback_addresses(links)
-        links.own_network(services)
+        network.route_loopback_addresses(links)  # a rootless cluster's addresses are in 127/8
+        links.own_network(services)  # makes every Service IP a local address
     network.ensure_bridge(bridge, node, is_on_host=False)
 
 
@@ -113,11 +117,11 @@ def _change_links(request: dict[str, Any], bridge: str) -> None:
         case {"verb": "remove_node", "address": address}:
             network.remove_bridge(bridge, IPv4Interface(address))
         case {"verb": "add_pod", "path": path, "address": address, "interface": interface}:
-            network.remove_namespace(Path(path), interface)
+            network.remove_namespace(Path(path), interface)  # clear any earlier attempt
             pod = IPv4Interface(address)
             network.create_namespace(Path(path), pod, request["gateway"], bridge, interface)
         case {"verb": "remove_pod", "path": path, "interface": interface}:
             network.remove_namespace(Path(path), interface)
-        case _:
+        case _:  # an unknown verb comes from a newer release than this process runs
             text = "the pod network is outdated; run `pybernetes down`, then `pybernetes up`"
             raise OSError(errno.EOPNOTSUPP, text)

@@ -1,7 +1,10 @@
 """Stages CSI volumes once per node, publishes them for each pod, and undoes both.
 
-- `volumes/UID/..csi/NAME.json`: a pod volume's driver and handle; written before the first call
-- `csi/DRIVER/HASH/globalmount`: the staging path that all pods of a volume share
+It keeps these in the node's data directory:
+
+- `volumes/UID/..csi/NAME.json`: the *record* of a pod volume's driver and handle. It is written
+  before staging and publishing, so that even an interrupted mount can be undone.
+- `csi/DRIVER/HASH/globalmount`: the staging path that all pods of a volume share.
 
 `root` is a pod's `volumes/UID`. `driver` is the connection to a driver, and `csi_driver` is its
 CSIDriver object, if it has one.
@@ -77,6 +80,7 @@ class CsiMounter:
         self, client: ObjectsClient, config: Config, registry: Registry, owners: OwnerKeeping
     ) -> None:
         self._owners = owners
+        """Whether file owners are really set, or only recorded. Needed to apply an fsGroup."""
         self._client = client
         self._config = config
         self._registry = registry
@@ -88,8 +92,8 @@ class CsiMounter:
         With `again`, a mounted volume is republished if its driver has `requiresRepublish`.
         """
         target = root / volume.name
-        is_ready = await in_thread(_is_ready, target)
-        if is_ready and not again:
+        was_mounted = await in_thread(_is_ready, target)
+        if was_mounted and not again:
             return target
         csi_driver = await self._get(CSIDriver, volume.driver)
         if again and not (csi_driver is not None and csi_driver.spec.requires_republish):
@@ -116,21 +120,24 @@ class CsiMounter:
             volume_context=context,
         )
         is_attached = csi.requires_attach(volume, csi_driver)
-        record = partial(_VolumeRecord, volume.driver, volume.handle, is_attached)
+        make_record = partial(_VolumeRecord, volume.driver, volume.handle, is_attached)
         async with self._lock(volume.driver, volume.handle):
-            _write_record(target, record(is_complete=is_ready))
-            is_persistent = bool(volume.volume)  # an inline volume has no PV, and is never staged
+            # A first mount is recorded as incomplete until the end; a republish stays complete.
+            _write_record(target, make_record(is_complete=was_mounted))
+            # `volume.volume` is the PV's name. An inline volume has none, and is never staged.
+            is_persistent = bool(volume.volume)
             if is_persistent and Feature.STAGE_UNSTAGE_VOLUME in features:
                 publish_request.staging_target_path = await self._stage(
                     driver, volume, publish_request
                 )
             await driver.publish(publish_request)
-        if is_ready:
+        if was_mounted:
             return target
+        # Apply the fsGroup ourselves, unless the driver has done so while mounting.
         if Feature.VOLUME_MOUNT_GROUP not in features and csi.applies_fs_group(volume, csi_driver):
             policy = fs_group_policy(pod)
             await in_thread(ownership.ensure, target, group, self._owners, policy=policy)
-        _write_record(target, record(is_complete=True))
+        _write_record(target, make_record(is_complete=True))
         return target
 
     async def grow(self, pod: Pod, volume: Csi, root: Path) -> bool:
@@ -138,7 +145,7 @@ class CsiMounter:
 
         Raises ConfigError or ApiError.
         """
-        if not volume.grown_to or volume.read_only:
+        if not volume.grown_to or volume.read_only:  # `grown_to` is the pending size, if any
             return False
         driver = self._require_driver(volume.driver)
         features = await driver.features()
@@ -167,16 +174,16 @@ class CsiMounter:
         return True
 
     async def _stage(
-        self, driver: Driver, volume: Csi, published: pb.NodePublishVolumeRequest
+        self, driver: Driver, volume: Csi, publish_request: pb.NodePublishVolumeRequest
     ) -> str:
         """Stage a volume and return its staging path."""
         staging = self._staging_path(driver, volume.handle)
         await in_thread(partial(staging.mkdir, parents=True, exist_ok=True, mode=0o750))
         stage_request = pb.NodeStageVolumeRequest(
             volume_id=volume.handle,
-            publish_context=published.publish_context,
+            publish_context=publish_request.publish_context,
             staging_target_path=self._path_for(driver, staging),
-            volume_capability=published.volume_capability,
+            volume_capability=publish_request.volume_capability,
             secrets=await self._read_secret(volume.stage_secret),
             volume_context=volume.attributes,
         )
@@ -263,6 +270,10 @@ class CsiMounter:
             return None
 
     def _lock(self, driver: str, handle: str) -> asyncio.Lock:
+        """Return the lock of one CSI volume.
+
+        It is dropped from `_locks` when nobody refers to it.
+        """
         return self._locks.setdefault((driver, handle), asyncio.Lock())
 
     def _staging_path(self, driver: Driver, handle: str) -> Path:
@@ -271,7 +282,10 @@ class CsiMounter:
         return self._config.data_dir.absolute() / top / driver.name / digest / "globalmount"
 
     def _path_for(self, driver: Driver, path: Path) -> str:
-        """Return a path of the data directory as a driver sees it."""
+        """Return a path of the data directory as a driver sees it.
+
+        A driver with `uses_kubelet_dir` sees the node's directories under /var/lib/kubelet.
+        """
         data_dir = self._config.data_dir.absolute()
         return str(kubelet_dir.on_node(path, data_dir) if driver.uses_kubelet_dir else path)
 
@@ -300,7 +314,10 @@ def in_use(data_dir: Path) -> list[str]:
 
 
 def _is_ready(target: Path) -> bool:
-    """Whether a volume is mounted; a call that timed out may have left half of the work."""
+    """Return whether something is mounted at `target`, and its record is not incomplete.
+
+    A mount alone is not enough: a call that timed out may have done only half of the work.
+    """
     records = (record for path, record in _read_records(target.parent) if path.stem == target.name)
     return bool(mounting.below(target)) and all(record.is_complete for record in records)
 

@@ -8,10 +8,11 @@ For example, zones with 2, 2 and 1 matching pods have the skews 1, 1 and 0. With
 1, another matching pod fits only into the third.
 
 A domain is eligible if one of its nodes passes the constraint's nodeAffinityPolicy and
-nodeTaintsPolicy, and has all `keys`: the topology keys of the pod's hard, or soft, constraints.
+nodeTaintsPolicy, and has a label for each of `keys`. When filtering, `keys` are the topology keys
+of all the pod's hard constraints. When scoring, they are the keys of its soft constraints.
 
-The plugin keeps the state of one pod at a time. `filter` computes that of the hard constraints on
-first use. `prescore` computes that of the soft ones, for `score` and `normalise`.
+The plugin keeps pod counts for one incoming pod at a time. `filter` computes them for the hard
+constraints on first use. `prescore` computes them for the soft ones, for `score` and `normalise`.
 
 Source: kube-scheduler plugin of the same name.
 """
@@ -152,7 +153,7 @@ class PodTopologySpread:
             self._defaults = args.default_constraints
             self._has_configured_defaults = True
         if any(spec.when_unsatisfiable == "DoNotSchedule" for spec in self._defaults):
-            self.wakes_on = self.wakes_on | {Change.OWNERS}
+            self.wakes_on = self.wakes_on | {Change.OWNERS}  # a Service's or controller's selector
         self._affinity = NodeAffinity()
         self._taints = TaintToleration()
         self._cached_pod: PodInfo | None = None
@@ -180,7 +181,8 @@ class PodTopologySpread:
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
         """Yield how many matching pods preemption must evict from the node's domains, for maxSkew.
 
-        An excess with `holds_nothing` is one that no eviction on this node can reduce.
+        The last argument of an `Excess` tells which pods count towards it. With `holds_nothing`
+        none does, so no eviction on this node can help.
         """
         if not self.needs_labels(pod):
             return
@@ -212,7 +214,8 @@ class PodTopologySpread:
             else:
                 domain_count = len({node.labels.get(constraint.key) for node in scored})
                 pods = self._eligible_domains(pod, constraint, keys).pods
-            soft_constraints.append(_SoftConstraint(constraint, pods, math.log(domain_count + 2)))
+            weight = math.log(domain_count + 2)  # the 2 keeps the weight above 0
+            soft_constraints.append(_SoftConstraint(constraint, pods, weight))
         self._soft_constraints = tuple(soft_constraints)
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
@@ -227,6 +230,7 @@ class PodTopologySpread:
             key = soft.constraint.key
             if (value := node.labels.get(key)) is not None:
                 count = soft.pods.get(node.name if key == HOSTNAME else value, 0)
+                # Adding maxSkew - 1 on every node makes differences in the count matter less.
                 score += count * soft.weight + soft.constraint.spec.max_skew - 1
         return math.floor(score + 0.5)
 
@@ -247,6 +251,7 @@ class PodTopologySpread:
             elif maximum == 0:
                 normalised[name] = SCORE_MAX
             else:
+                # Mirror the score within its range, so that the minimum gets SCORE_MAX.
                 normalised[name] = SCORE_MAX * (maximum + minimum - score) // maximum
         return normalised
 
@@ -258,7 +263,10 @@ class PodTopologySpread:
         return DomainCounter(self._taints)
 
     def needs_labels(self, pod: PodInfo) -> bool:
-        """Whether nodes must have the topology labels; they need not for the system defaults."""
+        """Whether the pod's constraints are its own or configured ones, rather than `DEFAULTS`.
+
+        Only then must nodes have the topology labels, and only then can a constraint be hard.
+        """
         return self._has_configured_defaults or bool(pod.pod.spec.topology_spread_constraints)
 
     def _hard_constraints(self, pod: PodInfo) -> tuple[_HardConstraint, ...]:
@@ -266,6 +274,7 @@ class PodTopologySpread:
 
         Kubernetes: `calPreFilterState`.
         """
+        # Both revisions only grow, so their sum changes whenever either does.
         revision = self._cluster.counts.revision + self._cluster.owners.revision
         if self._cached_pod is not pod or self._cached_revision != revision:
             constraints = self.constraints(pod, "DoNotSchedule")
@@ -328,12 +337,15 @@ class PodTopologySpread:
         required_labels = keys | {constraint.key}
         if not required_labels <= node.labels.keys():
             return False
+        # A plugin's `filter` returns a rejection, or None if the node passes.
         if constraint.spec.node_affinity_policy != "Ignore" and self._affinity.filter(pod, node):
             return False
         return constraint.spec.node_taints_policy != "Honor" or not self._taints.filter(pod, node)
 
     def count(self, pod: PodInfo, selector: Selector, key: str) -> Tally:
         """Count the matching non-terminating pods per domain; an empty selector matches none.
+
+        With the pseudo key NODE, the pods are counted per node name.
 
         Kubernetes: `countPodsMatchSelector`.
         """
@@ -363,7 +375,10 @@ class PodTopologySpread:
 
 
 def _selector_of(spec: TopologySpreadConstraint, pod: Pod) -> Selector:
-    """Return a constraint's selector with its matchLabelKeys, which older releases do not merge."""
+    """Return a constraint's selector, narrowed to the pod's own values of its matchLabelKeys.
+
+    The API server of an older release does not merge those into the selector.
+    """
     selector = labels.from_label_selector(spec.label_selector)
     pod_labels = pod.metadata.labels
     if not spec.match_label_keys:

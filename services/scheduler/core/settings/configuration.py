@@ -3,6 +3,10 @@
 A field that affects scheduling is either honoured or rejected by name. Fields without effect are
 returned, so that the scheduler can log them.
 
+The file is first decoded into `_File`, `_Profile` and `_PluginConfig`, whose base class `Part`
+reads camelCase names and rejects unknown fields. These are then converted to `Settings` and
+`ProfileSettings`, which the scheduler uses.
+
 Source: Kubernetes staging/src/k8s.io/kube-scheduler/config/v1, pkg/scheduler/apis/config.
 """
 
@@ -50,7 +54,10 @@ class ProfileSettings(msgspec.Struct, frozen=True):
     """Arguments by plugin name: `Arguments` for a built-in plugin, the raw args for any other."""
 
     def args_of(self, type_: type[A]) -> A:
-        """Return the arguments of a built-in plugin."""
+        """Return the arguments of a built-in plugin, or their defaults if the file has none.
+
+        The type selects the plugin: `VolumeBindingArgs` belongs to `VolumeBinding`.
+        """
         args = self.args.get(type_.__name__.removesuffix("Args"))
         return args if isinstance(args, type_) else type_()
 
@@ -101,7 +108,8 @@ def settings_of(tree: Any, release: Release = DEFAULT) -> tuple[Settings, tuple[
     profiles = file.profiles or (_Profile(),)
     settings = Settings(
         tuple(
-            _settings_of(profile, f"profiles[{index}]") for index, profile in enumerate(profiles)
+            _profile_settings(profile, f"profiles[{index}]")
+            for index, profile in enumerate(profiles)
         ),
         file.extenders,
         _backoff_of(file),
@@ -115,7 +123,10 @@ def settings_of(tree: Any, release: Release = DEFAULT) -> tuple[Settings, tuple[
 
 
 def _unused_arguments(profiles: tuple[_Profile, ...]) -> Iterator[str]:
-    """Yield the ignored profile fields; device allocation is limited by steps, not by time."""
+    """Yield the paths of the profile fields that are set but have no effect.
+
+    `filterTimeout` has none because our search for devices is limited by a step count, not by time.
+    """
     for index, profile in enumerate(profiles):
         if profile.percentage_of_nodes_to_score is not None:
             yield f"profiles[{index}].percentageOfNodesToScore"
@@ -124,7 +135,7 @@ def _unused_arguments(profiles: tuple[_Profile, ...]) -> Iterator[str]:
                 yield f"profiles[{index}].pluginConfig[{config_index}].args.filterTimeout"
 
 
-def _settings_of(profile: _Profile, path: str) -> ProfileSettings:
+def _profile_settings(profile: _Profile, path: str) -> ProfileSettings:
     args: dict[str, Any] = {}
     for index, plugin in enumerate(profile.plugin_config):
         type_ = ARGUMENTS.get(plugin.name)
@@ -159,6 +170,7 @@ def _profile_errors(
     names = set()
     for index, (raw, profile) in enumerate(zip(profiles, settings.profiles, strict=True)):
         path = f"profiles[{index}]"
+        # Only a sole profile may omit its name, and even it may not set the name to "".
         if not profile.scheduler_name and (len(profiles) > 1 or raw.scheduler_name is not None):
             yield required(f"{path}.schedulerName")
         elif profile.scheduler_name in names:
