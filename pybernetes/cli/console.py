@@ -58,7 +58,7 @@ def _console(arguments: argparse.Namespace) -> int:
 
     if isinstance(credentials, Path):
         spec = current.of_kubeconfig(credentials, arguments.context)
-    ports = (DEFAULT_PORT, 0) if arguments.port is None else (arguments.port,)
+    ports = (DEFAULT_PORT, 0) if arguments.port is None else (arguments.port,)  # tried in order
     options = app.Options(
         credentials=credentials,
         context=arguments.context,

@@ -11,7 +11,10 @@ import stat
 from typing import NamedTuple
 
 PREFIX = "user.containers.override_"
-"""Precedes the name of a `security.` attribute that only root could set, such as capabilities."""
+"""The prefix of the attributes that stand in for what only root could set.
+
+It is followed by `stat`, or by the name of a root-only attribute such as `security.capability`.
+"""
 STAT = f"{PREFIX}stat"
 """The name of the attribute that holds the record."""
 NO_ID = 0xFFFFFFFF
@@ -70,7 +73,8 @@ def parse(value: bytes, mode: int) -> Ownership | None:
         return None
     if not (0 <= uid < NO_ID and 0 <= gid < NO_ID):
         return None
-    if real_mode(recorded_mode) != mode:  # a program that knows no records has called chmod since
+    if real_mode(recorded_mode) != mode:
+        # A program that is unaware of records has called chmod, so the recorded mode is stale.
         return Ownership(uid, gid, mode)
     return Ownership(uid, gid, recorded_mode)
 
@@ -88,9 +92,12 @@ def read(file: PathOrDescriptor, mode: int) -> Ownership | None:
 
 
 def write(file: PathOrDescriptor, ownership: Ownership, mode: int = 0) -> bool:
-    """Record an owner and a mode. Passing the real st_mode may save a chmod. Raises OSError.
+    """Record an owner and a mode. Raises OSError.
 
-    Return False if the file or its file system cannot have a record. Only the mode is set then.
+    `mode` is the file's current real st_mode, or 0 if it is unknown. Passing it may save a chmod.
+
+    Return False if the file or its file system cannot have a record. In that case, `ownership.mode`
+    becomes the real mode, except on a symbolic link.
     """
     if can_have_record(ownership.mode):
         new_real_mode = real_mode(ownership.mode)

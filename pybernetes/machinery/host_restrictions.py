@@ -22,7 +22,7 @@ WITHOUT_PRIVILEGES: Final = (
     " `up --runtime fake` runs no containers"
 )
 THEN_RESTART: Final = " && echo Now restart the cluster"
-"""The end of a fix in an event, which cannot name the cluster to restart."""
+"""Ends a fix that is shown in an event, where the name of the cluster to restart is unknown."""
 _USE_ROOT: Final = f"sudo {FULL_PATH} up --name root"
 """The fix that starts a second cluster as root, because a rootless one cannot be converted."""
 _PERSIST: Final = " | sudo tee -a /etc/sysctl.d/60-pybernetes.conf"
@@ -188,5 +188,5 @@ def parse_traced(message: str) -> tuple[str, Restriction] | None:
             restriction_by_text[text] = restriction
     if not restriction_by_text:
         return None
-    longest = max(restriction_by_text, key=len)
+    longest = max(restriction_by_text, key=len)  # the last restriction has the most text before it
     return longest, restriction_by_text[longest]

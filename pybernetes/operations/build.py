@@ -58,8 +58,10 @@ class _Builder:
 
     job: BuildJob
     sources: ImageSources
+    """Where base images come from: `cluster` is the nodes' store, if any, and `user` the user's."""
     store: UnpackingStore
     mode: Mode
+    """How the containers of `RUN` instructions are isolated."""
     progress: Progress
 
     def build(self) -> AbstractAsyncContextManager[StoredImage]:
@@ -79,9 +81,7 @@ class _Builder:
         return image_id
 
     def record_for_load(self, image: StoredImage) -> None:
-        """Record an image built for one cluster, so that `pybernetes load` can give it to
-        others.
-        """
+        """Record a cluster's new image, so that `pybernetes load` can give it to other clusters."""
         layers = self.store.layers
         built.add_for_cluster(layers, image, self.job.names, user_images=self.sources.user)
 
@@ -222,7 +222,7 @@ def _open_cache(layers: LayerStore, owners: OwnerKeeping) -> UnpackingStore:
     """Open the build cache and trim it; return the store that adds to it."""
     cache = BuildCache(layers)
     cache.open()
-    # Before the build, since a killed build or an old cache may have filled the disk.
+    # Trim before the build, because a killed build or an old cache may have filled the disk.
     layers.flush()  # the layers of a failed build can expire only after a flush
     cache.base_images.tidy()
     cache.trim_records()
@@ -262,5 +262,5 @@ def _remove_if_abandoned(directory: Path) -> None:
     if not os.listdir(directory):  # it may be so new that its build has not locked it yet
         return
     with directory_locks.locked(directory, directory_locks.EXCLUSIVE) as lock:
-        if lock is not None:
+        if lock is not None:  # no running build holds its shared lock
             container_files.remove(directory)

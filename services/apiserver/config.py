@@ -1,4 +1,9 @@
-"""Settings of pybernetes-apiserver."""
+"""Settings of pybernetes-apiserver.
+
+Each `option(default, help)` is a command-line flag. Through its base class, `Config` also has the
+flags for authentication, authorization, encryption, auditing and flow control. A `checking` block
+adds a flag's name and value to any ValueError raised inside it.
+"""
 
 import ipaddress
 import sys
@@ -262,9 +267,11 @@ def _check_advertised_address(config: Config) -> None:
     """Refuse an address that no endpoint may have. Differs: loopback is allowed."""
     address = config.advertise_address
     is_published = config.endpoint_reconciler_type != "none"
+    # `disables("1.37")` means that the emulated release is older than 1.37.
     if not address or not is_published or config.release.disables("1.37"):
         return
     if not ipaddress.ip_address(address).is_loopback:
+        # `reachable` yields an error for an unspecified or link-local address. Raise the first.
         for cause in ips.reachable("--advertise-address", address):
             raise ValueError(f"{cause.field}: {cause.message}")
 

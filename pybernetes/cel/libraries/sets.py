@@ -1,5 +1,8 @@
 """The CEL sets library, which works on lists: `sets.contains(self.allowed, self.used)`.
 
+Two guards raise CostExceeded at the cost limit of an expression. `check_cost` refuses too many
+pairs of items in advance, and the function that `meter` returns adds up the comparisons' costs.
+
 Source: cel-go, ext/sets.go.
 """
 
@@ -10,6 +13,8 @@ from .. import equality
 from ..overloads import Argument, Estimate, Library, Overload, bounded
 from ..types import BOOL, list_of, parameter
 from . import costs
+
+_ANY_LIST: Final = list_of(parameter("T"))
 
 
 def contains(items: list[Any], others: list[Any]) -> bool:
@@ -41,12 +46,11 @@ def _set_function(name: str, function: Callable[..., bool], passes: int = 1) -> 
         return len(items) * len(others) * passes + 1
 
     def estimate(items: Argument, others: Argument) -> Estimate:
-        return Estimate(bounded(items.size.product(others.size).most * passes + 1))
+        pairs_max = items.size.product(others.size).most
+        return Estimate(bounded(pairs_max * passes + 1))  # capped at the largest possible cost
 
     return Overload(name, (_ANY_LIST, _ANY_LIST), BOOL, function, cost=cost, estimate=estimate)
 
-
-_ANY_LIST: Final = list_of(parameter("T"))
 
 SETS: Final = Library(
     (

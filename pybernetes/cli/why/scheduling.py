@@ -2,6 +2,7 @@
 
 In its reply, a candidate is a feasible node with its scores, best first. A refusal is a group of
 nodes that one filter plugin rejects for the same reasons.
+The reply's `state` is a phrase that says why the pod is not being scheduled, or what it waits for.
 """
 
 import asyncio
@@ -22,6 +23,7 @@ TIMEOUT_S = 30.0
 NODES_SHOWN = 4
 """How many of the best feasible nodes are shown side by side."""
 NAMES_SHOWN = 3
+"""How many node names each refusal lists."""
 
 
 def explain(spec: ClusterSpec, namespace: str, name: str, node: str = "") -> str:
@@ -85,6 +87,7 @@ def lines(pod: str, reply: pb.ExplainReply) -> Iterator[str]:
     if reply.candidates:
         yield ""
         top_candidates = list(reply.candidates[:NODES_SHOWN])
+        # The pod's own node is shown even if it is not among the best.
         top_candidates += [
             candidate
             for candidate in reply.candidates[NODES_SHOWN:]

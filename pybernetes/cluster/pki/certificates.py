@@ -32,31 +32,35 @@ ADMIN = "admin"
 
 
 class Issuing:
-    """A fork that issues missing certificates: the services' first, then the admin's.
+    """A child process that issues missing certificates: the services' first, then the admin's.
 
-    The admin's RSA key is slow to generate, so services start without waiting for it.
+    The admin's RSA key is slow to generate, so services start without waiting for it. No child is
+    forked if the files are up to date, or on a worker machine, which has no CA keys.
     """
 
     def __init__(self, spec: ClusterSpec, *, is_running: bool = False) -> None:
         self._spec = spec
-        self._pid = 0
+        self._pid = 0  # 0 while there is no child to wait for
         self._pipe: int | None = None
+        """The child writes one byte to this pipe once the services have their certificates."""
         if spec.worker or _is_current(spec):
             return
         self._pipe, write_end = os.pipe()
-        self._pid = forks.fork(
-            lambda: make(spec, is_running=is_running, on_services=lambda: os.write(write_end, b"."))
-        )
+
+        def notify_parent() -> None:
+            os.write(write_end, b".")
+
+        self._pid = forks.fork(lambda: make(spec, is_running=is_running, on_services=notify_parent))
         os.close(write_end)
 
     def wait_for_services(self) -> None:
         """Wait until the services have their certificates. Raises ClusterError."""
         if self._pipe is not None:
-            has_failed = not os.read(self._pipe, 1)
+            has_failed = not os.read(self._pipe, 1)  # the child exited without writing
             os.close(self._pipe)
             self._pipe = None
             if has_failed:
-                self.wait()
+                self.wait()  # raises the error that matches the child's exit code
 
     def wait(self) -> None:
         """Wait until the kubeconfig is written, too. Raises ClusterError."""
@@ -64,7 +68,7 @@ class Issuing:
         pid = self._pid
         self._pid = 0
         code = forks.wait(pid) if pid else 0
-        if code < 0:
+        if code < 0:  # killed by a signal
             raise ClusterError(f"the certificate issuer was {forks.describe_exit(code)}")
         if code:
             raise ClusterError(
@@ -111,7 +115,10 @@ def locked(spec: ClusterSpec) -> Iterator[None]:
 
 
 def require_cas(spec: ClusterSpec, *, is_running: bool) -> None:
-    """Raise ClusterError where a new CA would silently replace one that clients trust."""
+    """Raise ClusterError if a CA that clients may already trust has lost a file.
+
+    Issuing certificates would otherwise silently create a new CA in its place.
+    """
     if spec.worker:
         return
     for directory in CA_NAMES:
@@ -126,7 +133,10 @@ def require_cas(spec: ClusterSpec, *, is_running: bool) -> None:
 
 
 def _make(spec: ClusterSpec, on_services: Callable[[], object], *, is_running: bool) -> None:
-    """Install any pending rotation phase, issue the certificates, and write checked.json."""
+    """Issue the certificates, and write checked.json.
+
+    If a key rotation has saved new CA or key files, `installing` first writes them to pki/.
+    """
     from . import rotation_state
 
     since = SystemClock().now()
@@ -151,6 +161,7 @@ def _issue(spec: ClusterSpec, on_services: Callable[[], object], *, is_running: 
         if subject.file_name == ADMIN:
             on_services()
         directory_of_ca = spec.pki / subject.authority
+        # `make_ca` loads the CA if it exists, and `issue` keeps a certificate that is still good.
         files = issue(
             make_ca(directory_of_ca, name=CA_NAMES[subject.authority]),
             subject.user,
@@ -192,7 +203,10 @@ def _spec_digest(spec: ClusterSpec) -> str:
 
 
 def _server(spec: ClusterSpec) -> int | str:
-    """Return the kubeconfig's server; on loopback only the port, as in earlier releases."""
+    """Return the API server's address for the digest.
+
+    On loopback it is only the port, so that the digests which earlier releases saved still match.
+    """
     is_loopback = spec.api_address == LOOPBACK
     return spec.api_port if is_loopback else f"{spec.api_address}:{spec.api_port}"
 
@@ -219,5 +233,5 @@ def _is_current(spec: ClusterSpec) -> bool:
         return False
     check = _last_check(spec)
     since, until = valid_between(spec)
-    is_current = since <= SystemClock().now().timestamp() < until
-    return is_current and check["wanted"] == _spec_digest(spec) and check["files"] == files
+    is_within_validity = since <= SystemClock().now().timestamp() < until
+    return is_within_validity and check["wanted"] == _spec_digest(spec) and check["files"] == files

@@ -24,6 +24,7 @@ _IDENTITY = ("apiVersion", "kind", "metadata.name", "metadata.namespace")
 _ITEM_KEYS = ("name", "mountPath", "containerPort", "port", "key", "type")
 """Candidate merge keys; the first that is unique among a list's items is used."""
 _MISSING: Any = object()
+"""Stands for a field that is absent, as opposed to one that is null."""
 
 
 def source(obj: Json, *, with_status: bool = False) -> str:
@@ -34,7 +35,11 @@ def source(obj: Json, *, with_status: bool = False) -> str:
 
 
 def check(original: Json, edited: Json, current: Json, *, with_status: bool = False) -> list[str]:
-    """Return warnings about changes that are not sent. Raises BadRequest, Conflict."""
+    """Return a warning for each server-set field that the user changed, since it is not sent.
+
+    Raises BadRequest if the edit changes the object's identity, and Conflict if the object was
+    recreated meanwhile.
+    """
     for path in _IDENTITY:
         old_value = _field_at(current, path)
         new_value = _field_at(edited, path)
@@ -52,7 +57,10 @@ def check(original: Json, edited: Json, current: Json, *, with_status: bool = Fa
 
 
 def patch(original: Json, edited: Json, current: Json, *, with_status: bool = False) -> Json:
-    """Return a merge patch with the user's changes, for `current` only. Raises Conflict."""
+    """Return a merge patch with the user's changes. Raises Conflict.
+
+    The patch carries the resourceVersion of `current`, so it fails if the object changes again.
+    """
     base = _editable_fields(original, with_status)
     local = _editable_fields(edited, with_status)
     remote = _editable_fields(current, with_status)
@@ -144,7 +152,7 @@ def _by_key(items: list[Any], key: str) -> Json:
 
 
 def _merge_items(base: Json, local: Json, remote: Json, path: str) -> list[Any]:
-    """Merge a list whose items are given by their merge key.
+    """Merge three versions of a list. Each is given as a dictionary from merge key to item.
 
     Order matters, as in `env`. The side that has reordered the items decides it, and each item that
     the other side has added is inserted after its predecessor.
@@ -152,6 +160,7 @@ def _merge_items(base: Json, local: Json, remote: Json, path: str) -> list[Any]:
     merged = dict(_merge_members(base, local, remote, lambda key: f"{path}[{key}]"))
 
     def is_reordered(side: Json) -> bool:
+        # Compare the order of the keys that both `side` and `base` have.
         return [key for key in side if key in base] != [key for key in base if key in side]
 
     if is_reordered(local) and is_reordered(remote) and list(local) != list(remote):

@@ -3,6 +3,10 @@
 A manager is whatever keeps an object, or one of its fields, at a desired value: an owner, an
 operator, an autoscaler, or a job queue such as Kueue. If a step (one piece of advice) would change
 something that has a manager, `choose` replaces it by a step that points the user to that manager.
+
+A `Ref` names an object, and a `Field` is a path in it, such as `("spec", "replicas")`. The
+`Snapshot` holds what was read from the cluster. Its `find` returns typed objects of the common
+kinds, which BY_KIND and BY_RESOURCE list. Its `look_up` returns other kinds as JSON.
 """
 
 import re
@@ -42,7 +46,8 @@ _CONTROLLER_NAME: Final = re.compile(
 )
 """Matches the names in `managedFields` that belong to controllers and operators.
 
-Only the name tells them from tools such as kubectl, which write once.
+These are "manager" and any name that contains one of the listed words, except for
+kube-controller-manager. Only the name tells them from tools such as kubectl, which write once.
 """
 
 
@@ -112,6 +117,7 @@ def _managers(snapshot: Snapshot, ref: Ref, field: Field) -> Iterator[Manager]:
         yield Manager(f'Controller "{managed_by}"', ref)
     owners = template_owners(snapshot, ref)
     if field in _QUEUE_FIELDS and owners:
+        # Ask the direct owner instead, because a queue may hold that, such as a pod's Job.
         yield from _managers(snapshot, owners[-1], field)
     else:
         yield from (
@@ -161,8 +167,9 @@ def _manager_from_owner(managed: Ref, owner: OwnerReference) -> Manager:
         group, _, _ = owner.api_version.rpartition("/")
         resource = f"{owner.kind.lower()}.{group}".rstrip(".")
         ref = Ref(resource, owner.kind, managed.namespace, owner.name)
-    is_invalid = names.dns1123_subdomain(ref.resource)  # kubectl could parse it as an option
-    return Manager(ref.title, managed, None if is_invalid else ref)
+    # An invalid name must not get into a command, where kubectl could parse it as an option.
+    name_errors = names.dns1123_subdomain(ref.resource)
+    return Manager(ref.title, managed, None if name_errors else ref)
 
 
 def _owns_field(fields: Any, field: Field) -> bool:
@@ -188,7 +195,8 @@ def _redirect_to_manager(manager: Manager, step: Step) -> Step:
         advice = f"{manager.title} holds {managed}, and would undo a change. Find out why"
     else:
         advice = f"{step.advice}. Do so in the configuration of {manager.title}, not in {managed}"
-    return steps.kubectl(advice, "describe", manager.ref or manager.managed)[0]
+    (describe_step,) = steps.kubectl(advice, "describe", manager.ref or manager.managed)
+    return describe_step
 
 
 def _describe_manager(snapshot: Snapshot, manager: Manager) -> Iterator[str]:

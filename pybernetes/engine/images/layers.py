@@ -75,7 +75,8 @@ async def ensure(
 ) -> tuple[str, ...]:
     """Ensure that all layers are in the store; return their names, topmost first.
 
-    They stay locked until `locks` is closed. Raises ImageError.
+    `blobs` and `diff_ids` are in the manifest's order, lowest first. The layers stay locked until
+    `locks` is closed. Raises ImageError.
     """
     if not blobs:
         return await ensure_empty(store, locks)
@@ -84,6 +85,7 @@ async def ensure(
     task: asyncio.Task[None] | None = None
     try:
         async with TaskGroup() as group:
+            # A `chain` identifies a layer together with all the layers below it.
             for blob, diff_id, chain in zip(blobs, diff_ids, layer_names(diff_ids), strict=True):
                 name = store.layer_name(chain)
                 layer = _IncomingLayer(blob, diff_id, lower_layers=names, lower_task=task)
@@ -130,7 +132,8 @@ async def ensure_real(
     def pack(blob: Blob) -> AsyncGenerator[bytes, None]:
         return stream_in_thread(pack_layer(store.layer(blob.digest), store.owners))
 
-    # Neither of these is a real digest, so they are not verified.
+    # Each blob's "digest" is the name of the layer to pack, and the diff IDs are made up. Neither
+    # starts with "sha256:", so neither is verified.
     blobs = [Blob(digest=name, size=0) for name in reversed(names)]
     diff_ids = [f"recorded-{digest_of(name.encode())}" for name in reversed(names)]
     return await ensure(store, blobs, diff_ids, pack, locks)
@@ -163,8 +166,8 @@ async def adopt(
         for entry in os.listdir(files):
             (files / entry).rename(staging.path / entry)
 
-    # The chain has the lower layers' names, not their diff IDs: the new layer inherits owners from
-    # them, which some kinds of layers lack.
+    # The name derives from the lower layers' names, not from their diff IDs. The new layer inherits
+    # owners from them, and the same tar can be stored with or without its owners.
     chain = layer_names([*lower, diff_id])[-1]
     name = store.layer_name(chain)
     await _ensure_layer(store, name, move_files, locks)
@@ -199,7 +202,7 @@ async def _fill_from_blob(
     _verify_digest(expected=layer.diff_id, actual=report["diff_id"])
     if layer.lower_task is not None:
         await asyncio.wait([layer.lower_task])  # a plain `await` would pass on a cancellation
-        layer.lower_task.result()
+        layer.lower_task.result()  # raises if the lower layer has failed
     lower_paths = [store.layer(name) for name in layer.lower_layers]
     await in_thread(inherit_metadata, staging.path, lower_paths, report["implied"], store.owners)
 
@@ -247,7 +250,7 @@ class _LayerClaim:
         return self.staging is not None
 
     def commit(self) -> None:
-        """Make the staging directory the layer, whose lock it keeps."""
+        """Move the staging directory into place as the layer, and hand its lock to `locks`."""
         assert self.staging is not None
         self._store.layers.finish(self._name, self.staging.lock)
         self._locks.callback(os.close, self.staging.lock)

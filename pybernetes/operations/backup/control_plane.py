@@ -2,6 +2,9 @@
 
 It has the cluster's spec, CAs, private keys and settings, and the roster: the list of a
 multi-machine cluster's machines.
+
+A `Shared` holds what all control plane machines have in common: `settings` (some fields
+of ClusterSpec), the services' `environment` variables, and `files` by path in the data directory.
 """
 
 import os
@@ -23,6 +26,7 @@ from ..machines.core import Machine, Machines
 
 NODE_SERVICES = ("nodeagent", "proxy")
 SIMULATED_CONFIG = f"{COPIES}/simulated_config"
+"""The key in `Shared.files` for a copy of the file that `spec.simulated_config` names."""
 LOCAL_FIELDS = ("data_dir", "ports", "environment")
 """The machine-specific fields of ClusterSpec."""
 REQUIRED_FILES = (
@@ -33,6 +37,8 @@ REQUIRED_FILES = (
 
 
 class _Content(msgspec.Struct, frozen=True):
+    """The layout of control-plane.json. Its `settings` override the same fields of `spec`."""
+
     spec: dict[str, Any]
     settings: dict[str, Any]
     environment: dict[str, str]
@@ -43,9 +49,11 @@ class _Content(msgspec.Struct, frozen=True):
 def collect(spec: ClusterSpec) -> Shared:
     """Read the files and settings for an archive. Raises ClusterError or OSError.
 
-    `down` discards the settings from the environment, so a stopped cluster uses this process's.
+    `pybernetes down` discards the settings that came from environment variables. So for a stopped
+    cluster, they are taken from the environment of this process.
     """
-    if not launch.exists(spec):
+    is_stopped = not launch.exists(spec)
+    if is_stopped:
         spec = replace(spec, environment={**spec.environment, **launch.settings_of(os.environ)})
     shared = control_plane_files.collect(spec, (*SERVICES, *NODE_SERVICES))
     if spec.simulated_config:
@@ -77,6 +85,7 @@ def decode(content: bytes, data_dir: Path) -> tuple[ClusterSpec, Shared, Machine
     try:
         decoded = msgspec.json.decode(content, type=_Content)
         spec = ClusterSpec(data_dir, **(convert(decoded.spec) | convert(decoded.settings)))
+        # Validate the address and ports that each machine reported, except for removed machines.
         for machine in core.present(decoded.machines).values():
             core.check_report(machine.report, is_control_plane=machine.is_control_plane)
     except (msgspec.DecodeError, UnicodeError, RecursionError, BadRequest) as error:

@@ -38,13 +38,14 @@ POLL_S: Final = 0.25
 REPORT_AFTER_S: Final = 3.0
 """A wait that takes longer is reported."""
 EXTENSION_TRUST: Final = ("extension-apiserver-authentication", "kube-system")
+"""The name and namespace of the ConfigMap with the CAs that extension API servers trust."""
 _TRANSIENT: Final = (errors.Unavailable, errors.Timeout, errors.Conflict, errors.TooManyRequests)
 
 
 @asynccontextmanager
 async def connect(spec: ClusterSpec, timeout_s: float) -> AsyncIterator["Procedure"]:
-    """Yield a procedure whose client follows the administrator's files through the rotation."""
-    await asyncio.to_thread(keys.install, spec)
+    """Yield a procedure whose client reloads the admin's certificate files as they change."""
+    await asyncio.to_thread(keys.install, spec)  # completes an interrupted installation, if any
     access = plan.grpc_access(spec)
     tls = TlsFiles.of_admin(spec.pki)
     async with dial(access["address"], tls) as channel:
@@ -62,20 +63,25 @@ class Procedure:
         self._state = State()
 
     async def start(self, requested_keys: tuple[str, ...], default: tuple[str, ...]) -> State:
-        """Begin or continue a rotation, until everything is signed by the new keys."""
+        """Begin or continue a rotation, until everything is signed by the new keys.
+
+        `requested_keys` names the keys to rotate, such as CA and TOKEN_KEY. If it is empty, a new
+        rotation uses `default`, and one in progress keeps its keys.
+        """
         await self._repeat_until_done(self._synchronize)
         if self._state.phase == DONE:
-            first = await asyncio.to_thread(
+            first_state = await asyncio.to_thread(
                 keys.begin, self._spec, self._state, requested_keys or default
             )
-            await self._enter(first)
+            await self._enter(first_state)
         state = self._state
         if state.phase == DROP or set(requested_keys or state.keys) != set(state.keys):
             raise ClusterError(f"finish the current rotation first. {phases.describe(state)}")
         if state.phase == TRUST:
             if CA in state.keys:
                 await self._repeat_until_done(self._check_ca_published)
-            # Containers' start times are whole seconds, and are compared with that of the phase.
+            # Wait for the next whole second. Containers' start times have no fractions, and are
+            # later compared with the time at which the next phase began.
             await asyncio.sleep(1 - SystemClock().now().timestamp() % 1)
             await self._advance()
         await self._reissue_tokens()
@@ -92,12 +98,12 @@ class Procedure:
             return []
         await self._reissue_tokens()
         client = self._client
-        local_nodes = await self._peers.node_names()
+        managed_nodes = await self._peers.node_names()
         nodes = (await client.list(Node)).items
         pods = (await client.list(Pod)).items
         secrets = await self.token_secrets()
         now = SystemClock().now()
-        return list(dependents.find(self._state, local_nodes, nodes, pods, secrets, now))
+        return list(dependents.find(self._state, managed_nodes, nodes, pods, secrets, now))
 
     async def finish(self) -> State:
         """Drop the old keys; to be called after `dependents`."""
@@ -105,7 +111,9 @@ class Procedure:
             await self._advance()
         if self._state.phase == DROP:
             await self._repeat_until_done(self._remove_extension_trust)
-            await asyncio.sleep(CHECK_S)  # services report nothing when they close connections
+            # Services look for changed CAs every CHECK_S, and close the connections that they no
+            # longer trust. They do not report that, so wait for one such interval.
+            await asyncio.sleep(CHECK_S)
             await self._advance()
         return self._state
 
@@ -177,9 +185,9 @@ class Procedure:
         return ""
 
     async def _reissue_projected_tokens(self) -> str:
-        """Request new tokens from every node agent, and wait for the running ones.
+        """Request new tokens from every node agent; name the Ready nodes that still have old ones.
 
-        `dependents` reports the others.
+        The method `dependents` reports the nodes that are not waited for.
         """
         new_key_id = dependents.key_id(self._state)
         behind = dependents.with_old_tokens((await self._client.list(Node)).items, new_key_id)
@@ -188,9 +196,11 @@ class Procedure:
             if meta.annotations.get(node_agents.REFRESH_TOKENS) != new_key_id:
                 with suppress(errors.NotFound):
                     await self._client.patch(Node, meta.name, request)
-        local_nodes = await self._peers.node_names()  # others may run a version that never reports
+        # Wait only for the nodes of the cluster's own machines. Any other node may run a version
+        # that never reports its tokens.
+        managed_nodes = await self._peers.node_names()
         pending_nodes = [stale_node.metadata.name for stale_node in behind if is_ready(stale_node)]
-        pending_nodes = sorted(local_nodes.intersection(pending_nodes))
+        pending_nodes = sorted(managed_nodes.intersection(pending_nodes))
         if not pending_nodes:
             return ""
         return f"nodes to replace their pods' tokens: {format_names(pending_nodes)}"
@@ -198,6 +208,7 @@ class Procedure:
     async def _remove_extension_trust(self) -> str:
         """Remove old CAs from the extension API servers' ConfigMap, which otherwise only grows."""
         name, namespace = EXTENSION_TRUST
+        # `blocks` splits a PEM bundle into certificates, which are compared in binary (DER) form.
         dropped = set(map(ssl.PEM_cert_to_DER_cert, phases.blocks(self._state.dropped)))
         with suppress(errors.NotFound):
             config_map = await self._client.get(ConfigMap, name, namespace)

@@ -12,7 +12,7 @@ from textwrap import indent
 from pybernetes.primitives.dataclass import dataclass
 
 LISTED_MAX = 8
-"""How many plans without details a list in the text names. Those with details are all shown."""
+"""Each list in the report shows at most this many plans without a detail, and all with one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +48,10 @@ class Result:
     detail: str = ""
     duration_s: float = 0.0
     is_suspect: bool = False
-    """Whether it differed, and the time limit or a failure of the test bed prevented a verdict."""
+    """Whether the plan's result differed from the reference runs, but got no verdict.
+
+    That happens when time runs out, or the test bed fails, before the plan has been repeated.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +64,7 @@ class Finding:
     code: tuple[str, ...] = ()
     """The body of a normal test that fails for the same reason."""
     plans: tuple[str, ...] = ()
-    """The plans that fail, starting with that of the timeline. A race has none."""
+    """The plans that fail. `timeline` describes the first of them. A race has none."""
     replay: str = ""
     """The command, or the argument of `pyb.explore`, that runs only the first plan."""
 

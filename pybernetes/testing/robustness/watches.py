@@ -68,18 +68,21 @@ def by_revision(events: Iterable[Event]) -> list[tuple[int, list[Event]]]:
 
 
 def check_watch(watch: WatchLog, ordered: Ordered, *, bookmarks: bool = True) -> Iterator[str]:
-    """Yield the violations of a watch. Without `bookmarks`, progress notifications are ignored."""
+    """Yield the violations of a watch. Without `bookmarks`, progress notifications are ignored.
+
+    `ordered` has the store's content at each revision, and the operation that wrote each revision.
+    """
     world = ordered.world
     request = watch.request
     next_revision = request.start_revision
     for at_s, response in watch.responses:
         if response.created:
-            if not next_revision:
+            if not next_revision:  # the watch starts after the current revision
                 next_revision = response.header.revision + 1
             continue
         if response.canceled:
             return
-        if not response.events:
+        if not response.events:  # a progress notification
             if bookmarks:
                 progress_revision = response.header.revision
                 yield from _check_skipped(watch, world, next_revision, progress_revision)

@@ -19,7 +19,11 @@ from ..writing.admission_chain import Attributes
 
 _RESOURCES: Final = {("", "endpoints"), ("discovery.k8s.io", "endpointslices")}
 _UNRESTRICTED: Final = {UNSECURED.name, user_of("kube-system", "endpointslicemirroring-controller")}
-"""Exempt users; the mirroring controller copies Endpoints that were already admitted."""
+"""The exempt users.
+
+UNSECURED is the user on a listener without TLS, which only tests use. The mirroring controller
+copies Endpoints that were already admitted.
+"""
 _POD_CONTROLLERS: Final = {
     user_of("kube-system", name) for name in ("endpoint-controller", "endpointslice-controller")
 }
@@ -45,11 +49,11 @@ class LoopbackEndpoints:
         user = attributes.user
         if user is None or user.name in _UNRESTRICTED:
             return
-        follows_pods = user.name in _POD_CONTROLLERS
+        is_pod_controller = user.name in _POD_CONTROLLERS
         loopback_addresses = [
             (path, address)
             for path, address in _addresses(attributes.new)
-            if ips.is_loopback(address) and (not follows_pods or ips.parse(address) in _HOST)
+            if ips.is_loopback(address) and (not is_pod_controller or ips.parse(address) in _HOST)
         ]
         if not loopback_addresses:
             return
@@ -58,13 +62,13 @@ class LoopbackEndpoints:
             cause
             for path, address in loopback_addresses
             if address not in old_addresses
-            for cause in ips.reachable(path, address)
+            for cause in ips.reachable(path, address)  # yields the error for a loopback address
         ]
         if causes:
             raise errors.invalid(attributes.resource, attributes.shown_name, causes)
 
     def cache_key(self, attributes: Attributes) -> str:
-        """The result depends on the user as well as on the object."""
+        """Return what a cached result depends on besides the object: the user's name."""
         return attributes.user.name if attributes.user else ""
 
 

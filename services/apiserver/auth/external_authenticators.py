@@ -43,7 +43,10 @@ class TokenCache:
         self._cache: BoundedCache[_Key, tuple[Identified, float]] = BoundedCache()
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
-        """Authenticate a token. Raises Unauthorized; failures are not cached."""
+        """Return a token's user, or None for a kind of token that `inner` does not handle.
+
+        Raises Unauthorized for a bad token. Failures are not cached.
+        """
         key = (token, tuple(audiences))
         now_s = self._clock.monotonic_s()
         if (cached := self._cache.get(key)) is not None:
@@ -57,10 +60,13 @@ class TokenCache:
 
 
 class ReloadedTokens:
-    """Authenticates tokens with the latest valid configuration."""
+    """Authenticates OIDC tokens with the latest valid content of a configuration file."""
 
     def __init__(self, file: Path, read: Callable[[], OpenIdTokens], clock: Clock) -> None:
-        """`read` raises ValueError for an invalid file; at startup that error propagates."""
+        """`read` builds an authenticator from the file: at once, and after the file has changed.
+
+        It raises ValueError for an invalid file; at startup that error propagates.
+        """
         self._all: list[OpenIdTokens] = []
         """Includes earlier authenticators, which in-flight requests may still use."""
 
@@ -84,8 +90,10 @@ def external_authenticators(
 ) -> tuple[list[TokenAuthenticator], Json | None]:
     """Return the external token authenticators, and the settings for anonymous requests.
 
-    Those are the `anonymous` section of --authentication-config; None without one. `own_issuer` is
-    the issuer of service account tokens. Raises ValueError for invalid settings.
+    The settings are the `anonymous` section of --authentication-config; None without one.
+    `own_issuer` is the issuer of service account tokens, and also this server's audience. The
+    authenticators' connections are closed when `closing` exits. Raises ValueError for invalid
+    settings.
     """
     authenticators: list[TokenAuthenticator] = []
     anonymous = None
@@ -93,30 +101,32 @@ def external_authenticators(
     if file := options.authentication_config:
         if options.oidc_issuer_url:
             raise ValueError("authentication-config file and oidc-* flags are mutually exclusive")
+        # The issuers are left to `read`, because they are reloaded. `anonymous` is not.
         _, anonymous = _from_file(file, options, (own_issuer,))
 
         def read() -> OpenIdTokens:
             issuers, _ = _from_file(file, options, (own_issuer,))
-            return OpenIdTokens(issuers, clock, (own_issuer,))
+            return OpenIdTokens(issuers, clock, audiences=(own_issuer,))
 
         reloaded = ReloadedTokens(file, read, clock)
         closing.push_async_callback(reloaded.close)
         authenticators.append(TokenCache(reloaded, clock))
     elif flag_issuers:
-        tokens = OpenIdTokens(flag_issuers, clock, (own_issuer,))
+        tokens = OpenIdTokens(flag_issuers, clock, audiences=(own_issuer,))
         closing.push_async_callback(tokens.close)
         authenticators.append(TokenCache(tokens, clock))
-    if hook := options.authentication_token_webhook_config_file:
+    if webhook_file := options.authentication_token_webhook_config_file:
         version = options.authentication_token_webhook_version
         if version not in VERSIONS:
             raise ValueError(
                 f'unsupported authentication webhook version "{version}", supported versions are '
                 '"v1", "v1beta1"'
             )
-        cache_s = durations.parse(options.authentication_token_webhook_cache_ttl) / 1e9
-        remote, url = load_webhook(hook, TIMEOUT_S)
+        cache_ns = durations.parse(options.authentication_token_webhook_cache_ttl)
+        cache_s = cache_ns / 1e9
+        remote, url = load_webhook(webhook_file, TIMEOUT_S)
         closing.push_async_callback(remote.close)
-        token_webhook = TokenWebhook(remote, url, version, cache_s, clock, (own_issuer,))
+        token_webhook = TokenWebhook(remote, url, version, cache_s, clock, audiences=(own_issuer,))
         authenticators.append(TokenCache(token_webhook, clock) if cache_s else token_webhook)
     return authenticators, anonymous
 
@@ -159,6 +169,7 @@ def _from_flags(options: AuthenticationOptions, own_issuers: Sequence[str]) -> l
     required = [pair.partition("=") for pair in options.oidc_required_claim]
     groups = {"claim": options.oidc_groups_claim, "prefix": options.oidc_groups_prefix}
     ca_pem = options.oidc_ca_file.read_text() if options.oidc_ca_file else ""
+    # The flags are rewritten as an entry of a configuration file, and validated like one.
     authenticator = {
         "issuer": {"url": url, "audiences": [audience], "certificateAuthority": ca_pem},
         "claimValidationRules": [

@@ -60,7 +60,7 @@ class LeaseReconciler:
         address, port = server
         self._key = f"{RECORDS}{address}:{port}"
         self._record = _Record(server, dict(components))
-        self._lease = 0
+        self._lease = 0  # the etcd lease's ID; 0 makes the next renewal write the record
         self._busy = asyncio.Lock()
         self._is_withdrawn = False
 
@@ -82,7 +82,8 @@ class LeaseReconciler:
         self._is_withdrawn = True
         try:
             async with asyncio.timeout(WITHDRAW_S), self._busy:
-                # The supervisor has gone, so this stop is a restart: stay listed for longer.
+                # The supervisor, the process that started this server, has gone. So this stop is
+                # part of a restart, and the server stays listed for longer.
                 if activation.is_orphaned():
                     await self._register(RESTART_TTL_S)
                     return
@@ -118,7 +119,7 @@ class LeaseReconciler:
         await self._bootstrap.put_endpoints([record.server for record in records])
         components = {
             name: [record.components[name] for record in records if name in record.components]
-            for name in PORTS
+            for name in PORTS  # its keys are the components' names
         }
         await put_services(
             {name: endpoints for name, endpoints in components.items() if endpoints},

@@ -1,8 +1,12 @@
 """Repairs the claims on ClusterIPs and node ports, and reports Services that need recreating.
 
 A *claim* is the record that a value is in use: an IPAddress object, or a store key for a node port.
-Writes keep the claims right, but users can delete and create IPAddresses, and releases up to 0.3.0
-did not claim the node ports of a load balancer with `allocateLoadBalancerNodePorts: false`.
+Normally, each write of a Service updates its claims. But users can delete and create IPAddresses,
+and Pybernetes up to 0.3.0 did not claim the node ports of a load balancer with
+`allocateLoadBalancerNodePorts: false`.
+
+Claims are identified by their store keys. A node port's key is the prefix PORTS and the number.
+
 Source: Kubernetes pkg/registry/core/service/{ipallocator,portallocator}/controller.
 """
 
@@ -67,7 +71,7 @@ class Repair:
     async def _wait_for_shared_port_release(self, services_changed: asyncio.Event) -> None:
         while True:
             await services_changed.wait()
-            if not self._shared <= self._caches.claims:
+            if not self._shared <= self._caches.claims:  # a shared claim is gone from the store
                 return
             services_changed.clear()
 
@@ -83,6 +87,7 @@ class Repair:
         for entry in self._entries(SERVICES):
             with skip_on_error(entry.key):
                 service = entry.tree()
+                # Maps the key of each claim that the Service needs to a function for its value.
                 claims = self._allocation.claims_of(service)
                 missing = [
                     key
@@ -114,6 +119,7 @@ class Repair:
 
     async def _create_claim(self, key: str, value: bytes, service: Entry) -> None:
         """Create a claim, unless it exists by now or its Service has changed."""
+        # A guard is a key's expected revision; 0 means that the key must not exist.
         claim = Transaction(guards={key: 0, service.key: service.revision}, puts={key: value})
         if isinstance(await self._etcd.commit(claim), Committed):
             log.warning("claimed", key=key, service=service.key)

@@ -87,11 +87,17 @@ class Documents:
         self._targets = targets
         self._cache = DocumentCache()
         self.swaggers: Callable[[], Awaitable[Mapping[str, Json]]] = _no_swaggers
-        """Fetches the OpenAPI v2 documents of extension API servers."""
+        """Fetches the OpenAPI v2 documents of extension API servers.
+
+        The aggregation controller replaces this default, which returns none.
+        """
         resources.custom.listeners.append(self._on_crd_change)
 
     def _on_crd_change(self, before: Definition | None, after: Definition | None) -> None:
-        """Update discovery after a CRD change."""
+        """Update discovery after a CRD change.
+
+        `adds` is false for a CRD that names a built-in resource. Such a CRD is ignored.
+        """
         for definition in (before, after):
             if definition is not None and self._served.adds(definition):
                 self._discovery.remove(definition.group, definition.names.plural)
@@ -155,7 +161,7 @@ class Documents:
     def _discovery_root_response(self, root: str, request: Request) -> Response:
         """Return `/api` or `/apis`: aggregated discovery if the client accepts it."""
         negotiated = form(request.header("accept"), AGGREGATED)
-        if negotiated.convert:
+        if negotiated.convert:  # the Accept header has `as=APIGroupDiscoveryList`
             version = negotiated.version
             build = (
                 self._discovery.aggregated_legacy if root == "api" else self._discovery.aggregated
@@ -211,6 +217,7 @@ class Documents:
         yield from ("/api", "/apis", "/metrics", "/openapi/v2", "/openapi/v3", "/version")
         yield from (CONFIGURATION, KEYS, "/metrics/slis", "/flagz", "/statusz")
         for group, version in self._served.group_versions():
+            # For example, /apis/apps/v1 and /apis/apps.
             yield f"/{root(group, version)}"
             yield f"/{root(group)}"
         for endpoint, checks in CHECKS.items():

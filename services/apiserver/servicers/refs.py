@@ -22,6 +22,7 @@ from ..core.served_resources import NOT_ALLOWED_TEXT, NOT_FOUND_TEXT
 from ..http.paths import parse, verb_of
 
 TARGET_BYTES_MAX = HttpLimits().target_bytes_max
+"""The longest URL (path and query) that a REST request may have."""
 _cached_access = memoized(access_to)
 
 
@@ -32,16 +33,17 @@ def access_of(ref: pb.ResourceRef, verb: str) -> Access:
 
 
 def access_of_path(target: str) -> tuple[Access, str, str]:
-    """Return the attributes, API group and version of a GET of a path with its query.
+    """Return the authorization attributes, API group and version for a GET request.
 
-    The group is empty if the path belongs to none. Raises BadRequest.
+    `target` is a path with its query, such as `/api/v1/pods?watch=1`. The group is empty if the
+    path belongs to none. Raises BadRequest.
     """
     if not (target.isascii() and target.isprintable()) or " " in target:
         raise BadRequest("path: must be percent-encoded")
     encoded, _, query = target.partition("?")
     decoded = unquote(encoded)
     path = parse(decoded)
-    if path is None:
+    if path is None:  # not a resource's path, such as /healthz or a discovery document
         match decoded.strip("/").split("/"):
             case ["apis", group, version]:
                 return Access(verb="get", path=decoded), group, version
@@ -65,7 +67,7 @@ def check_scope(ref: pb.ResourceRef, verb: str, served: ResourceType) -> None:
     is_namespaced = served.resource.namespaced
     if ref.namespace and not is_namespaced:
         raise NotFound(NOT_FOUND_TEXT)
-    if verb in SELECTOR_VERBS:  # here a name is a selector
+    if verb in SELECTOR_VERBS:  # list, watch and deletecollection take a name only as a filter
         return
     if ref.name and is_namespaced and not ref.namespace:
         raise NotFound(NOT_FOUND_TEXT)

@@ -157,7 +157,8 @@ class Etcd:
         self.has_quorum = True
         """Whether the store has quorum.
 
-        If not, only in-flight transactions are retried; see `quorum`.
+        The module `quorum` sets this. While it is False, calls fail at once, except for probes and
+        for retries of transactions that may already have committed.
         """
         self._member_index = 0
         self._rng = rng or random.Random()
@@ -233,9 +234,10 @@ class Etcd:
             yield page
             if not page.has_more:
                 return
-            start = page.items[-1].key + "\0"
-            size = sum([len(item.value) for item in page.items]) + 1
-            limit = max(1, min(PAGE_KEYS_MAX, len(page.items) * PAGE_BYTES // size))
+            start = page.items[-1].key + "\0"  # the smallest key after the last one
+            received_bytes = sum([len(item.value) for item in page.items]) + 1  # never 0
+            keys_that_fit = len(page.items) * PAGE_BYTES // received_bytes
+            limit = max(1, min(PAGE_KEYS_MAX, keys_that_fit))
 
     async def current_revision(self, *, is_probe: bool = False) -> int:
         """Return a revision at least as new as every write acknowledged before the call."""
@@ -259,7 +261,7 @@ class Etcd:
         assert transaction.guards
         puts = transaction.puts
         if self.vault is not None:
-            puts = await self.vault.seal(puts)
+            puts = await self.vault.seal(puts)  # encrypts the values
         request = etcd_txn.encode(transaction.guards, puts, transaction.deletes, transaction.lease)
         tried_before = False
 
@@ -272,6 +274,7 @@ class Etcd:
         if reply.succeeded:
             return Committed(int(reply.header.revision))
         current: dict[str, KeyValue | None] = {}
+        # If a guard fails, the encoded transaction reads each guarded key instead, in order.
         for key, response in zip(transaction.guards, reply.responses, strict=True):
             records = await self._key_values(response.response_range.kvs)
             current[key] = records[0] if records else None
@@ -286,6 +289,7 @@ class Etcd:
     async def _key_values(self, kvs: Sequence[Any]) -> list[KeyValue]:
         if self.vault is None:
             return [_key_value(kv, kv.value) for kv in kvs]
+        # `open` decrypts, and returns the `value` and `fault` of a KeyValue.
         return [_key_value(kv, *await self.vault.open(key_text(kv.key), kv.value)) for kv in kvs]
 
     async def grant(self, ttl_s: int) -> int:
@@ -345,8 +349,9 @@ class Etcd:
     ) -> R:
         """Call the store, and retry transient failures on the next member.
 
-        `labels` is the operation and a key, for metrics. Only transactions pass `on_retry`. A probe
-        is sent even while the store is thought to have no quorum.
+        `method` picks the gRPC method from the current member. `labels` is the operation and a key,
+        for metrics. Only transactions pass `on_retry`. With `is_probe`, the call is sent even while
+        the store is thought to have no quorum.
         """
         loop = asyncio.get_running_loop()
         started = loop.time()
@@ -385,7 +390,7 @@ def translate_error(
     """Translate a gRPC error from the store into the exception for our callers."""
     text = error.details() or error.code().name
     if error.code() == grpc.StatusCode.OUT_OF_RANGE and "compacted" in text:
-        return CompactedError(0)
+        return CompactedError(0)  # the store's error does not name the revision
     if error.code() == grpc.StatusCode.NOT_FOUND and "lease not found" in text:
         return LeaseLostError(text)
     if "request is too large" in text:
@@ -447,5 +452,6 @@ def _own_commit_revision(transaction: Transaction, current: Mapping[str, KeyValu
     if not transaction.puts:
         deleted = [key for key in transaction.deletes if key in transaction.guards]
         if deleted and all(current[key] is None for key in deleted):
-            return max(transaction.guards.values())  # a deleted key does not tell its revision
+            # The revision of a deletion cannot be read back, so the newest guard stands in for it.
+            return max(transaction.guards.values())
     return revision

@@ -45,7 +45,10 @@ class _ProbeState:
 
 
 class PodProbes:
-    """Manages the probes of one pod; `tasks` must be set before `follow`."""
+    """Manages the probes of one pod.
+
+    The owner must assign `tasks`, the group in which the probes run, before it calls `follow`.
+    """
 
     tasks: asyncio.TaskGroup
 
@@ -85,6 +88,7 @@ class PodProbes:
                 if _needs_startup_check(pod, container, run, state):
                     state.is_starting = True
                     work = self._await_startup(state, run.pid)
+                    # With this name, `cancel_all_but_readiness` spares the task.
                     name = f"Readiness-{run.name}"
                     state.tasks.append(self.tasks.create_task(work, name=name))
             if is_ending or pod.metadata.deletion_timestamp is not None:
@@ -117,6 +121,7 @@ class PodProbes:
     ) -> _ProbeState:
         restored = _restored_verdicts(pod, container, run.id)
         age_s = max(0.0, (now - run.started_at).total_seconds())
+        # `known_verdicts` is empty on a real node. A simulated one knows them without probing.
         state = _ProbeState(run.id, age_s, restored | self._prober.known_verdicts(container))
         self._states[container.name] = state
         if pod.metadata.deletion_timestamp is not None:
@@ -126,7 +131,7 @@ class PodProbes:
             changed = verdict.passing != state.verdicts.get(kind, initial_verdict(kind)).passing
             state.verdicts[kind] = verdict
             probe = probes_of(container)[kind]
-            if output is not None:
+            if output is not None:  # only a failed probe has output
                 self._warn(pod, container, "Unhealthy", f"{kind.value} probe failed: {output}")
             if changed or (kind is Kind.STARTUP and verdict.has_failed(probe)):
                 self._on_change()
@@ -179,12 +184,16 @@ class PodProbes:
 def _needs_startup_check(
     pod: Pod, container: Container, run: ContainerRun, state: _ProbeState
 ) -> bool:
-    """Return whether a new container would become ready merely by running."""
+    """Return whether a new container needs the startup check.
+
+    It does if it has a real process, was not ready before, and has no probe to delay readiness.
+    """
     if container in pod.spec.init_containers and not is_sidecar(container):
         return False
     has_probe = container.readiness_probe is not None or container.startup_probe is not None
     was_ready = state.verdicts.get(Kind.READINESS, initial_verdict(Kind.READINESS)).passing
-    return bool(run.pid or run.is_exiting) and not (has_probe or was_ready)
+    has_real_process = bool(run.pid or run.is_exiting)  # `is_exiting`: it has just disappeared
+    return has_real_process and not (has_probe or was_ready)
 
 
 def _restored_verdicts(pod: Pod, container: Container, run_id: str) -> dict[Kind, Verdict]:

@@ -8,6 +8,12 @@ and `Endpoints.local(nodes)` pick them for a client on those nodes, under the tr
 Cluster and Local. Where they differ by client, a `Clients` lists them for the pods of each node,
 for the machine's own processes (`HOST`) and for all others.
 
+`Nodes` describes the cluster as seen from this machine: `local_names` are the nodes that run on it,
+`machine` holds its own IPs, and `other_machines` holds the IPs of the others.
+
+A route's `Origin` says where its address comes from: the Service network or a node (CLUSTER), a
+port that the user publishes on this machine (HOST), or an IP that this machine may lack (EXTERNAL).
+
 Source: kube-proxy, pkg/proxy/serviceport.go and nftables/proxier.go.
 
 Differs: one proxy serves all nodes of a machine. It knows a pod's node by the pod's IP; for any
@@ -80,6 +86,7 @@ class ServiceRoutes:
         created = meta.creation_timestamp.isoformat() if meta.creation_timestamp else ""
         self._name = f"{meta.namespace}/{meta.name}"
         self._age_key = f"{created} {self._name}"
+        """Sorts older Services first; it breaks ties between requests of the same rank."""
         self._results: list[Request | Refusal] = []
 
     def compile(self, slices: tuple[EndpointSlice, ...]) -> list[Request | Refusal]:
@@ -97,10 +104,10 @@ class ServiceRoutes:
             self._add_cluster_ip(port, endpoints)
             if port.node_port and spec.type in ("NodePort", "LoadBalancer"):
                 self._add_node_port(port, endpoints)
-            if self.uses_nodes:
+            if self.uses_nodes:  # true for every Service with external or load balancer IPs
                 self._add_external_addresses(port, endpoints)
-            for address, host_port, number in published:
-                if number == port.port and address not in self._nodes.other_machines:
+            for address, host_port, service_port_number in published:
+                if service_port_number == port.port and address not in self._nodes.other_machines:
                     clients = self._by_client(endpoints.cluster)
                     self._add(Rank.PUBLISHED, port, address, host_port, clients, Origin.HOST)
             if spec.health_check_node_port:
@@ -170,7 +177,11 @@ class ServiceRoutes:
         return ""
 
     def _add_health_checks(self, ready: Mapping[str, Collection[str]]) -> None:
-        """Request the healthCheckNodePort of this machine and of each of its nodes."""
+        """Request the healthCheckNodePort of this machine and of each of its nodes.
+
+        `ready` holds the IPs of the ready endpoints, by node. A node's port reports that node's
+        count, and the machine's port reports the total.
+        """
         counts = dict.fromkeys(self._nodes.machine, sum(map(len, ready.values())))
         for name in self._nodes.local_names:
             counts[self._nodes.by_name[name].address] = len(ready.get(name, ()))
@@ -179,6 +190,10 @@ class ServiceRoutes:
             self._request(Rank.ALLOCATED, "healthCheckNodePort", front, (), local_endpoints=count)
 
     def _parse_published_ports(self) -> list[published_ports.PublishedPort]:
+        """Return the host ports that the Service's publish annotation asks for.
+
+        Each mistake in the annotation is recorded as a refusal.
+        """
         text = self._service.metadata.annotations.get(published_ports.ANNOTATION)
         try:
             ports = [] if text is None else published_ports.parse(text)
@@ -225,6 +240,7 @@ class ServiceRoutes:
             return
         client_rules = None
         if isinstance(clients, Clients):
+            # These are the backends of all clients together, and None if all clients are alike.
             backends, client_rules = clients.split()
         else:
             backends = clients
@@ -254,7 +270,8 @@ def _is_proxied(service: Service) -> bool:
     spec = service.spec
     labels = service.metadata.labels
     address = cluster_ips.preferred(spec.cluster_ip, spec.cluster_ips)
-    if spec.type == "ExternalName" or address in ("", "None") or ":" in address:
+    is_ipv6_only = ":" in address  # `preferred` picks the IPv4 address if there is one
+    if spec.type == "ExternalName" or address in ("", "None") or is_ipv6_only:
         return False
     return well_known.PROXY_NAME not in labels and well_known.HEADLESS not in labels
 

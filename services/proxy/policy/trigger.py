@@ -39,14 +39,14 @@ class Policies:
         network: Network,
         listeners: Listeners,
     ) -> None:
-        """Create the enforcer at once if an earlier run had policies, so that none lapses.
+        """Create the enforcer at once if an earlier run had policies, so that they stay in force.
 
-        Blocks.
+        This does blocking I/O.
         """
         self._policies: Informer[NetworkPolicy] | None = None
         self._enforcer: Enforcer | None = None
         if (nftables := network.nftables) is None:
-            return
+            return  # nothing can be enforced, and `run` returns at once
         path = None if config.data_dir is None else config.data_dir / FILE_NAME
 
         def create() -> "Enforcer":
@@ -65,7 +65,8 @@ class Policies:
 
         self._create: Callable[[], Enforcer] = create
         self._policies = informers.of(NetworkPolicy)
-        # `progress` reports unfinished work, for which it uses `name` and `left`.
+        # `client.progress` reports the proxy's unfinished work. It reads this object's `name`, and
+        # calls `left` to learn what is left to do.
         client.progress.add(self)
         if (path is not None and path.exists()) or _has_table(nftables, config):
             self._enforcer = create()
@@ -82,7 +83,7 @@ class Policies:
         if self._policies is None:
             return
         if self._enforcer is None:
-            await first_object(self._policies)
+            await first_object(self._policies)  # waits until a NetworkPolicy exists
             self._enforcer = self._create()
         await self._enforcer.run(routes_synced)
 
@@ -93,9 +94,9 @@ def remove(config: Config) -> None:
         (config.data_dir / FILE_NAME).unlink(missing_ok=True)
     if has_host_bridge(config):
         nftables = Nftables()
-        pods = IPv4Network(config.cluster_cidr)
-        nftables.remove(policy_table.name(pods))
-        nftables.remove(policy_table.staging_name(pods))
+        pod_network = IPv4Network(config.cluster_cidr)
+        nftables.remove(policy_table.name(pod_network))
+        nftables.remove(policy_table.staging_name(pod_network))
 
 
 def _has_table(nftables: Nftables, config: Config) -> bool:

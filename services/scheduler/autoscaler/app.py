@@ -43,7 +43,10 @@ class Config(ComponentOptions):
 Providers = Callable[
     [Config, ObjectsClient, Informer[Node], Callable[[], None]], Iterable[Provider]
 ]
-"""Creates the providers. They call the last argument when their groups have changed."""
+"""Creates the providers, each of which adds and removes the nodes of its node groups.
+
+A provider calls the last argument when its groups have changed.
+"""
 
 
 async def start(

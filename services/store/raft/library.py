@@ -59,10 +59,10 @@ syncobj.random = caller
 
 
 class _Node(int, Node):  # type: ignore[misc]
-    """A member as pysyncobj knows it.
+    """A member as pysyncobj knows it. A member's name is its ID in hexadecimal.
 
-    It is also an int, its ID. The hash of a string differs between processes, and with it would the
-    order of pysyncobj's sets, and so of its messages.
+    The class is also an int, so that it hashes as that ID. String hashes differ between processes,
+    which would make the order of pysyncobj's sets, and so of its messages, differ too.
     """
 
     def __new__(cls, name: str) -> "_Node":
@@ -173,7 +173,7 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         self._expose_durable()  # the tick that called us may go on to commit
 
     def __applyLogEntries(self) -> bool:
-        return False  # pysyncobj would unpickle the commands; `Node` applies them
+        return False  # pysyncobj would unpickle the commands; the store applies them itself
 
     # pysyncobj's state.
 
@@ -247,8 +247,9 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         """Handle pysyncobj's change between follower, candidate and leader."""
         self.is_leader = state == _STATE.LEADER
         self.is_candidate = state == _STATE.CANDIDATE
-        # Every tick of a leader scans the log from here. Only entries of its own term can end the
-        # scan with a commit, so it skips the others. `commit_index` is not affected.
+        # In every tick, a leader scans the log from `__raftCommitIndex` for entries to commit. Only
+        # an entry of its own term can cause a commit, so a new leader starts at the end of the log.
+        # Our own `commit_index` is not affected.
         self.__raftCommitIndex = self._journal.last_index if self.is_leader else self.commit_index
         if old_state == _STATE.LEADER:
             self._reset_election_timer()
@@ -281,6 +282,7 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         entries that the leader has synced, or that a quorum of followers has.
         """
         match_indexes = sorted([self.__raftMatchIndex[node] for node in self.__otherNodes])
+        # The highest index that enough followers have to form a quorum without the leader.
         followers_quorum_index = (
             match_indexes[-self._quorum] if len(match_indexes) >= self._quorum else 0
         )
@@ -338,6 +340,7 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
                     "type": "next_node_idx",
                     "next_node_idx": message.next_index,
                     "success": message.is_success,
+                    # Makes the leader retry from `next_index`; 0 means that there is no such hint.
                     "reset": not message.is_success and message.next_index > 0,
                 }
             case RequestVote():
@@ -355,7 +358,10 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         self.__onMessageReceived(_node(peer), fields)
 
     def _translate(self, node: Any, fields: dict[str, Any]) -> None:
-        """Convert a message that pysyncobj sends to our type, and pass it to `_on_outgoing`."""
+        """Convert a message that pysyncobj sends to our type, and pass it to `_on_outgoing`.
+
+        pysyncobj has no ReadIndex rounds, so `read_round` is 0 here, and the subclass fills it in.
+        """
         message: Message
         match fields["type"]:
             case "append_entries":

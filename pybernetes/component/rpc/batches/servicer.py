@@ -19,13 +19,14 @@ from ..server import Context, RpcServer, failure
 from .outbox import Outbox
 
 CALLS_MAX = 512
-"""Calls of one stream whose results are not sent yet. Further calls wait."""
+"""The limit on one stream's calls whose results are not sent yet. Further calls wait."""
 
 
 def serve_batches(rpc: RpcServer, method_names: Collection[str]) -> None:
     """Let clients batch these unary methods, which must be registered already."""
     methods = {method.name: method for method in rpc.methods() if method.name in method_names}
-    servicer: Any = _Servicer(rpc, methods)  # the stubs know only streams that yield
+    # `Any`, because the type stubs expect a handler that yields, and ours calls `context.write`.
+    servicer: Any = _Servicer(rpc, methods)
     pb_grpc.add_BatchesServicer_to_server(servicer, rpc.server)
     rpc.add(pb.DESCRIPTOR.services_by_name["Batches"].full_name)
 
@@ -39,7 +40,8 @@ class _Servicer:
         await _Exchange(self._method_of, context).serve(batches)
 
     def _method_of(self, call: pb.Call) -> Method:
-        if self._rpc.health.is_draining:  # the end of the drain would leave its outcome unknown
+        # A call that the shutdown cuts off would have an unknown outcome, so refuse new ones.
+        if self._rpc.health.is_draining:
             raise RpcStatus(grpc.StatusCode.UNAVAILABLE, "the server is shutting down")
         if call.method not in self._methods:
             supported = ", ".join(self._methods)
@@ -48,7 +50,10 @@ class _Servicer:
 
 
 class _Exchange:
-    """One client's stream. A call takes up room until its result is sent, or it is cancelled."""
+    """Serves one client's stream.
+
+    Each call holds one of CALLS_MAX slots until its result is sent, or until it is cancelled.
+    """
 
     def __init__(self, method_of: Callable[[pb.Call], Method], context: Context) -> None:
         self._method_of = method_of
@@ -56,12 +61,13 @@ class _Exchange:
         self._call_context = _CallContext(context)
         self._now_s = asyncio.get_running_loop().time
         self._outbox = Outbox[pb.Result]()
-        self._room = asyncio.Semaphore(CALLS_MAX)
+        self._slots = asyncio.Semaphore(CALLS_MAX)
         self._running: dict[int, asyncio.Task[None]] = {}
 
     async def serve(self, batches: AsyncIterator[pb.Calls]) -> None:
         """Serve until the client has half-closed the stream and has all results."""
-        # This greeting tells the client that the stream is open, and the time for its deadlines.
+        # This empty message tells the client that the stream is open. It carries the server's
+        # clock, against which the client states its deadlines.
         await self._context.write(pb.Results(now_s=self._now_s()))
         async with TaskGroup() as tasks:
             sender = tasks.create_task(self._send_results())
@@ -70,32 +76,33 @@ class _Exchange:
                     if call.is_cancellation:
                         self._cancel(call.id)
                     else:
-                        await self._room.acquire()
+                        await self._slots.acquire()
                         self._running[call.id] = tasks.create_task(self._run(call))
-            for _ in range(CALLS_MAX):  # all room is free once the last result is sent
-                await self._room.acquire()
+            for _ in range(CALLS_MAX):  # all slots are free once the last result is sent
+                await self._slots.acquire()
             sender.cancel()
 
     def _cancel(self, call_id: int) -> None:
         if task := self._running.pop(call_id, None):
             task.cancel()
-            self._room.release()
+            self._slots.release()
 
     async def _send_results(self) -> None:
         while True:
             results = await self._outbox.take()
             await self._context.write(pb.Results(results=results, now_s=self._now_s()))
             for _ in results:
-                self._room.release()
+                self._slots.release()
 
     async def _run(self, call: pb.Call) -> None:
         try:
             response = await self._respond_and_count(self._method_of(call), call)
         except RpcStatus as status:
-            result = pb.Result(id=call.id, code=status.code.value[0], details=status.details)
-            self._outbox.put(result, len(status.details))
+            code_number = status.code.value[0]
+            result = pb.Result(id=call.id, code=code_number, details=status.details)
+            self._outbox.put(result, size_bytes=len(status.details))
         else:
-            self._outbox.put(pb.Result(id=call.id, response=response), len(response))
+            self._outbox.put(pb.Result(id=call.id, response=response), size_bytes=len(response))
         self._running.pop(call.id, None)
 
     async def _respond_and_count(self, method: Method, call: pb.Call) -> bytes:

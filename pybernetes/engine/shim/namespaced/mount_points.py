@@ -38,6 +38,7 @@ runc also lists /proc/net/dev, but refuses it, because /proc/net is a symlink.
 def attach(clone: int, target: str, *, keep: Sequence[str] = ()) -> str:
     """Attach a cloned mount, creating a missing target; return the target without symlinks.
 
+    `keep` lists the paths, such as volumes, below which `create_directory` must not mount a tmpfs.
     Raises StartError if the mount would cover the root or a part of /proc; OSError if it fails.
     """
     target = os.path.realpath(target)
@@ -85,7 +86,8 @@ def replace_file(path: str, text: str) -> None:
     """Write a file, in place of any existing file or symlink."""
     directory = os.path.realpath(os.path.dirname(path))
     create_directory(directory)
-    if os.statvfs(directory).f_flag & os.ST_RDONLY:  # rootless, the host's /etc with mounts in it
+    # On a rootless node, the host's /etc is read-only here if it has mounts inside it.
+    if os.statvfs(directory).f_flag & os.ST_RDONLY:
         _make_writable(directory)
     path = f"{directory}/{os.path.basename(path)}"
     if os.path.lexists(path):
@@ -96,15 +98,16 @@ def replace_file(path: str, text: str) -> None:
 
 def remount_read_only(path: str) -> None:
     """Make one mount read-only."""
-    kept_flags = os.statvfs(path).f_flag & MS.INERT  # a remount clears those that it does not name
+    # INERT is nosuid, nodev and noexec. A remount clears these flags unless it repeats them.
+    kept_flags = os.statvfs(path).f_flag & MS.INERT
     change(path, MS.BIND | MS.REMOUNT | MS.RDONLY | kept_flags)
 
 
 def _protect_proc(clone: int, mount_point: int, target: str) -> None:
-    """Raise StartError if a mount would cover a part of /proc, or the root and so all of it.
+    """Raise StartError if a mount would cover a part of /proc, or the whole root.
 
-    A start and each exec request their AppArmor profile by writing to the container's /proc, so
-    that must stay the kernel's. Source: runc, checkProcMount.
+    A container's processes request their AppArmor profile by writing to its /proc, so that
+    directory must remain the kernel's procfs. Source: runc, checkProcMount.
     """
     covered = os.fstat(mount_point)
     if _is_same_file(covered, "/"):

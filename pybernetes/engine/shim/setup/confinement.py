@@ -7,6 +7,9 @@ enters a user namespace; see `switch_user.py`.
 
 `spec.mode` says how the container is isolated: by namespaces (`has_namespaces` and `has_mounts`),
 by a tracer that emulates mounts (only `has_mounts`), or by neither, which is called "plain".
+
+`capabilities.keep_now` sets the capabilities that this process has, and `keep_after_exec` limits
+those that the program can have. If `spec.capabilities` is None, all are allowed.
 """
 
 import base64
@@ -71,8 +74,9 @@ def apply_last(spec: Spec) -> None:
 def _capabilities_until_exec(spec: Spec) -> Sequence[int]:
     is_root = os.geteuid() == 0
     if is_root and not spec.mode.has_mounts:
-        # A plain container may have failed to lower its bounding set, which the exec gives to root.
-        # Gaining capabilities by that would undo `die_with_parent`.
+        # An exec gives root its whole bounding set, which a plain container may have been unable to
+        # lower. So keep that set: gaining capabilities in the exec would clear the signal that
+        # kills this process when its parent dies.
         return capabilities.bounding_set()
     allowed = capabilities.ALL if spec.capabilities is None else spec.capabilities
     has_image = bool(spec.layers)

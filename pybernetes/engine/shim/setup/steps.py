@@ -7,8 +7,10 @@ differ only in that a first process creates the namespaces and the root, which t
 Where the host forbids namespaces, a tracer emulates the container with ptrace. The steps then make
 the same system calls, and the tracer answers them in place of the kernel.
 
-The fork server has already reset the shell's limits and signals (`inherited.forget_shell`). Source:
-runc, libcontainer (standard_init_linux.go, setns_init_linux.go, finalizeNamespace).
+Resource limits and signal settings from the shell that started the node have been reset earlier, by
+the process that forks the shims (`inherited.forget_shell`).
+
+Source: runc, libcontainer (standard_init_linux.go, setns_init_linux.go, finalizeNamespace).
 """
 
 import os
@@ -44,7 +46,7 @@ def become_program(
         isolation.create(spec)
     else:
         isolation.join(spec, container_pid)
-    for number, descriptor in enumerate(open_streams()):
+    for number, descriptor in enumerate(open_streams()):  # stdin, stdout and stderr
         os.dup2(descriptor, number)
     if spec.mode.is_traced:
         from ..traced import tracer  # few hosts need it
@@ -57,6 +59,7 @@ def become_program(
 
     # 3. Become the container's user, in its working directory.
     spec = with_home(with_resolved_user(spec))
+    # "Nested" means that the switch of user may enter a further user namespace.
     is_nested = switch_user.needs_nested_namespace(spec)
     # The working directory may be open only to root or, as on NFS, only to the user. So it is tried
     # before the switch of user, and if that fails, after it.
@@ -76,7 +79,9 @@ def become_program(
 
 def _enter_directory_as_root(spec: Spec) -> bool:
     """Try to enter the working directory; return whether that has succeeded."""
-    if not spec.layers:  # the host's private directories stay closed to the container's user
+    # Without image layers, the directory is the host's. Entering it as root could give the
+    # container's user a private directory that it may not enter itself.
+    if not spec.layers:
         return False
     try:
         os.chdir(spec.working_dir or "/")

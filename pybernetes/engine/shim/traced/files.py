@@ -30,14 +30,14 @@ DELETED_SUFFIX = b" (deleted)"
 
 
 class ResolvedFile(NamedTuple):
-    """The result of resolving a path. The last name need not exist."""
+    """The result of resolving a path. The path's last component need not exist."""
 
     path: bytes
     """The path in the container."""
     host_path: bytes
     status_if_exists: os.stat_result | None
     is_descriptor: bool = False
-    """Whether both paths are a link in /proc, which only the kernel can follow."""
+    """Whether both paths name a link such as /proc/PID/fd/3, which only the kernel can follow."""
 
     @property
     def exists(self) -> bool:
@@ -87,7 +87,8 @@ class ResolvedFile(NamedTuple):
             return
         if user.may_access(self.ownership_for(user), access):
             return
-        if not self.read_attribute(xattrs.ACCESS_ACL):  # an ACL is taken to admit every user
+        # ACLs are not evaluated: a file that has one is assumed to admit every user.
+        if not self.read_attribute(xattrs.ACCESS_ACL):
             raise failure(errno.EACCES)
 
     def read_attribute(self, name: str) -> bytes:

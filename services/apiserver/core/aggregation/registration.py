@@ -17,7 +17,7 @@ from .conditions import LOCAL, with_condition
 MANAGED: Final = "kube-aggregator.kubernetes.io/automanaged"
 """The label on auto-registered APIServices. Its value is one of the next two."""
 ON_START = "onstart"  # for a built-in group version, registered at startup
-ALWAYS = "true"  # for that of a CRD, and deleted when it is no longer served
+ALWAYS = "true"  # for a CRD's group version; the APIService is deleted once that is not served
 
 _GROUP_PRIORITIES: Final = {
     "apiregistration.k8s.io": 20_000,
@@ -86,6 +86,8 @@ def changes(
         for name, apiservice in existing.items()
         if name not in desired and trees.labels_of(apiservice).get(MANAGED) == ALWAYS
     ]
+    # An APIService without `spec.service` is local. LOCAL is the condition Available=True, and
+    # `with_condition` returns None if the APIService already has it.
     status_updates = [
         with_condition(apiservice, LOCAL, now)
         for name, apiservice in existing.items()

@@ -49,7 +49,7 @@ FIELDS: Final = {
     "anonymous": {"enabled": bool, "conditions": [{"path": str}]},
 }
 """The structure of the configuration file: every field, with its type."""
-_RESERVED: Final = ("k8s.io", "kubernetes.io")
+_RESERVED_DOMAINS: Final = ("k8s.io", "kubernetes.io")
 
 
 class Expression(Protocol):
@@ -110,7 +110,11 @@ class Issuer:
 
 
 class _Parser:
-    """Parses an issuer's settings and collects validation errors."""
+    """Parses an issuer's settings and collects validation errors in `causes`.
+
+    In its methods, `tree` is a part of the file as JSON, and `path` is that part's field path for
+    errors, such as `jwt[0].claimMappings.uid`. Methods that parse a list take it with a final dot.
+    """
 
     def __init__(self, compile_: Compile) -> None:
         self._compile = compile_
@@ -185,6 +189,7 @@ class _Parser:
         return list(rules.values())
 
     def extra(self, tree: Json, path: str) -> list[tuple[str, Expression]]:
+        """Parse `claimMappings.extra` into pairs of a key and the expression for its value."""
         expressions: dict[str, Expression] = {}
         for item_path, item in trees.indexed(tree, "extra", path):
             key = trees.text(item, "key")
@@ -247,7 +252,7 @@ def _parse_issuer(tree: Json, path: str, parser: _Parser, own_issuers: Sequence[
             parser.causes.append(
                 checks.invalid(f"{issuer_path}.discoveryURL", discovery_url, detail)
             )
-        parser.causes += _validate_url(f"{issuer_path}.discoveryURL", discovery_url, ())
+        parser.causes += _validate_url(f"{issuer_path}.discoveryURL", discovery_url, own_issuers=())
     parser.causes += _validate_audiences(issuer_path, issuer)
     required, claim_rules = parser.claim_rules(tree, f"{path}.")
     mappings = trees.members(tree, "claimMappings")
@@ -347,7 +352,7 @@ def _validate_extra_key(path: str, key: str) -> Iterator[Cause]:
         yield checks.invalid(path, key, "must be lowercase")
     domain, slash, _ = key.partition("/")
     if slash and any(
-        domain == reserved or domain.endswith(f".{reserved}") for reserved in _RESERVED
+        domain == reserved or domain.endswith(f".{reserved}") for reserved in _RESERVED_DOMAINS
     ):
         detail = "k8s.io, kubernetes.io and their subdomains are reserved for Kubernetes use"
         yield checks.invalid(path, key, detail)

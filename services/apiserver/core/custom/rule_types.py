@@ -88,6 +88,7 @@ def declare(schema: Json, name: str = "selfType", *, is_resource: bool = False) 
             return _declare_string(schema)
         case str() as scalar if scalar in _SCALARS:
             type_, bytes_min = _SCALARS[scalar]
+            # `sized` sets the maximum length. Scalars and objects have no length, so they get 0.
             return Declared(type_.sized(0), bytes_min)
     return None
 
@@ -110,8 +111,9 @@ def with_name_limits(schema: Json) -> Json:
     """
     own = schema.get("properties") or {}
     properties = properties_of(schema, is_resource=True)
-    if properties is own:
+    if properties is own:  # `properties_of` had nothing to add
         return schema
+    # At each level, what the schema itself declares overrides what `_IDENTITY` supplies.
     metadata = {**properties["metadata"], **own.get("metadata", {})}
     fields = {**properties["metadata"]["properties"], **(metadata.get("properties") or {})}
     for key, limit in (("name", 253), ("generateName", 252)):
@@ -156,7 +158,10 @@ def _declare_map(schema: Json, name: str) -> Declared | None:
 
 
 def _declare_object(schema: Json, name: str, *, is_resource: bool) -> Declared:
-    """Declare an object. Its fields are looked up when a rule uses them, by their escaped names."""
+    """Declare an object. Each field is looked up only when a rule uses it.
+
+    Rules escape names that are not CEL identifiers: `max-size` is written `max__dash__size`.
+    """
     properties = properties_of(schema, is_resource=is_resource)
     cache: dict[str, Field | None] = {}
 
@@ -166,12 +171,14 @@ def _declare_object(schema: Json, name: str, *, is_resource: bool) -> Declared:
         return cache[escaped]
 
     def find(escaped: str) -> Field | None:
+        # RESERVED holds CEL's reserved words, such as `namespace`, which may appear unescaped.
         key = escaped if escaped in RESERVED else unescape(escaped)
         if key is None or key not in properties:
             return None
         declared = _declare_child(properties[key], f"{name}.{escaped}")
         return None if declared is None else Field(key, declared.type)
 
+    # The smallest object has only the required properties that have no default.
     bytes_min = _DELIMITER_BYTES
     for key in schema.get("required") or ():
         if key in properties and properties[key].get("default") is None:

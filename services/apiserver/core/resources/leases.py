@@ -15,10 +15,11 @@ from ..rules import checks
 from ..rules.checks import Causes
 
 _STRATEGIES: Final = ("OldestEmulationVersion",)
+"""The built-in values of spec.strategy, which says how a leader is elected."""
 
 
 class Leases(Strategy):
-    """coordination.k8s.io/v1 Lease."""
+    """The API server's rules for storing, validating and listing Leases."""
 
     allows_unqualified_finalizers = True
     skips_schema_validation = True
@@ -36,7 +37,7 @@ class Leases(Strategy):
         yield from checks.at_least("spec.leaseTransitions", spec.get("leaseTransitions"), 0)
         if strategy is not None:
             field = "spec.strategy.strategy"  # as Kubernetes spells the path
-            if "/" in strategy:
+            if "/" in strategy:  # a custom strategy, such as example.com/newest
                 yield from checks.named(field, strategy, names.qualified_name)
             elif strategy not in _STRATEGIES:
                 yield checks.not_supported(field, strategy, _STRATEGIES)

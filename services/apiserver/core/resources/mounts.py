@@ -18,22 +18,28 @@ _BLOCK_SOURCES = ("persistentVolumeClaim", "ephemeral")
 
 
 def validate_mounts(container: Json, field: str, volumes: Mapping[str, Json]) -> Causes:
-    """Validate volumeMounts and volumeDevices against the pod's `volumes`."""
+    """Yield the errors in a container's volumeMounts and volumeDevices.
+
+    `field` is the container's field path, such as `spec.containers[0]`. `volumes` holds the pod's
+    volumes by name.
+    """
     devices = _paths_by_name(container, "volumeDevices", "devicePath")
     seen_paths: set[str] = set()
-    for path, mount in trees.indexed(container, "volumeMounts", f"{field}."):
+    for mount_field, mount in trees.indexed(container, "volumeMounts", f"{field}."):
         name = mount.get("name") or ""
         container_path = mount.get("mountPath") or ""
-        yield from _validate_name(name, f"{path}.name", volumes)
-        yield from _validate_path(container_path, f"{path}.mountPath", seen_paths)
+        yield from _validate_name(name, f"{mount_field}.name", volumes)
+        yield from _validate_path(container_path, f"{mount_field}.mountPath", seen_paths)
         seen_paths.add(container_path)
         if name in devices:
-            yield checks.invalid(f"{path}.name", name, "must not already exist in volumeDevices")
+            yield checks.invalid(
+                f"{mount_field}.name", name, "must not already exist in volumeDevices"
+            )
         if container_path in devices.values():
             text = "must not already exist as a path in volumeDevices"
-            yield checks.invalid(f"{path}.mountPath", container_path, text)
+            yield checks.invalid(f"{mount_field}.mountPath", container_path, text)
         if "subPath" in mount or "subPathExpr" in mount:
-            yield from _validate_sub_path(mount, path, f"{field}.volumeMounts")
+            yield from _validate_sub_path(mount, mount_field, f"{field}.volumeMounts")
         if "mountPropagation" in mount or "recursiveReadOnly" in mount:
             is_privileged = bool(trees.at(container, "securityContext.privileged"))
             yield from _validate_modes(mount, f"{field}.volumeMounts", is_privileged=is_privileged)
@@ -64,7 +70,10 @@ def _validate_path(container_path: str, field: str, seen_paths: set[str]) -> Cau
 
 
 def _validate_sub_path(mount: Json, mount_field: str, list_field: str) -> Causes:
-    """Validate subPath and subPathExpr. Path errors are reported at the list, not the mount."""
+    """Validate subPath and subPathExpr.
+
+    An absolute path, or one with `..`, is reported under `list_field`, without the mount's index.
+    """
     sub_path = mount.get("subPath") or ""
     expression = mount.get("subPathExpr") or ""
     if sub_path:
@@ -80,23 +89,23 @@ def _validate_modes(mount: Json, field: str, *, is_privileged: bool) -> Causes:
     propagation = mount.get("mountPropagation")
     recursive = mount.get("recursiveReadOnly")
     if propagation is not None:
-        path = f"{field}.mountPropagation"
+        mode_field = f"{field}.mountPropagation"
         if propagation not in _PROPAGATIONS:
-            yield checks.not_supported(path, propagation, _PROPAGATIONS)
+            yield checks.not_supported(mode_field, propagation, _PROPAGATIONS)
         if propagation == "Bidirectional" and not is_privileged:
             text = "Bidirectional mount propagation is available only to privileged containers"
-            yield checks.forbidden(path, text)
+            yield checks.forbidden(mode_field, text)
     if recursive is None or recursive == "Disabled":
         return
-    path = f"{field}.recursiveReadOnly"
+    mode_field = f"{field}.recursiveReadOnly"
     if recursive not in _RECURSIVE:
-        yield checks.not_supported(path, recursive, _RECURSIVE)
+        yield checks.not_supported(mode_field, recursive, _RECURSIVE)
         return
     if not mount.get("readOnly"):
-        yield checks.forbidden(path, "may only be specified when readOnly is true")
+        yield checks.forbidden(mode_field, "may only be specified when readOnly is true")
     if propagation not in (None, "None"):
         text = "may only be specified when mountPropagation is None or not specified"
-        yield checks.forbidden(path, text)
+        yield checks.forbidden(mode_field, text)
 
 
 def _validate_devices(
@@ -104,28 +113,30 @@ def _validate_devices(
 ) -> Causes:
     names: set[str] = set()
     container_paths: set[str] = set()
-    for path, device in trees.indexed(container, "volumeDevices", f"{field}."):
+    for device_field, device in trees.indexed(container, "volumeDevices", f"{field}."):
         name = device.get("name") or ""
         container_path = device.get("devicePath") or ""
         if not name:
-            yield checks.required(f"{path}.name")
+            yield checks.required(f"{device_field}.name")
         if name in names:
-            yield checks.invalid(f"{path}.name", name, "must be unique")
+            yield checks.invalid(f"{device_field}.name", name, "must be unique")
         if name not in volumes:
-            yield checks.not_found(f"{path}.name", name)
+            yield checks.not_found(f"{device_field}.name", name)
         elif not any(source in volumes[name] for source in _BLOCK_SOURCES):
             text = "can only use volume source type of PersistentVolumeClaim or Ephemeral for block"
-            yield checks.invalid(f"{path}.name", name, f"{text} mode")
-        yield from _validate_path(container_path, f"{path}.devicePath", container_paths)
+            yield checks.invalid(f"{device_field}.name", name, f"{text} mode")
+        yield from _validate_path(container_path, f"{device_field}.devicePath", container_paths)
         if ".." in container_path.split("/"):
             text = "can not contain backsteps ('..')"
-            yield checks.invalid(f"{path}.devicePath", container_path, text)
+            yield checks.invalid(f"{device_field}.devicePath", container_path, text)
         else:
             container_paths.add(container_path)
         if name in mounts:
-            yield checks.invalid(f"{path}.name", name, "must not already exist in volumeMounts")
+            yield checks.invalid(
+                f"{device_field}.name", name, "must not already exist in volumeMounts"
+            )
         if container_path in mounts.values():
             text = "must not already exist as a path in volumeMounts"
-            yield checks.invalid(f"{path}.devicePath", container_path, text)
+            yield checks.invalid(f"{device_field}.devicePath", container_path, text)
         if name:
             names.add(name)

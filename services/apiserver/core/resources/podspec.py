@@ -23,6 +23,8 @@ _SECONDS_MAX = 2**31 - 1
 _RESTARTS = ("Always", "OnFailure", "Never")
 _PREEMPTIONS = ("PreemptLowerPriority", "Never")
 _CLAIM_SOURCES = ("resourceClaimName", "resourceClaimTemplateName")
+# These tables give the naming rule of each field. They are checked at separate points of
+# `validate_pod_spec`, which determines the order of the errors.
 _NAMES = {
     "serviceAccountName": names.dns1123_subdomain,
     "nodeName": names.dns1123_subdomain,

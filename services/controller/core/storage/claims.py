@@ -44,7 +44,9 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     if volumes.BIND_COMPLETED in observed.claim.metadata.annotations:
         yield from _sync_bound(observed)
     elif observed.claim.metadata.deletion_timestamp is not None:
-        return  # Differs: the PV would be released at once, and perhaps deleted
+        # Differs from Kubernetes: a PVC that is being deleted is not bound, because its PV would
+        # be released at once, and perhaps deleted.
+        return
     elif observed.claim.spec.volume_name:
         yield from _bind_named(observed)
     else:
@@ -82,7 +84,7 @@ def _bind_named(observed: Observed) -> Iterator[Action]:
         yield from _set_unbound(pvc, "Pending")  # the PV may be created later
         return
     name = volume.metadata.name
-    if volumes.is_for(volume, pvc):
+    if volumes.is_for(volume, pvc):  # the PV's claimRef already names this PVC
         yield from bind(volume, pvc)
     elif volume.spec.claim_ref is not None:
         text = f'volume "{name}" already bound to a different claim.'
@@ -104,9 +106,12 @@ def _sync_unbound(observed: Observed) -> Iterator[Action]:
     """
     pvc = observed.claim
     is_delayed = volumes.waits_for_consumer(pvc, observed.storage_class)
+    # A copy is a PVC that the built-in provisioner fills from another PVC or from a snapshot.
     is_copy = volumes.is_local_copy(pvc, observed.storage_class)
-    # unlike the scheduler, the binder also checks the access modes of a pre-bound PV
+    # A pre-bound PV is one whose claimRef already names this PVC. Unlike the scheduler, this
+    # controller checks the access modes even of such a PV.
     candidates = (volume for volume in observed.candidates if volumes.has_access_modes(volume, pvc))
+    # `only_reserved` accepts only a pre-bound PV.
     pv = volumes.best_match(pvc, candidates, only_reserved=is_delayed or is_copy)
     if pv is not None:
         yield from bind(pv, pvc)
@@ -126,8 +131,10 @@ def _sync_unbound(observed: Observed) -> Iterator[Action]:
 def _set_unbound(pvc: PersistentVolumeClaim, phase: str) -> Iterator[Action]:
     """Set the phase, and remove what the status says about a PV."""
     if pvc.status.phase != phase:
-        status = dict.fromkeys(("accessModes", "capacity", "currentVolumeAttributesClassName"))
-        yield Patch(pvc, {"status": {"phase": phase, **status}}, subresource="status")
+        cleared_fields = dict.fromkeys(
+            ("accessModes", "capacity", "currentVolumeAttributesClassName")
+        )
+        yield Patch(pvc, {"status": {"phase": phase, **cleared_fields}}, subresource="status")
 
 
 def _mark_lost(pvc: PersistentVolumeClaim, reason: str, message: str) -> Iterator[Action]:

@@ -9,7 +9,7 @@ from ...core.certificates import bootstrap
 from ..parts import ControllerContext, Loop
 
 
-class Token(Secret, frozen=True):
+class TokenSecret(Secret, frozen=True):
     """A bootstrap token Secret; a separate type gives it its own informer."""
 
 
@@ -17,9 +17,9 @@ class ClusterInfo(ConfigMap, frozen=True):
     """The public cluster-info ConfigMap."""
 
 
-def _tokens(context: ControllerContext) -> Informer[Token]:
+def _tokens(context: ControllerContext) -> Informer[TokenSecret]:
     selector = f"type={well_known.BOOTSTRAP_TOKEN_SECRET}"
-    return context.caches.of(Token, field_selector=selector, namespace=bootstrap.NAMESPACE)
+    return context.caches.of(TokenSecret, field_selector=selector, namespace=bootstrap.NAMESPACE)
 
 
 def token_cleaner(context: ControllerContext, _: Config) -> Loop:
@@ -38,7 +38,7 @@ def token_cleaner(context: ControllerContext, _: Config) -> Loop:
         needs=(tokens,),
     )
 
-    def token_changed(old: Token | None, new: Token | None) -> None:
+    def token_changed(old: TokenSecret | None, new: TokenSecret | None) -> None:
         if new is not None:
             controller.queue.add(new.metadata.name)
 

@@ -36,7 +36,11 @@ def ephemeral_volumes(context: ControllerContext, _: Config) -> Loop:
             controller.queue.add(key_of(new))
 
     def claim_changed(old: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None) -> None:
-        """Enqueue the pods of a deleted PVC: it must be recreated, or no longer blocks the name."""
+        """Enqueue the pods that use a deleted PVC.
+
+        Either it was the pod's own and must be recreated, or it was an unrelated PVC that held the
+        name which the pod needs.
+        """
         if old is not None and new is None:
             for pod in caches.pods.by_index("claim", "/".join(key_of(old))):
                 if _has_ephemeral_volume(pod):

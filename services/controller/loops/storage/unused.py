@@ -16,6 +16,7 @@ def unused_claims(context: ControllerContext) -> Loop:
         pvc = pvcs.get(*key)
         if pvc is None:
             return None
+        # The index "claim" finds the pods that use a PVC, by the PVC's "namespace/name".
         return unused.Observed(pvc, pods.by_index("claim", "/".join(key)), context.clock.now())
 
     controller = context.controller(
@@ -39,4 +40,5 @@ def unused_claims(context: ControllerContext) -> Loop:
 
 
 def _used_by(pod: Pod | None) -> set[str]:
+    """Return "namespace/name" of each PVC that a pod uses. A pod that has ended uses none."""
     return set() if pod is None or unused.has_ended(pod) else set(consumers.claim_keys(pod))

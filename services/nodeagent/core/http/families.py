@@ -30,13 +30,13 @@ def text_of(families: Iterable[Family]) -> bytes:
     for name, help, labels, values in families:
         kind = "counter" if name.endswith("_total") else "gauge"
         lines.append(f"# HELP {name} {help}\n# TYPE {name} {kind}")
-        for label_values, number, at_s in values:
+        for label_values, number, timestamp_s in values:
             key = labels, label_values
-            text = formatted.get(key)
-            if text is None:
-                text = formatted[key] = _format_labels(labels, label_values)
-            timestamp = "" if at_s is None else f" {round(at_s * MILLIS)}"
-            lines.append(f"{name}{text} {_number(number)}{timestamp}")
+            labels_text = formatted.get(key)
+            if labels_text is None:
+                labels_text = formatted[key] = _format_labels(labels, label_values)
+            timestamp = "" if timestamp_s is None else f" {round(timestamp_s * MILLIS)}"
+            lines.append(f"{name}{labels_text} {_number(number)}{timestamp}")
     return "\n".join((*lines, "")).encode()
 
 

@@ -75,8 +75,10 @@ def resources_of(limits: Limits) -> list[str]:
 
 def pod_path(pod: Pod) -> str:
     """Return a pod's cgroup path relative to the node's root cgroup."""
-    parts = {"Burstable": (BURSTABLE,), "BestEffort": (BEST_EFFORT,)}.get(qos_class(pod), ())
-    return "/".join((PODS, *parts, f"pod{pod.metadata.uid}"))
+    qos_directories = {"Burstable": (BURSTABLE,), "BestEffort": (BEST_EFFORT,)}.get(
+        qos_class(pod), ()
+    )
+    return "/".join((PODS, *qos_directories, f"pod{pod.metadata.uid}"))
 
 
 def pod_values(pod: Pod, pids: int = 0, period_us: int = PERIOD_US) -> Values:
@@ -109,9 +111,9 @@ def container_values(limits: Limits, period_us: int = PERIOD_US) -> Values:
 def class_values(pods: Iterable[Pod]) -> Mapping[str, Values]:
     """Return the settings of the Burstable and BestEffort cgroups for these pods."""
     burstable = (pod for pod in pods if qos_class(pod) == "Burstable")
-    milli = sum(requested(pod.spec).get(CPU, 0) for pod in burstable)
+    millicores = sum(requested(pod.spec).get(CPU, 0) for pod in burstable)
     return {
-        f"{PODS}/{BURSTABLE}": Values(shares=shares_of(milli)),
+        f"{PODS}/{BURSTABLE}": Values(shares=shares_of(millicores)),
         f"{PODS}/{BEST_EFFORT}": Values(shares=SHARES_MIN),
     }
 

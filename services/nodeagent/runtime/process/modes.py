@@ -40,8 +40,10 @@ def mode_of(
     if not node.is_rootless:
         return ROOT
     can_be_traced = can_trace and has_own_root
+    # `is_root` includes root of a user namespace, whereas `is_host_root` does not.
     if config.security.privileged and not (is_root() or can_be_traced):
-        # A restriction is reported first: the other error suggests --full, which would not help.
+        # A restriction is reported first, because the error below suggests `pybernetes up --full`,
+        # which would not help on such a host.
         require_namespaces("privileged", restriction)
         raise StartError("CreateContainerError", format_needs_root("privileged"))
     is_own_user = config.user in (None, os.getuid()) and config.group in (None, os.getgid())
@@ -51,6 +53,7 @@ def mode_of(
         "volumes": not all(map(is_dispensable, config.mounts)),
         "readOnlyRootFilesystem": config.security.read_only_root,
         "devices": bool(config.devices),
+        # Where namespaces are forbidden, an agent that may call setuid uses a plain process.
         "runAsUser": not (is_own_user or (restriction and can_switch_users())),
     }
     feature = next((name for name, is_needed in features.items() if is_needed), None)
@@ -58,6 +61,7 @@ def mode_of(
         return PLAIN
     if can_trace and not config.devices:
         return TRACED
+    # If the tracer is available, only the devices ruled it out, so the error names them.
     require_namespaces("devices" if can_trace else feature, restriction)
     return ROOT if is_host_root() else USER
 

@@ -25,7 +25,10 @@ class ServicePortRef(NamedTuple):
 
 
 class ExternalRef(NamedTuple):
-    """A host outside the cluster. A rule with such a target has a policy, which resolves it."""
+    """A host outside the cluster.
+
+    A rule with such a target always has a `Policy`, because the name is resolved in that stage.
+    """
 
     host: str
     port: int
@@ -71,7 +74,11 @@ class Match:
 
     path: str = "/"
     path_type: Literal["exact", "prefix", "string", "regex"] = "prefix"
-    """A prefix matches whole segments; a string and a regex (RE2) match any start of a path."""
+    """How `path` is compared.
+
+    The `prefix` /a matches /a/b but not /ab. The `string` /a matches both. A `regex` (RE2) must
+    match at the start of the path.
+    """
     method: str = ""
     headers: tuple[ValueMatch, ...] = ()
     query: tuple[ValueMatch, ...] = ()
@@ -88,7 +95,7 @@ class PathChange:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Redirect:
-    """A redirect. Empty parts are taken from the request; the port by Gateway API's rules."""
+    """A redirect. Empty parts come from the request; an unset port follows Gateway API's rules."""
 
     status: int = 302
     scheme: str = ""
@@ -121,6 +128,7 @@ class ExternalAuth:
     response_headers: tuple[str, ...] = ()
     """The headers that are copied from the auth server's response to the backend's request."""
     always_sets_cookie: bool = False
+    """Whether the client gets the auth server's cookies even if the request does not succeed."""
 
 
 class Access(NamedTuple):
@@ -150,7 +158,11 @@ class Cors:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Canary:
-    """An alternative backend, and the requests that it gets."""
+    """An alternative backend, and which requests it gets.
+
+    The header decides first, and then the cookie. Of the remaining requests, the canary gets the
+    fraction `share`.
+    """
 
     target: Target
     header: str = ""
@@ -174,7 +186,7 @@ class Affinity:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Policy:
-    """The work before a request is forwarded. Most rules have none, and do not pay for it."""
+    """The optional steps before a request is forwarded. Most rules have no policy."""
 
     cors: Cors | None = None
     access: Access | None = None
@@ -235,10 +247,11 @@ class VirtualHost:
     """A name, `*.suffix`, or empty for any host."""
     rules: tuple[Rule, ...] = ()
     locations: tuple[Rule, ...] = ()
-    """Ingress-nginx's locations, for the decoded path; only if an Ingress restricts access.
+    """The rules as ingress-nginx would match them, against the percent-decoded path.
 
-    If the first that matches is protected, it has priority over `rules`. No request for such a
-    host goes to a less specific one.
+    They are set only if an Ingress restricts access. If the first matching location `is_protected`,
+    it has priority over `rules`. A request for a host that has locations never falls through to a
+    less specific host.
     """
     is_one_label: bool = False
     """The `*` stands for exactly one label (Ingress), not for one or more (Gateway API)."""

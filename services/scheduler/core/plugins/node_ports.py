@@ -22,6 +22,7 @@ class NodePorts:
 
     name = NAME
     wakes_on = frozenset({Change.NODE_ADDED, Change.POD_REMOVED})
+    """The changes after which a pod that this plugin rejected is tried again."""
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         if not pod.host_ports:
@@ -31,13 +32,17 @@ class NodePorts:
         return None
 
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
-        """For preemption, yield how many pods with a conflicting hostPort must leave."""
+        """For preemption, yield how many pods with a conflicting hostPort must leave.
+
+        `lower`, the pods that may be evicted, is part of the interface and not needed here.
+        """
 
         def conflicts(other: PodInfo) -> int:
+            """Return how much evicting `other` would reduce the count: 1 or 0."""
             return collide(pod.host_ports, other.host_ports)
 
         if pod.host_ports and (count := sum(map(conflicts, node.pods.values()))):
-            yield Excess(PORT_CONFLICT, count, conflicts)
+            yield Excess(PORT_CONFLICT, amount=count, held=conflicts)
 
     def pod_key(self, pod: PodInfo) -> Hashable:
         """Return the pod's hostPorts. Large clusters cache results by this and `node_key`."""

@@ -5,6 +5,11 @@ call's result, a `Rewrite` of the call, or None to let it run. To "copy up" is t
 that is shared with an image layer by a private copy.
 
 Reads and writes are not traced, so a layer's file is copied as soon as it is opened for writing.
+
+`Root` is the container's view of the file system. PATH, PATH_AT and SECOND_PATH say which arguments
+of a call name the file. `find_file` returns that file, and the replacement arguments, by index,
+that lead the kernel to it on the host.
+
 Source: open(2), truncate(2), inotify(7).
 """
 
@@ -81,7 +86,8 @@ def _open(where: FileArgument, root: Root, thread: Thread, flags: int | None = N
             ambiguous_mount = mount_point
     if created_in is None and ambiguous_mount is None:
         return Rewrite(arguments)
-    return Rewrite(arguments, partial(_record_opened_file, thread, created_in, ambiguous_mount))
+    on_return = partial(_record_opened_file, thread, created_in, ambiguous_mount)
+    return Rewrite(arguments, on_return)
 
 
 def _record_opened_file(
@@ -94,7 +100,8 @@ def _record_opened_file(
     if created_in is not None:
         record_creator(thread.proc_link(descriptor), thread.credentials, created_in)
     if ambiguous_mount is not None:
-        thread.paths.opened_through.pop(descriptor, None)  # so that the latest comes last
+        # Reinsert the entry at the end: for an unknown descriptor, `Root` tries the latest first.
+        thread.paths.opened_through.pop(descriptor, None)
         thread.paths.opened_through[descriptor] = ambiguous_mount
     return descriptor
 
@@ -102,7 +109,7 @@ def _record_opened_file(
 def _open_in_memory(thread: Thread, where: FileArgument, flags: int, content: bytes) -> Rewrite:
     """Let the call open a temporary file with this content instead."""
     descriptor = memory_file("proc")
-    link = thread.lend_descriptor(descriptor)
+    link = thread.lend_descriptor(descriptor)  # a path in /proc; closed when the call ends
     os.write(descriptor, content)
     flags_index = where.path_index + 1
     return Rewrite({where.path_index: link, flags_index: flags & ~os.O_NOFOLLOW})
@@ -129,7 +136,10 @@ def _prepare_for_writing(
 
 
 def _require_no_readers(root: Root, file: ResolvedFile, *, except_pid: int | None = None) -> None:
-    """Refuse a write that a process would miss, because it has the layer's file open."""
+    """Refuse a write while a process has the layer's file open.
+
+    The write would go to the private copy, so that process would never see it.
+    """
     if root.shared_files.find_readers_of_original(file) - {except_pid}:
         operation = f"writing to {os.fsdecode(file.path)!r} while the image's copy is open"
         raise root.refusals.refuse(operation, errno.ETXTBSY)

@@ -25,7 +25,7 @@ def _uname(root: Root, thread: Thread) -> Action:
             thread.write(hostname_address, root.hostname.ljust(UTSNAME_FIELD_BYTES, b"\0"))
         return result
 
-    return Rewrite({}, replace_hostname)
+    return Rewrite(arguments={}, on_return=replace_hostname)
 
 
 def _kill(root: Root, thread: Thread) -> Action:
@@ -33,7 +33,7 @@ def _kill(root: Root, thread: Thread) -> Action:
     if pid == ALL_PROCESSES:  # the signal would reach the user's processes on the host
         raise root.refusals.refuse("a signal for all processes")
     if pid == INIT_PID:
-        return Rewrite({0: root.container_pid})
+        return Rewrite(arguments={0: root.container_pid})  # the container's first process
     return None
 
 

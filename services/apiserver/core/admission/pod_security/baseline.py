@@ -1,7 +1,12 @@
 """The checks of the Pod Security level `baseline`.
 
-Each check takes a pod's metadata and spec, and returns its violation or None. A suffix such as
-`_27` marks the variant that applies from Kubernetes 1.27 on; `evaluate` picks among them.
+Each check takes a pod's metadata and spec, and returns None or a violation, which is a
+`Finding(reason, detail)`. A suffix such as `_27` marks the variant that applies from Kubernetes
+1.27 on; the caller picks the variant for the policy's version.
+
+The module `parts` has the shared helpers. `security_setting` reads a field of a pod's or a
+container's securityContext. `format_names` returns text such as `containers "a", "b"`, and
+`format_subjects` returns text such as `pod and container "a"`.
 
 Source: Kubernetes staging/src/k8s.io/pod-security-admission/policy.
 """
@@ -67,7 +72,7 @@ _SYSCTLS_37: Final = (
 def app_armor_profile(metadata: Json, spec: Json) -> Finding | None:
     """Forbid disabling or overriding the default AppArmor profile."""
     key = "appArmorProfile"
-    is_pod_bad, bad_containers, values = _forbidden_profiles(spec, key)
+    is_pod_bad, bad_containers, forbidden_values = _forbidden_profiles(spec, key)
     annotations = sorted(
         f"{name}={_go_quoted(value)}"
         for name, value in trees.members(metadata, "annotations").items()
@@ -82,11 +87,10 @@ def app_armor_profile(metadata: Json, spec: Json) -> Finding | None:
         subjects.append(parts.plural("annotation", annotations))
     if not subjects:
         return None
-    values += annotations
-    detail = (
-        f"{' and '.join(subjects)} must not set AppArmor profile type to {parts.quoted(values)}"
-    )
-    return Finding(parts.plural("forbidden AppArmor profile", values), detail)
+    forbidden_values += annotations
+    quoted_values = parts.quoted(forbidden_values)
+    detail = f"{' and '.join(subjects)} must not set AppArmor profile type to {quoted_values}"
+    return Finding(parts.plural("forbidden AppArmor profile", forbidden_values), detail)
 
 
 def _forbidden_profiles(spec: Json, key: str) -> tuple[bool, list[str], list[str]]:
@@ -243,10 +247,11 @@ def _selinux(allowed: tuple[str, ...], _: Json, spec: Json) -> Finding | None:
         if options is None:
             continue
         set_fields = {key for key in ("user", "role") if options.get(key)}
-        if (options.get("type") or "") not in allowed:
-            types.add(options["type"])
-        elif not set_fields:
+        has_forbidden_type = (options.get("type") or "") not in allowed
+        if not has_forbidden_type and not set_fields:
             continue
+        if has_forbidden_type:
+            types.add(options["type"])
         forbidden_fields |= set_fields
         if is_pod:
             is_pod_bad = True
@@ -254,10 +259,10 @@ def _selinux(allowed: tuple[str, ...], _: Json, spec: Json) -> Finding | None:
             bad_containers.append(holder.get("name") or "")
     if not bad_containers and not is_pod_bad:
         return None
-    detail_text = [parts.format_names(sorted(types), "type")] if types else []
-    detail_text += [f"{key} may not be set" for key in ("user", "role") if key in forbidden_fields]
+    problems = [parts.format_names(sorted(types), "type")] if types else []
+    problems += [f"{key} may not be set" for key in ("user", "role") if key in forbidden_fields]
     subjects = parts.format_subjects(bad_containers, pod=is_pod_bad)
-    detail = f"{subjects} set forbidden securityContext.seLinuxOptions: {'; '.join(detail_text)}"
+    detail = f"{subjects} set forbidden securityContext.seLinuxOptions: {'; '.join(problems)}"
     return Finding("seLinuxOptions", detail)
 
 
@@ -289,10 +294,10 @@ def seccomp_annotations(metadata: Json, spec: Json) -> Finding | None:
 
 def seccomp_profile(_: Json, spec: Json) -> Finding | None:
     """Forbid the Unconfined seccomp profile."""
-    is_pod_bad, bad_containers, values = _forbidden_profiles(spec, "seccompProfile")
+    is_pod_bad, bad_containers, forbidden_types = _forbidden_profiles(spec, "seccompProfile")
     if not bad_containers and not is_pod_bad:
         return None
-    detail_text = f"securityContext.seccompProfile.type to {parts.quoted(values)}"
+    detail_text = f"securityContext.seccompProfile.type to {parts.quoted(forbidden_types)}"
     return Finding(
         "seccompProfile",
         f"{parts.format_subjects(bad_containers, pod=is_pod_bad)} must not set {detail_text}",
