@@ -10,6 +10,7 @@ from pybernetes import own_process
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run one command; return its exit code."""
+    # Apply the process-wide settings, such as those of gRPC, before anything else is imported.
     own_process.claim()
     from pybernetes.cli import main as cli
 

@@ -22,6 +22,7 @@ class TaskGroup(asyncio.TaskGroup):
             tb: TracebackType | None,
         ) -> None:
             parent = asyncio.current_task()
+            # If the block itself has raised, the group does not cancel the parent.
             if parent is None or et is not None:  # the group aborts, and cancels no parent
                 return await super().__aexit__(et, exc, tb)
             cancel_requests_before = parent.cancelling()
@@ -51,11 +52,12 @@ def until_tick_s(period_s: float, *, after_s: float | None = None) -> float:
 
     With `after_s`, it is the first multiple after that time, which may have passed.
 
-    At rest, waking up costs more CPU than the work itself: the processor's caches are cold. A
-    machine's processes share the monotonic clock, so tasks that run at its whole multiples share
-    one wake-up in each process, and the store syncs their writes together.
+    Periodic tasks use this to wake up together. In an idle cluster, a wake-up costs more CPU than
+    the work itself, because the processor's caches are cold. All processes of a machine share the
+    monotonic clock, so their ticks coincide too, and the store syncs their writes to disk together.
     """
     now_s = asyncio.get_running_loop().time()
     start_s = now_s if after_s is None else after_s
+    # Without EARLY_S, a timer that has fired just before its tick would get the same tick again.
     ticks = (start_s + EARLY_S) // period_s
     return (ticks + 1) * period_s - now_s

@@ -24,12 +24,15 @@ def _leave(arguments: argparse.Namespace) -> int:
     is_member = local.servers_file(spec).exists() and not (spec.data_dir / local.REMOVED).exists()
 
     def announce(*, has_stopped: bool) -> None:
+        """Tell the control plane that this machine leaves, if it is still in the cluster."""
         if is_member:
             run_async(leave.announce(spec, has_stopped=has_stopped))
 
-    # The store member is removed while it can still vote, and the Nodes once the pods are gone.
+    # The first announcement removes this machine's member of the store (our etcd), while that
+    # member can still vote. The second deletes the machine's Nodes, once their pods are gone.
     announce(has_stopped=False)
-    stop(spec, run_dir.locked_by(spec.run), remove_pods=True)
+    supervisor_pid = run_dir.locked_by(spec.run)
+    stop(spec, supervisor_pid, remove_pods=True)
     announce(has_stopped=True)
     leave.delete_credentials(spec)
     print(f"{spec.machine} has left the cluster. Its images and volumes are in {spec.data_dir};")

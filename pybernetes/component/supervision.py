@@ -34,6 +34,7 @@ class Supervised:
     """The liveness and the restart backoff of one process, across its runs."""
 
     started_s: float = 0.0
+    """When the current run started. The supervisor sets this and `has_served`."""
     has_served: bool = False
     """Whether the current run has completed its startup."""
     delay_s: float = 0.0
@@ -72,8 +73,9 @@ class Supervised:
     def back_off(self, now_s: float, *, was_killed: bool) -> None:
         """Record that the run has ended, and set `delay_s`.
 
-        A killed process would work if restarted, so it does not back off. One that is killed during
-        its startup does: it probably runs out of memory each time.
+        A process that was killed after its startup will probably work again, so its starts are only
+        kept BACKOFF_FIRST_S apart. After any other short run, the delay doubles. That includes a
+        kill during startup, where the process probably runs out of memory each time.
         """
         ran_s = now_s - self.started_s
         if ran_s > STABLE_AFTER_S:

@@ -1,6 +1,8 @@
 """Mutual TLS (mTLS) with certificates from files, for gRPC and HTTP.
 
 A certificate, key or CA bundle that is replaced on disk is used from the next connection on.
+`KeyPair` and `CaBundle` are the readers of these files: `newest()` returns the current content. A
+`ReloadingContext` is an SSLContext that *follows* such readers: it loads each change.
 """
 
 import os
@@ -52,7 +54,7 @@ def server_ssl_context(files: TlsFiles) -> ssl.SSLContext:
 def lenient_ssl_context(files: TlsFiles) -> ssl.SSLContext:
     """Return an HTTPS server context that also accepts invalid client certificates.
 
-    Such a client is unauthenticated; `Peer.refusal` holds the reason.
+    Such a client completes the handshake, but counts as unauthenticated.
     """
     bundle = ca_bundle(files.ca)
     context = ClientCertVerifier(bundle.newest(), key_pair(files.cert, files.key)).initial_context
@@ -116,6 +118,7 @@ def _shared_context(
             (info.st_dev, info.st_ino, info.st_ctime_ns) for info in map(os.stat, directories)
         )
     except OSError:  # bypass the cache; the files' last contents remain in use
+        # `__wrapped__` is the function without its `lru_cache`.
         files, pair, bundle = _resolve_files.__wrapped__(files, None)
     else:
         files, pair, bundle = _resolve_files(files, directory_versions)
@@ -130,7 +133,8 @@ def _resolve_files(
 ) -> tuple[TlsFiles, KeyPair, CaBundle]:
     """Resolve the symlinks in the files' directories; return the files and their readers.
 
-    Every client asks each second, so the result is cached until a directory changes.
+    Every client checks for a new context each second, so the result is cached.
+    `_directory_versions` is only part of the cache key: it changes when a directory does.
     """
     paths = (files.ca, files.cert, files.key)
     real = {directory: directory.resolve() for directory in {path.parent for path in paths}}
@@ -146,7 +150,11 @@ def _context_cache(
 
     It keeps only the newest context, so that rotating certificates does not accumulate them.
     """
-    return lru_cache(maxsize=1)(lambda _content: create(files))
+
+    def context_for(_content: Hashable) -> ssl.SSLContext:
+        return create(files)
+
+    return lru_cache(maxsize=1)(context_for)
 
 
 def _rpc_server_ssl_context(files: TlsFiles) -> ssl.SSLContext:

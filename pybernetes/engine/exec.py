@@ -57,7 +57,10 @@ class ProcessExec:
         self._waits: set[ExitStack] = set()
         """One stack for each waiting task. Closing it unregisters the files and wakes the task."""
         self._exit_notice: FileIO | None = None
-        """Becomes readable when a command with a TTY exits: gVisor does not report a PTY's end."""
+        """With a TTY, a duplicate of the shim's socket, which is readable once the command exits.
+
+        It is needed because in the gVisor sandbox, reading a PTY never reports the end.
+        """
         self._files = list(stdio.outputs.values())
         if stdio.stdin is not None:
             self._files.append(stdio.stdin)
@@ -143,7 +146,8 @@ class ProcessExec:
             await is_ready.wait()
 
     def _close_files(self, files: Iterable[FileIO]) -> None:
-        for wait in list(self._waits):  # the loop must forget a number before it is reused
+        # Unregister the descriptors from the event loop first, as their numbers may be reused.
+        for wait in list(self._waits):
             wait.close()
         for file in files:
             file.close()

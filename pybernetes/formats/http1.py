@@ -19,9 +19,12 @@ import httptools
 Fields = list[tuple[bytes, bytes]]
 
 HEAD_BYTES_MAX: Final = 64 << 10
-"""Maximum size of a head, and of a body's chunk framing beyond FRAMING_PER_BYTE_MAX."""
+"""The maximum size of a head. It also limits the excess framing of a chunked body."""
 FRAMING_PER_BYTE_MAX: Final = 16
-"""Framing bytes allowed for each byte of a chunked body: five, plus room for extensions."""
+"""The bytes of framing (chunk sizes, extensions, line ends) allowed for each byte of a body.
+
+A chunk of one byte needs five. The rest is room for extensions.
+"""
 HEADERS_MAX: Final = 256
 METHOD_BYTES_MAX: Final = 256
 """Maximum size of a method, with the empty lines before it."""
@@ -43,6 +46,7 @@ _COMMON_METHODS: Final = (b"GET ", b"POST ", b"PUT ", b"HEAD ", b"DELETE ", b"PA
 _SPECIAL_METHODS: Final = (b"CONNECT", b"PRI")
 """The methods whose request line has another syntax."""
 _METHOD: Final = re.compile(rb"[\r\n]*([-!#$%&'*+.^_`|~0-9A-Za-z]*)")
+"""Matches any empty lines before a request, and then its method, which may be incomplete."""
 _join_field: Final = b": ".join
 
 
@@ -92,20 +96,21 @@ class _Chunks:
         """Return the body bytes in `data`, and what follows the body. Raises HttpError."""
         start = 0
         while start < len(data) and not self.is_complete:
+            # Feed llhttp only up to the next blank line, since the body may end there.
             end = _end_of_blank_line(self._tail, data, start)
-            chunks_before = len(self._pieces)
-            chunk = data[start:end]
+            pieces_before = len(self._pieces)
+            portion = data[start:end]
             start = end
-            self._tail = (self._tail + chunk[-_TAIL_BYTES:])[-_TAIL_BYTES:]
+            self._tail = (self._tail + portion[-_TAIL_BYTES:])[-_TAIL_BYTES:]
             try:
-                self._parser.feed_data(chunk)
+                self._parser.feed_data(portion)
             except (httptools.HttpParserError, httptools.HttpParserUpgrade):
                 raise HttpError(400, "malformed chunked encoding") from None
             # Framing bytes add up, and each body byte pays off some of them. So endless chunk
             # extensions reach the limit, while a long body in tiny chunks does not.
-            body_bytes = sum(map(len, self._pieces[chunks_before:]))
+            body_bytes = sum(map(len, self._pieces[pieces_before:]))
             allowed = body_bytes * (1 + FRAMING_PER_BYTE_MAX)
-            self._framing_bytes = max(0, self._framing_bytes + len(chunk) - allowed)
+            self._framing_bytes = max(0, self._framing_bytes + len(portion) - allowed)
             if self._framing_bytes > self._framing_bytes_max or len(self.trailers) > HEADERS_MAX:
                 raise HttpError(400, "chunk extensions or trailers are too large")
         body = b"".join(self._pieces)
@@ -162,7 +167,7 @@ class Reader:
 
     def end_to_end(self) -> Fields:
         """Return `headers` without those that Connection names, which a proxy must not forward."""
-        if self.options <= _KEEP_ALIVE:
+        if self.options <= _KEEP_ALIVE:  # Connection is absent, or says only keep-alive
             return self.headers
         return [field for field in self.headers if field[0].lower() not in self.options]
 
@@ -188,7 +193,7 @@ class Reader:
         return data[:left]
 
     def _parse_head(self) -> bool:
-        """Return whether a head is complete. Raises HttpError."""
+        """Feed `pending` to llhttp; return whether that completed a head. Raises HttpError."""
         if self._parser is None:
             self._parser = self._new_parser(self)
         while data := self.pending:
@@ -276,6 +281,7 @@ class RequestReader(Reader):
     _method = b""
     """The current request's method, if llhttp was given GET in its place."""
     _incomplete_method = b""
+    """The start of a request whose method has not fully arrived; held back from llhttp."""
 
     @property
     def upgrade(self) -> bytes:
@@ -302,7 +308,8 @@ class RequestReader(Reader):
         self._body_bytes_left = self.length or 0
         self.is_complete = not self._body_bytes_left and self._chunks is None
         if not self.is_complete or not self.keeps_alive or b"upgrade" in self.consumed:
-            self._parser = None  # it does not expect a head next
+            # llhttp expects a body, a close or another protocol next, and not a head.
+            self._parser = None
         return True
 
     def _replace_method(self) -> bool:
@@ -347,14 +354,17 @@ class ResponseReader(Reader):
         return self._body_bytes_left > _UNTIL_CLOSED // 2
 
     def read_head(self, method: bytes) -> int:
-        """Return the next response's status, or 0 if its head is incomplete. Raises HttpError."""
+        """Return the next response's status, or 0 if its head is incomplete. Raises HttpError.
+
+        `method` is the request's method, because the response to HEAD has no body.
+        """
         if not self._parse_head():
             return 0
         status: int = self._parser.get_status_code()
         if status < 100:
             raise HttpError(400, "malformed status code")
         is_chunked = self._take_headers()
-        self._parser = None
+        self._parser = None  # this parser never sees the body, so the next head needs a new one
         if status < 200 or status in BODILESS or method == b"HEAD":
             return status
         if self.length is not None:

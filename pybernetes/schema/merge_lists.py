@@ -1,5 +1,7 @@
 """Lists in a strategic merge patch: matching items by merge key, and ordering the result.
 
+The error messages are those of Kubernetes, so `golang` prints values and types as Go does.
+
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/strategicpatch/patch.go.
 """
 
@@ -22,6 +24,7 @@ class MergeKey:
     """Identifies list items by their merge key, or by their value if there is none."""
 
     def __init__(self, member: str) -> None:
+        """`member` is the field that is the merge key, such as "name"; empty if there is none."""
         self._member = member
 
     def key(self, item: Any) -> Hashable:
@@ -70,7 +73,7 @@ def _require_object(item: Any) -> Json:
 
 
 def _comparable(value: Any) -> Hashable:
-    """Return a value that equals only those of its own type, as 1 does not equal true."""
+    """Pair a scalar with its type, so that 1 and True, which Python finds equal, differ."""
     if value.__class__ is dict or value.__class__ is list:
         raise ValueError(f"runtime error: hash of unhashable type {golang.type_of(value)}")
     return value.__class__, value
@@ -96,16 +99,21 @@ def check_order(merge_key: MergeKey, patch: list[Any], order: list[Any]) -> None
     """
     if not patch or not order:
         return
-    rest = [item for item in patch if not merge_key.is_deletion(item)]
+    kept_items = [item for item in patch if not merge_key.is_deletion(item)]
+    # Walk through `order`. `index` points at the first item that has not been found in it yet.
     index = 0
     for expected in order:
-        while index < len(rest) and rest[index].__class__ is dict and _PATCH in rest[index]:
+        while (
+            index < len(kept_items)
+            and kept_items[index].__class__ is dict
+            and _PATCH in kept_items[index]
+        ):
             index += 1
-        if index == len(rest):
+        if index == len(kept_items):
             return
-        if merge_key.key(rest[index]) == merge_key.key(expected):
+        if merge_key.key(kept_items[index]) == merge_key.key(expected):
             index += 1
-    if index < len(rest):
+    if index < len(kept_items):
         raise ValueError(
             f"The order in patch list:\n{golang.text(patch)}\n "
             f"doesn't match $setElementOrder list:\n{golang.text(order)}\n"
@@ -119,11 +127,11 @@ def interleaved(
     order: list[Any],
     current: list[Any],
 ) -> list[Any]:
-    """Interleave the patch's items (`ordered_items`) with the `others`.
+    """Merge the items whose order the patch sets (`ordered_items`) with the `others`.
 
-    The first are sorted as in `order`, and the others as in `current`, the list before the patch.
-    One of the others comes first only if it currently precedes the next patch item. So the current
-    list [a, b, c] and the order [c, a] give [b, c, a].
+    `ordered_items` are sorted as in `order`. `others` are sorted as in `current`, the list before
+    the patch. At each step, the next of the others is taken only if it precedes the next ordered
+    item in `current`. So the current list [a, b, c] and the order [c, a] give [b, c, a].
     """
     for item in (*order, *current):
         merge_key.key(item)  # raises for an item without the merge key
@@ -149,7 +157,7 @@ def interleaved(
 
 
 def _sorted(merge_key: MergeKey, items: list[Any], positions: dict[Hashable, int]) -> list[Any]:
-    """Sort items by position, with delete directives last."""
+    """Sort items by position. Items without a position follow, and delete directives are last."""
     return sorted(
         items,
         key=lambda item: (

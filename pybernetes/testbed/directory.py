@@ -3,6 +3,8 @@
 Each file is one step, in the order of their names: its objects are applied or, for `*.delete.yaml`,
 deleted. The subdirectory `setup` is applied before the operator starts. A kuttl test case is
 recognized, and passed on to `kuttl/`. docs/explore.md describes the layout.
+
+The scenario is run many times, each time against a `Target`: the cluster of that run.
 """
 
 import json
@@ -24,6 +26,7 @@ from .writes import attribute_errors_to, write_with_retry
 
 SETUP = "setup"
 CHAINSAW = "chainsaw.kyverno.io/"
+"""The API group of Chainsaw, a test tool whose files are recognized only to reject them."""
 INSTALLED_FIRST = ("Namespace", CRD)
 
 
@@ -132,11 +135,14 @@ def scenario_of(directory: Path, *, is_deployed: bool = False) -> Scenario:
                 f"{path}: Chainsaw tests are not supported; a scenario is a kuttl test case, or"
                 " a directory of manifests such as 1-create.yaml"
             )
-    if any(map(layout.is_case, (directory, *entries))) or directory / layout.SUITE in entries:
+    has_kuttl_case = any(map(layout.is_case, (directory, *entries)))
+    if has_kuttl_case or (directory / layout.SUITE) in entries:
         return _kuttl_scenario(directory, is_deployed)
     setup, steps = read(directory)
     code = tuple(file.code for file in setup)
-    return Scenario(partial(_perform_steps, steps), partial(_apply_setup, setup), code)
+    return Scenario(
+        steps=partial(_perform_steps, steps), setup=partial(_apply_setup, setup), code=code
+    )
 
 
 def _kuttl_scenario(directory: Path, is_deployed: bool) -> Scenario:

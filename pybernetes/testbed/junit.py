@@ -11,13 +11,14 @@ from .core.plans import UNDISTURBED
 from .core.report import Outcome, Report
 
 _NOT_IN_XML = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff]")
+"""Matches what XML forbids: most control characters, surrogates, U+FFFE and U+FFFF."""
 
 
 def of_report(name: str, report: Report) -> bytes:
     """Return a test suite: one case for the runs without faults, and one for each fault plan."""
     suite = _add_element(None, "testsuite", name=name, time=f"{report.duration_s:.3f}")
     races = [finding for finding in report.findings if not finding.plans]
-    case = _add_case(suite, UNDISTURBED)
+    case = _add_case(suite, name=UNDISTURBED)  # stands for all runs without faults
     if races:
         text = "\n\n".join(race.text for race in races)
         _add_element(case, "failure", text, message=races[0].title)
@@ -27,6 +28,7 @@ def of_report(name: str, report: Report) -> bytes:
         if finding := finding_by_plan.get(result.plan):
             _add_element(case, "failure", finding.text, message=finding.title)
         elif result.outcome is not Outcome.PASSED:
+            # "skipped" covers runs that prove nothing, as when the fault never happened.
             tag = "error" if result.outcome is Outcome.ERROR else "skipped"
             _add_element(case, tag, result.detail, message=result.outcome.value)
     _add_element(suite, "system-out", "\n".join((*report.remarks, *report.notes, report.summary)))
@@ -36,9 +38,9 @@ def of_report(name: str, report: Report) -> bytes:
 def of_error(name: str, message: str) -> bytes:
     """Return a test suite for an exploration that could not start."""
     suite = _add_element(None, "testsuite", name=name)
-    _add_element(
-        _add_case(suite, UNDISTURBED), "error", message, message=message.partition("\n")[0]
-    )
+    case = _add_case(suite, name=UNDISTURBED)
+    first_line = message.partition("\n")[0]
+    _add_element(case, "error", message, message=first_line)
     return _serialize(suite)
 
 

@@ -27,12 +27,12 @@ class StatusPages:
     def __init__(self, store: Store, metrics: Metrics) -> None:
         self._store = store
         self._metrics = metrics
-        readable: dict[str, Check] = {"serializable_read": self._serializable_read}
+        liveness_checks: dict[str, Check] = {"serializable_read": self._serializable_read}
         self._checks: dict[str, dict[str, Check]] = {
-            "livez": readable,
+            "livez": liveness_checks,
             "readyz": {
                 "data_corruption": self._data_corruption,
-                **readable,
+                **liveness_checks,
                 "linearizable_read": self._linearizable_read,
             },
         }
@@ -76,7 +76,11 @@ class StatusPages:
         await _respond_json(reply, 503 if reason else 200, health)
 
     async def _unhealthy_reason(self, excluded: list[str], *, is_serializable: bool) -> str:
-        """Return why /health fails, or "" if the member is healthy."""
+        """Return why /health fails, or "" if the member is healthy.
+
+        `excluded` names the alarms to ignore. A serializable read is answered by this member alone,
+        so it needs no leader.
+        """
         for raised in self._store.machine.state.alarms.all():
             if raised.alarm.name not in excluded:
                 return f"ALARM {raised.alarm.name}"
@@ -116,6 +120,7 @@ class StatusPages:
         """Read one key; return the error message, or an empty string."""
         if not is_serializable and not self._store.leader_id():
             return NoLeader.text
+        # In etcd's API, the range from "\0" to "\0" covers all keys.
         request = Range(b"\0", b"\0", limit=1, keys_only=True)
         try:
             async with asyncio.timeout(CHECK_S):

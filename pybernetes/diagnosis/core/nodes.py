@@ -2,6 +2,9 @@
 
 A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. Harmless
 states are reported only if the user asked about that object (`wants_details`).
+
+An `Inquiry` is one run of the command. Its `snapshot` holds the objects that were read from the
+cluster. `steps.kubectl` pairs a piece of advice with a kubectl command for the user to run.
 """
 
 from collections.abc import Iterator
@@ -55,6 +58,7 @@ def check(inquiry: Inquiry, node: Node) -> Iterator[Cause]:
                 next_steps=next_steps,
                 severity=WARNING,
             )
+    # In this annotation, the node autoscaler explains why it has not removed the node.
     status = node.metadata.annotations.get(SCALE_DOWN_STATUS)
     if status and inquiry.wants_details:
         ref = Ref.of(node)
@@ -81,6 +85,7 @@ def check_any_ready(inquiry: Inquiry) -> Cause | None:
 
     def examine() -> Cause | None:
         nodes = inquiry.snapshot.list(Node)
+        # Unless `has_read` is true, the snapshot may lack some nodes, one of which may be ready.
         if not nodes or not inquiry.snapshot.has_read(Node) or any(map(is_ready, nodes)):
             return None
         return check_ready(inquiry, min(node.metadata.name for node in nodes))
@@ -97,6 +102,7 @@ def _not_ready_cause(inquiry: Inquiry, node: Node) -> Cause:
         evidence.append(f"It has {pluralize(count, 'pod')}.")
     next_steps = steps.kubectl("Check the machine and its node agent (kubelet)", "describe", ref)
     summary = f'Node "{ref.name}" is not ready.'
+    # A new node needs a moment to become ready. Until then, the cause is shown only on request.
     report_after = creation_time(node) + CONTROLLER_GRACE
     return Cause(
         reason="NodeNotReady",

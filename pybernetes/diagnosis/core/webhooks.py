@@ -6,8 +6,9 @@ Our API server keeps a Warning event for each such webhook, with these fields:
 - `involvedObject.fieldPath` is `webhooks{NAME}` for an admission webhook, and empty otherwise.
 - `related` has the kind and the namespace of the object in the failed request.
 
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One that
-`spares_dependents` does not affect the Services in front of its object.
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault.
+`spares_dependents` says that the problem does not affect the Services in front of that object.
+An `Inquiry` is one run of the command, and its `snapshot` holds what was read from the cluster.
 """
 
 from collections.abc import Iterator
@@ -112,7 +113,7 @@ def _is_current(inquiry: Inquiry, failure: WebhookFailure) -> bool:
 def _cause_of(failure: WebhookFailure) -> Cause:
     """Describe a failure. It is only a warning if the webhook's failurePolicy is Ignore."""
     event = failure.event
-    configuration = owner_of(event)
+    owner = owner_of(event)
     service = service_of(event, failure.configuration)
     field: steps.Field
     if name := _webhook_name(event):
@@ -121,7 +122,7 @@ def _cause_of(failure: WebhookFailure) -> Cause:
         field = ("webhooks",)
     else:
         reason = "ConversionFailed"
-        summary = f"Calls to the conversion webhook of {configuration.title} fail."
+        summary = f"Calls to the conversion webhook of {owner.title} fail."
         field = ("spec", "conversion")
     is_ignored = _webhook_settings(event, failure.configuration).get("failurePolicy") == "Ignore"
     effect = "was admitted without it" if is_ignored else "failed"
@@ -130,9 +131,9 @@ def _cause_of(failure: WebhookFailure) -> Cause:
     return Cause(
         reason=reason,
         summary=summary,
-        chain=(configuration, service) if service else (configuration,),
+        chain=(owner, service) if service else (owner,),
         evidence=[event.message, f"The last request for kind {kind} {effect}."],
-        next_steps=steps.kubectl(advice, "edit", configuration, field=field),
+        next_steps=steps.kubectl(advice, "edit", owner, field=field),
         severity=WARNING if is_ignored else ERROR,
         merges_by_summary=True,
         spares_dependents=True,

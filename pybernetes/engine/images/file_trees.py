@@ -53,9 +53,16 @@ class FileTree:
         self.root = root
         self.list_directory = list_directory
         self.owners = owners
-        """How the files' owners are kept; None for the context, whose files count as root's."""
+        """Whether the files' owners are real, or recorded in extended attributes.
+
+        None for a build's context, whose files all count as owned by root.
+        """
         self._latest_by_depth: dict[int, _Listing] = {}
-        """A cache that stays small: a walk only asks again about the directories above it."""
+        """The latest directory listing at each depth.
+
+        This small cache is enough, because a tree walk only asks again about the ancestors of its
+        current path.
+        """
 
     def children(self, path: str) -> Mapping[str, TreeNode]:
         """Return the files in a directory; none if the path is no directory."""
@@ -89,7 +96,7 @@ class FileTree:
 
 
 def directory_tree(top: Path, hidden: Sequence[Path]) -> FileTree:
-    """Return a directory of the host as it is from now on, without the `hidden` ones below it."""
+    """Return a live view of the host directory `top`, which omits the paths in `hidden`."""
     hidden_paths = {os.path.realpath(path) for path in hidden}
 
     def list_directory(_path: str, directory: TreeNode) -> dict[str, TreeNode]:
@@ -118,6 +125,7 @@ def empty_tree() -> FileTree:
 
 
 def _node_of(entries: Sequence[os.DirEntry[str]]) -> TreeNode:
+    """Return the node of one path, given its entry in each layer, topmost first."""
     topmost = entries[0]
     return TreeNode(
         host_paths=[entry.path for entry in entries],

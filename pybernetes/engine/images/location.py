@@ -39,8 +39,9 @@ The user may have put the cluster elsewhere because that disk is full.
 def configured() -> Path | None:
     """Return the store that the environment selects, which may not exist yet; None for no sharing.
 
-    Each user gets a subdirectory, named after the UID. sudo may pass VARIABLE on to root, whose
-    layers record whiteouts and owners differently. Raises OSError if VARIABLE is invalid.
+    Under VARIABLE's directory, each user gets a subdirectory, named after the UID. That is because
+    sudo may pass VARIABLE on to root, whose layers record whiteouts and owners differently.
+    Raises OSError if VARIABLE is invalid.
     """
     value = os.path.expanduser(os.environ.get(VARIABLE, ""))
     if not value:
@@ -79,6 +80,7 @@ def for_new_cluster(cluster_directory: Path) -> Path | None:
 def for_builds() -> Path | None:
     """Return where builds keep their layers, unless their cluster has a store."""
     directory = configured()
+    # Apply the same checks as for a new cluster on the store's own disk.
     return for_new_cluster(directory) if directory else None
 
 

@@ -1,13 +1,16 @@
 """The child process that packs the process runtime's images into an archive, and unpacks them.
 
-The archive consists of named *parts* (see `parts.py`). The part `images` lists the images, and
-`layer-N` is a layer in the OCI format. A layer that is packed again from its files has another
-digest than in the registry. It is stored under that digest, so an archive cannot change what the
-user's other clusters find in the shared store.
+The archive consists of named *parts*, which `parts.emit` writes. The part `images` lists the
+images, and `layer-N` is a layer in the OCI format.
+
+The *store* keeps layers unpacked, and a user's clusters share it. A layer that is packed again from
+its files gets a different digest than it has in the registry. A restore stores it under that new
+digest, so an archive cannot overwrite the layers that the user's other clusters use.
 
 An image "has owners" if its files keep the UIDs and GIDs from its layers: as real IDs, or recorded
 in extended attributes for containers that run under the ptrace tracer. Otherwise, all its files
 belong to one user. A rootless user's layer with real IDs has OWNERS_SUFFIX in its name.
+Those IDs are *subordinate IDs* (/etc/subuid), which can be used only inside a user namespace.
 """
 
 import asyncio
@@ -61,18 +64,22 @@ class Image(msgspec.Struct, frozen=True):
     size_bytes: int
     document: dict[str, Any]
     names: dict[str, tuple[str, tuple[str, ...]]]
-    """The manifest digest and the hashes of the credentials, by name."""
+    """For each of the image's names, its manifest digest and the hashes of its pull credentials."""
     layers: Annotated[list[Layer], msgspec.Meta(min_length=1)]
     """The image's layers, the lowest first."""
     has_owners: bool
 
 
 def pack(data_dir: Path) -> None:
-    """Pack the images that have a name. Raises OSError if one is lost that cannot be pulled."""
+    """Pack the images that have a name.
+
+    Raises OSError if an image from `pybernetes load` cannot be packed, since no registry could
+    replace it.
+    """
     store = Store(data_dir / "images")
     packed_layers: dict[str, Layer] = {}
     images = []
-    loaded = _loaded_names(store)
+    loaded_before = _loaded_names(store)
     for entry in store.images():
         image = entry.image
         names = {}
@@ -100,7 +107,7 @@ def pack(data_dir: Path) -> None:
             )
         )
     # A name that was added or removed during the packing does not count as lost.
-    expected_names = loaded & _loaded_names(store)
+    expected_names = loaded_before & _loaded_names(store)
     packed_names = {name for saved in images for name in saved.names}
     if lost := expected_names - packed_names:
         raise OSError(
@@ -151,8 +158,9 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
 
 def _start_keeping_owners(store: UnpackingStore) -> UnpackingStore:
     """Return a store that keeps the owners of unpacked files, as far as this user can."""
-    # `parts.main` may have entered a user namespace with subordinate IDs. Until `record_entry`
-    # announces that, `host_ids` returns the IDs inside it, and the store does not use the others.
+    # `parts.main` may have entered a user namespace with subordinate IDs. The store does not use
+    # them until `record_entry` announces the namespace. Before that, `host_ids` returns the IDs
+    # inside the namespace, which therefore differ from HOST_IDS.
     is_in_unannounced_namespace = user_namespace.host_ids() != HOST_IDS
     if is_in_unannounced_namespace:
         user_namespace.record_entry(HOST_IDS)  # from now on, layers are named with OWNERS_SUFFIX
@@ -176,7 +184,8 @@ async def _add_image(store: UnpackingStore, saved: Image, source: parts.Source) 
         if reused := _with_existing_layers(store, image, saved, locks):
             image = reused
         else:
-            # In place of a digest, each blob has the number of its part, for `content`.
+            # `layers.ensure` unpacks what `content` yields for each blob. So a blob's "digest" is
+            # the N of the part `layer-N` here.
             blobs = [Blob(str(layer.number), 0) for layer in saved.layers]
             diff_ids = [layer.diff_id for layer in saved.layers]
             layer_names = await layers.ensure(store, blobs, diff_ids, content, locks)

@@ -1,6 +1,7 @@
 """Chooses the ports on the host's loopback that lead into the container of `up --in-docker`.
 
 A port keeps the number that it has in the container, if that is free on the host.
+`port_on_host` shifts a privileged port to an unprivileged one, and leaves other ports as they are.
 """
 
 import json
@@ -44,7 +45,11 @@ def choose(default: int, previous: int | None, used_ports: Collection[int]) -> i
 
 
 def listen(port: int, previous: int) -> socket.socket:
-    """Return the host's listener for a port of the container. Raises OSError."""
+    """Return the host's listener for a port of the container. Raises OSError.
+
+    `previous` is the host port that was used before. If no candidate is free, the kernel picks a
+    port.
+    """
     for candidate in (port, previous, port_on_host(port)):
         with suppress(OSError):
             return socket.create_server((LOOPBACK, candidate))

@@ -16,7 +16,8 @@ from . import config
 _IMAGE = re.compile(
     r"(?P<name>[^@]+)"
     r":v?1\.(?P<minor>[0-9]{1,3})"  # the tag starts with a version, as in ":v1.33"
-    r"(?![^-.+_@])[^/]*"  # it ends there, or goes on after a separator, as in ".1@sha256:..."
+    r"(?![^-.+_@])"  # the next character, if there is one, must be one of - . + _ @
+    r"[^/]*"  # the rest of the tag and the digest, as in ".1@sha256:..."
 )
 _KIND_IMAGE = re.compile(r"(.*/)?kindest/node")
 
@@ -52,9 +53,10 @@ def choose(cluster: config.Cluster, image: str, default: Default) -> Choice:
     A version that cannot be emulated gets the nearest one that can.
     """
     images = {"--image": image} if image else _node_images(cluster)
+    # The config's kubeadmConfigPatches may set a kubernetesVersion, such as "v1.33.1".
     kubeadm = config.kubeadm_settings(cluster, config.api_server_node(cluster))
     patch_version = kubeadm.values.get("version")
-    patched_minor = _minor_in_tag(f"kubernetes:{patch_version}")  # it has the syntax of a tag
+    patched_minor = _minor_in_tag(f"kubernetes:{patch_version}")  # parse it as an image's tag
     image_minors = map(_minor_in_tag, images.values())
     tagged_minor = next((minor for minor in image_minors if minor is not None), None)
     warnings = []
@@ -69,6 +71,7 @@ def choose(cluster: config.Cluster, image: str, default: Default) -> Choice:
         set_by = default.set_by
         if default.warning:
             warnings.append(default.warning)
+    # The version is chosen. Warn about each setting that does not have its full effect.
     unmet = {}
     for field, name in images.items():
         subject = f"{field} {name}"
@@ -117,7 +120,8 @@ def _minor_in_tag(image: str) -> int | None:
 
 
 def _nearest_supported(minor: int) -> int:
-    return releases.nearest(f"1.{minor}")[0]
+    nearest_minor, _is_exact = releases.nearest(f"1.{minor}")
+    return nearest_minor
 
 
 def _mismatch(subject: str, named_minor: int | None, minor: int) -> str:

@@ -8,9 +8,11 @@ the reply decides what happens before the next request:
     a higher epoch             the cluster was restored: restart the node agent and the proxy
     an error                   log it, and wait a moment
 
-The agent is ready after its first reply. On a control-plane machine it also serves the Machines
-service, which is the other side of Sync. If that machine is fenced, because the cluster was
-restored elsewhere, the agent does not poll, and only passes that news on.
+The *epoch* is a number that grows each time that the cluster is restored from a backup.
+
+On a control-plane machine, the agent also serves the Machines gRPC service, which answers Sync.
+Such a machine is *fenced* once it learns that the cluster was restored on another machine. Its
+control plane is then stopped, and its agent does not poll, but only tells callers of the restore.
 """
 
 import asyncio
@@ -34,7 +36,7 @@ from . import client as calls
 from . import local
 
 WAIT_S: Final = 20.0
-"""The interval between reports; at most a tenth of the certificates' lifetime."""
+"""The interval between reports, unless a tenth of the certificates' lifetime is shorter."""
 RETRY_S: Final = 10.0
 """How long a call is retried before its error is logged."""
 
@@ -46,6 +48,7 @@ class Config:
     """The agent reads its settings from cluster.json in its working directory."""
 
     fenced: bool = option(False, "changes with cluster.json, so that the supervisor restarts it")
+    """The agent never reads this flag. It exists only to change the agent's command line."""
 
 
 def main() -> int:
@@ -58,6 +61,7 @@ async def _start(_: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack)
     if spec is None:
         raise ClusterError(f"there is no cluster in {Path.cwd()}")
     service = Service()
+    # Holds the timeout around the current Sync call, and is empty between calls.
     polls: set[asyncio.Timeout] = set()
 
     def report_now() -> None:
@@ -71,7 +75,7 @@ async def _start(_: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack)
         if spec.fenced_by:
             fencing.enforce(spec)  # the previous agent may have died before enforcing the fence
             return await server.start_fenced(spec, tasks)
-        service = await server.start(spec, tasks, resources, report_now)
+        service = await server.start(spec, tasks, resources, on_new_keys=report_now)
     client = await resources.enter_async_context(
         calls.connect(calls.all_servers(spec), spec.pki / calls.CA)
     )
@@ -102,7 +106,7 @@ async def _sync(spec: ClusterSpec, client: calls.Client, polls: set[asyncio.Time
             if reply.removed:
                 log.error("this machine was removed from the cluster; stopping it and its pods")
                 return local.stop_removed(spec)
-            calls.save(spec, request, reply)
+            calls.save(spec, request, reply)  # writes the certificates and the list of servers
             if reply.epoch > spec.epoch:
                 spec = _follow_restore(spec, reply.epoch)
         except TimeoutError:  # `report_now` has interrupted the poll
@@ -112,7 +116,7 @@ async def _sync(spec: ClusterSpec, client: calls.Client, polls: set[asyncio.Time
             await asyncio.sleep(calls.RETRY_MAX_S)
             continue
         servers = list(reply.servers)
-        activation.notify(activation.SERVING)
+        activation.notify(activation.SERVING)  # tells the supervisor that the agent is ready
 
 
 def _follow_restore(spec: ClusterSpec, epoch: int) -> ClusterSpec:
@@ -124,7 +128,7 @@ def _follow_restore(spec: ClusterSpec, epoch: int) -> ClusterSpec:
     pids = run_dir.running_pids(spec.run)
     services = [pid for name, pid in pids.items() if name.startswith(("node-", "proxy"))]
     run_dir.end(services, grace_s=0)
-    # The backup may be from an earlier phase of a key rotation.
+    # Forget the state of the latest key rotation: the backup may be from an earlier phase of it.
     (spec.pki / ROTATION).unlink(missing_ok=True)
     spec = replace(load(spec.data_dir) or spec, epoch=epoch)
     save(spec)

@@ -10,12 +10,13 @@ A record moves through these states:
     Member      -> MustRejoin   `register`: the cluster was restored on another machine
     MustRejoin  -> Joining      `admit`
 
-Most rules return `Changes`, which `roster.change` stores. Terms:
+Most rules change nothing themselves: they return `Changes`, which the caller stores. Terms:
 
 - The *epoch* is a number that grows each time that the cluster is restored from a backup.
 - After a restore, the former control-plane machines must stop serving. Such a machine is
   *unfenced* until it has learned of the new epoch, and so has stopped its control plane.
 - A *subnet* is the number of a /24 in the pod network.
+- A *store member* is a control-plane machine's replica of the store, which is our etcd.
 """
 
 import hashlib
@@ -48,11 +49,14 @@ class Report(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     address: str = ""
     api_port: int = 0
     port: int = 0
+    """The port at which a control-plane machine answers other machines' calls, such as Join."""
     peer_port: int = 0
+    """The port of the machine's store member; 0 if it has none."""
     version: str = ""
     certificates_expire: str = ""
     last_backup: str = ""
     rotation: int = 0
+    """The serial number of the key rotation phase that the machine has installed."""
 
 
 class Machine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -112,8 +116,9 @@ def present(machines: Machines) -> dict[str, Machine]:
 def register(machines: Machines, id: str, local_machine: Machine) -> Changes:
     """Return the changes when a control-plane machine starts.
 
-    It adds itself if it is the first or its record was lost. After a restore it is the only one
-    of its epoch: the others must rejoin, or are removed if it has their name or address.
+    The machine adds its own record if that is missing or from an earlier epoch. After a restore,
+    the other records are from an earlier epoch too. A machine with the local machine's name or
+    address is then removed, other control-plane machines must rejoin, and other workers stay.
     """
     is_recorded = id in machines and machines[id].epoch >= local_machine.epoch
     if is_recorded or any(machine.epoch > local_machine.epoch for machine in machines.values()):
@@ -175,7 +180,7 @@ def admit(
     """Return the record of a machine that joins, perhaps again. Raises ApiError.
 
     `nodes` has the subnet of every Node by its name; 0 if it has none in the pod network.
-    `is_node`: the caller has the client certificate of the Node with its name.
+    `is_node` says that the caller has the client certificate of the Node named `requested.name`.
     """
     if problems := machine_name_problems(requested.name):
         raise BadRequest(f"--machine-name: Invalid value: {requested.name!r}: {problems[0]}")
@@ -184,7 +189,8 @@ def admit(
     _require_unique(requested, others)
     if (recorded := machines.get(id)) is not None:
         return _readmit(recorded, requested)
-    # A machine that joined after a restored backup was taken has registered its Node again.
+    # If a machine joined after the backup was taken, the restored cluster has no record of it. Its
+    # Node may have registered again all the same, and is then no conflict.
     is_own_node = is_node and nodes.get(requested.name) == requested.subnet
     if requested.name in nodes and not is_own_node:
         raise Conflict(
@@ -253,7 +259,7 @@ def _readmit(recorded: Machine, requested: Machine) -> Machine:
 def reported(machines: Machines, id: str, report: Report) -> Changes:
     """Return the change after a report. Raises Conflict for another machine's address.
 
-    A machine is a member from its first report on; a store member has been promoted by then.
+    The first report turns a Joining machine into a Member. Its store member can vote by then.
     """
     machine = machines.get(id)
     if machine is None or machine.state in (LEAVING, REMOVED, MUST_REJOIN):
@@ -271,6 +277,7 @@ def free_subnet(preferred: int, others: Iterable[Machine], used_subnets: Iterabl
 
     The subnets above NODES_MAX are for nodes with a bootstrap kubeconfig. Raises Forbidden.
     """
+    # A machine has one subnet for each of its nodes, and they are consecutive.
     used = (machine.subnet + i for machine in others for i in range(machine.nodes))
     free = set(range(1, NODES_MAX + 1)).difference(used, used_subnets)
     if not free:
@@ -279,7 +286,10 @@ def free_subnet(preferred: int, others: Iterable[Machine], used_subnets: Iterabl
 
 
 def begin_leaving(machines: Machines, id: str) -> Changes:
-    """Return the change that takes a machine out of service. Raises Forbidden for the last one."""
+    """Return the change that takes a machine out of service.
+
+    Raises Forbidden for the last control-plane machine.
+    """
     machine = machines[id]
     if servers(machines) == [machine]:
         raise Forbidden(
@@ -308,5 +318,7 @@ def forget(machines: Machines, id: str, now: str) -> Changes:
         epoch=machine.epoch,
         unfenced=machine.unfenced,
     )
+    # Keep REMOVED_MAX tombstones, including the new one. The older ones map to None, which deletes
+    # them.
     oldest_tombstones = removed[REMOVED_MAX - 1 :]
     return {**dict.fromkeys(oldest_tombstones), id: tombstone}

@@ -65,13 +65,15 @@ def _prometheus(apiserver: Target) -> Json:
         return {
             "job_name": name,
             "scheme": scheme,
-            # Workers are not trusted: no redirects, and no `honor_labels` to pose as other targets.
+            # Worker machines are not trusted. So redirects are not followed, and `honor_labels`
+            # stays off, with which a worker could pose as another target.
             "follow_redirects": False,
             "http_sd_configs": [{"url": url, "refresh_interval": INTERVAL, **credentials()}],
             "relabel_configs": [
                 {"source_labels": ["__scheme__"], "regex": scheme, "action": "keep"}
             ],
-            # `kubelet_node_name` repeats its target's label.
+            # The metric `kubelet_node_name` has a label `node`, as its target does. Prometheus
+            # renames the duplicate to `exported_node`.
             "metric_relabel_configs": [{"regex": "exported_node", "action": "labeldrop"}],
         }
 
@@ -93,8 +95,9 @@ def _prometheus(apiserver: Target) -> Json:
 
 def _alerts(cluster_flag: str) -> Json:
     tree: Json = yaml.safe_load((resources.files(__package__) / "alerts.yaml").read_text())
-    # Annotations are Go templates; in a string constant a path stays text.
-    flag = cluster_flag and f"{{{{ {json.dumps(cluster_flag, ensure_ascii=False)} }}}}"
+    # Annotations are Go templates. The flag is written as a string constant, {{ "FLAG" }}, so that
+    # braces in a path are not interpreted.
+    flag = "{{ " + json.dumps(cluster_flag, ensure_ascii=False) + " }}" if cluster_flag else ""
     for group in tree["groups"]:
         for rule in group["rules"]:
             text = rule["annotations"]["description"]

@@ -70,10 +70,11 @@ class Http1Connection(asyncio.Protocol):
     def __init__(self, owner: Owner, peer: Peer) -> None:
         self.owner = owner
         self._key = object()
-        """This connection's key among the anonymous ones; `self` would make a cycle via `peer`."""
+        """This connection's key in `owner.anonymous`. Using `self` would make a reference cycle."""
+        # Once the client has authenticated, a call of `peer.authenticated` ends its anonymity.
         peer = replace(peer, authenticated=partial(owner.anonymous.discard, self._key))
         self.peer = peer
-        self.transport = CLOSED
+        self.transport = CLOSED  # a placeholder while there is no connection
         self.is_lost = False
         self.is_draining = False
         """Whether to close once the requests already received are handled."""
@@ -107,6 +108,7 @@ class Http1Connection(asyncio.Protocol):
         self.transport = cast("asyncio.Transport", transport)
         self.transport.set_write_buffer_limits(WRITE_BUFFER_BYTES)
         if self.peer.certificate is None:
+            # If there are too many anonymous connections, the oldest is aborted.
             self.owner.anonymous.add(self._key, self.abort)
         self._become_idle()
         self.owner.opened(self)
@@ -119,7 +121,7 @@ class Http1Connection(asyncio.Protocol):
         self._writable.set()
         self._parser.detach()
         if self.duplex is not None:
-            self.duplex.feed(b"")
+            self.duplex.feed(b"")  # signals the end of the input
         self.owner.anonymous.discard(self._key)
         if self.keeps_handler and self.duplex is not None and self._task is not None:
             # It stays registered, so that it counts against the limit and a shutdown aborts it.
@@ -186,7 +188,7 @@ class Http1Connection(asyncio.Protocol):
             while parser.requests:
                 request = parser.requests.popleft()
                 if not self._is_reading:
-                    self.throttle()
+                    self.throttle()  # the queue is shorter, so reading may resume
                 reply = Http1Reply(self, request)
                 await self._handle(request, reply)
                 if self._allows_pauses:
@@ -197,7 +199,7 @@ class Http1Connection(asyncio.Protocol):
                 if request.body is not NO_BODY:
                     self.on_consumed(request.body.discard())
                 if request.upgrade:
-                    parser.resume()
+                    parser.resume()  # the upgrade was declined, so what follows is HTTP
             else:  # every request was handled, and no response has ended the connection
                 expects_more = parser.in_head or not self.is_draining
                 if expects_more and not parser.is_over:
@@ -209,7 +211,7 @@ class Http1Connection(asyncio.Protocol):
         except Exception:
             log.exception("connection failed", peer=self.peer.address)
         finally:
-            if self._is_busy and not self.is_lost:
+            if self._is_busy and not self.is_lost:  # every exit but the one that became idle
                 self.transport.close()
 
     async def _handle(self, request: Request, reply: Http1Reply) -> None:
@@ -254,7 +256,8 @@ class Http1Connection(asyncio.Protocol):
         self._is_lingering = True
         self.throttle()
         self._read_deadline = self._loop.time() + self._limits.linger_s
-        await self._loop.create_future()  # until the peer closes or the timeout expires
+        # Wait until `connection_lost` cancels this task: the peer closes, or the timeout aborts.
+        await self._loop.create_future()
 
     # --- called by the request body ---
 
@@ -268,7 +271,7 @@ class Http1Connection(asyncio.Protocol):
         self.throttle()
 
     def on_read_stopped(self) -> None:
-        """Restore the read-ahead limit."""
+        """Note that the handler no longer waits for the body, so `throttle` may pause reading."""
         self._awaited_body = None
         self._read_deadline = NEVER
 
@@ -316,6 +319,7 @@ class Http1Connection(asyncio.Protocol):
     def switch_to_duplex(self) -> Http1Duplex:
         """Switch to a raw byte stream after an upgrade."""
         self.allow_pauses()
+        # The parser has held back the bytes that arrived after the upgrade request.
         self.duplex = Http1Duplex(self, self._parser.take_held())
         self.throttle()
         return self.duplex
@@ -348,6 +352,6 @@ class Http1Connection(asyncio.Protocol):
         elif self._is_busy or self._parser.in_head:
             self._parser.close(HttpError(408, "the request took too long"))
             if not self._is_busy:
-                self._process()
+                self._process()  # starts the task that sends the 408
         else:
             self.drain()

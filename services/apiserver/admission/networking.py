@@ -42,12 +42,15 @@ class DefaultIngressClass:
         has_class = (
             spec.get("ingressClassName") is not None or well_known.INGRESS_CLASS in annotations
         )
-        if attributes.verb == "create" and not has_class and (default_class := self._default.get()):
-            spec["ingressClassName"] = default_class
+        if attributes.verb == "create" and not has_class and (default_name := self._default.get()):
+            spec["ingressClassName"] = default_name
         self._warn_about_unsupported(spec, annotations)
 
     def _warn_about_unsupported(self, spec: Json, annotations: Json) -> None:
-        """Warn of annotations that the built-in controller cannot follow, or of no nginx class."""
+        """Warn about annotations that the built-in controller does not support.
+
+        Also warn if the Ingress asks for the class "nginx" and no such IngressClass exists.
+        """
         name = (
             spec.get("ingressClassName")
             or annotations.get(well_known.INGRESS_CLASS)
@@ -64,7 +67,9 @@ class DefaultIngressClass:
             request_notes.warn(ingress_annotations.class_advice(name))
 
     def cache_key(self, attributes: Attributes) -> int:
-        """Return a value that changes whenever an IngressClass does, and with it the result."""
+        """Return a value that changes with any IngressClass, to invalidate cached admission
+        results.
+        """
         return self._default.changes
 
 
@@ -80,7 +85,11 @@ def default_class(classes: Iterable[Json]) -> str:
 
 
 def _controllers(classes: Iterable[Json]) -> dict[str, str]:
-    """Map class names to controllers. The built-in class need not exist, and also serves ""."""
+    """Map class names to their controllers.
+
+    The built-in controller serves its own class even without an IngressClass object. It also serves
+    Ingresses without a class, for which the name is "".
+    """
     builtin = dict.fromkeys(("", ingress_annotations.CLASS), ingress_annotations.CONTROLLER)
     return builtin | {
         trees.name_of(ingress_class): trees.text(ingress_class, "spec.controller")
@@ -111,5 +120,5 @@ class DenyServiceExternalIPs:
             raise attributes.forbidden(reason)
 
     def cache_key(self, attributes: Attributes) -> str:
-        """The result depends only on the Service."""
+        """Return a constant, since a cached admission result depends only on the Service."""
         return ""

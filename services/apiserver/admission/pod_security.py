@@ -98,9 +98,10 @@ class PodSecurity:
             request_notes.warn(verdict.warning)
 
     def cache_key(self, attributes: Attributes) -> str | None:
-        """Cacheable only in privileged namespaces; other levels may warn on every request.
+        """Return "" if the admission result may be cached, and None if it may not.
 
-        The audit annotation is added here because a cache hit skips `validate`.
+        It may be cached only in privileged namespaces, since other levels may warn on every
+        request. The audit annotation is added here because a cache hit skips `validate`.
         """
         entry = self._objects.of(NAMESPACES).get(paths.key(NAMESPACES, "", attributes.namespace))
         if entry is None:
@@ -131,13 +132,16 @@ class PodSecurity:
         if attributes.old is not None and labels == trees.labels_of(attributes.old):
             return
         policy, faults = levels.policy_of(labels, self._default)
-        old = self._default
+        old_policy = self._default
         old_faults = None
         if attributes.old is not None:
-            old, old_faults = levels.policy_of(trees.labels_of(attributes.old), self._default)
+            old_policy, old_faults = levels.policy_of(
+                trees.labels_of(attributes.old), self._default
+            )
         if faults and faults != old_faults:
             raise errors.invalid(attributes.resource, name, faults)
-        if attributes.old is not None and not levels.checks_pods(policy, old):
+        # Existing pods are checked only if the enforced level got stricter, or changed its version.
+        if attributes.old is not None and not levels.checks_pods(policy, old_policy):
             return
         if name in self._exempt_namespaces:
             if message := levels.exempt_namespace_warning(name, policy, self._default, labels):
@@ -174,4 +178,5 @@ class PodSecurity:
 def _annotate_privileged(attributes: Attributes) -> None:
     """Add the audit annotation for a pod admitted at the privileged level."""
     if attributes.resource.plural == "pods":
+        # The default `Level` prints as "privileged:latest".
         request_notes.annotate(f"{PREFIX}enforce-policy", str(levels.Level()))

@@ -19,7 +19,11 @@ from ..wire.encoding import json_of, protobuf_of
 
 
 class Payload(Protocol):
-    """One object encoding."""
+    """One object encoding.
+
+    An `Entry` is an object in the watch cache. `served` is its resource in the API version that the
+    client asked for.
+    """
 
     media_type: str
 
@@ -56,7 +60,7 @@ class _Head(msgspec.Struct, rename="camel", gc=False):
 
 
 class _Metadata(_Json):
-    """JSON with only kind, apiVersion and metadata."""
+    """JSON with only kind, apiVersion and metadata: decoding into `_Head` drops the rest."""
 
     _decoder = msgspec.json.Decoder(_Head)
 

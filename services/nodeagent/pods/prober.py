@@ -48,10 +48,15 @@ class Prober:
         self.freezer = freezer or Freezer(runtime)
         self._runtime = runtime
         self.socket_for = runtime.socket_for
-        self.counts = Counts()
+        """Returns a socket that can reach a given host, or None if any socket can."""
+        self.counts = Counts()  # for the node's metrics
 
     def known_verdicts(self, container: Container) -> dict[Kind, Verdict]:
-        """Return the verdicts that a container has without being probed: none, on a real node."""
+        """Return the verdicts that a container has without being probed: none, on a real node.
+
+        A `Kind` is startup, readiness or liveness. A `Verdict` says whether that probe is passing,
+        and counts its consecutive successes and failures.
+        """
         return {}
 
     async def perform(
@@ -80,8 +85,9 @@ class Prober:
         return False, f"missing probe handler for {container.name}"
 
     async def run(self, uid: str, name: str, command: Sequence[str]) -> Result:
-        """Run a command in a container to completion."""
+        """Run a command to completion in the container `name` of the pod `uid`."""
         try:
+            # Wait until the pod is not frozen, and keep it so while the process starts.
             async with self.freezer.changing(uid):
                 session = await self._runtime.exec(uid, name, command, tty=False, stdin=False)
         except StartError as error:
@@ -109,7 +115,7 @@ class Prober:
             response = await self.get(action, ip, port, agent)
         except http_probe.ProbeError as error:
             return False, str(error)
-        if response.status in http_probe.WARNING:
+        if response.status in http_probe.WARNING:  # a 3xx redirect that was not followed
             body = response.body.decode(errors="replace")
             return True, f"Probe terminated redirects, Response body: {body}"
         if response.status in http_probe.SUCCESS:
@@ -124,7 +130,7 @@ class Prober:
         except ConnectionRefusedError:
             return False, f"dial tcp {host}:{port}: connect: connection refused"
         except OSError as error:
-            raise_if_exhausted(error)
+            raise_if_exhausted(error)  # a node without descriptors or memory is not the pod's fault
             return False, f"dial tcp {host}:{port}: {(error.strerror or str(error)).lower()}"
         except ValueError:  # a malformed name
             return False, f"dial tcp {host}:{port}: no such host"
@@ -143,6 +149,7 @@ class NoProber(Prober):
     async def get(
         self, action: HTTPGetAction, ip: str, port: int, agent: str
     ) -> http_probe.Response:
+        # The request is built only so that a malformed action raises ProbeError.
         http_probe.headers_of(action, http_probe.url_of(action, ip, port))
         return http_probe.Response(HTTPStatus.OK)
 
@@ -164,7 +171,7 @@ class InstantProber(NoProber):
 
 
 def _dry_run(container: Container, probe: Probe, ip: str) -> Result:
-    """Prepare a probe without sending it. Raises UnknownPort."""
+    """Prepare a probe without sending it, only to see if it is well formed. Raises UnknownPort."""
     try:
         if probe.exec is not None:
             probe_command(container, probe.exec.command)
@@ -208,8 +215,10 @@ async def probe_loop(
         while True:
             timeout_s = float(probe.timeout_seconds or 1)
             started_s = perf_counter()
+            # An exception in this block is logged and passed to `on_error`, and the loop goes on.
             with contain_errors("probe", on_error, pod=pod.metadata.name):
                 perform = partial(prober.perform, uid, container, probe, ip, timeout_s)
+                # The probe is repeated if the pod was frozen while it ran.
                 success, output = await prober.freezer.undisturbed(uid, perform)
                 counts.record_probe(labels, uid, perf_counter() - started_s, success=success)
                 verdict = verdict.with_result(probe, success=success)

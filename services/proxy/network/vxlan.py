@@ -42,9 +42,11 @@ MAC_PREFIX: Final = b"\x0a\x59"
 def ensure_device(links: Netlink, pods: IPv4Network, port: int, end: TunnelEnd) -> int:
     """Create or correct the device, and return its index. Blocks. Raises OSError.
 
-    `end.outer` is this machine's own address, and `end.inner` its address inside the tunnel. Outer
-    packets lack the "don't fragment" bit, so a router with a smaller MTU fragments them and needs
-    no ICMP.
+    `pods` is the pod network, from which the device's name and VXLAN ID are derived. `end.outer` is
+    this machine's own address, and `end.inner` its address inside the tunnel.
+
+    The encapsulated packets lack the "don't fragment" bit. So a router with a smaller MTU fragments
+    them, and the tunnel works even where ICMP is blocked.
     """
     name = firewall.tunnel_device(pods)
     address = IPv4Interface(end.inner)
@@ -55,6 +57,7 @@ def ensure_device(links: Netlink, pods: IPv4Network, port: int, end: TunnelEnd) 
         IFLA_VXLAN_PORT: port.to_bytes(2),
     }
     index = links.index(name)
+    # Recreate an existing device if any of these settings differs.
     if index is not None and not settings.items() <= links.link_settings(index).items():
         links.remove_link(index)
         index = None

@@ -1,8 +1,15 @@
 """The Gateway API controller: serves our classes' Gateways, and writes all related statuses.
 
-Objects are identified by a `Key`: kind, namespace and name. `Lookups` collects the keys that are
-stale, and `sync` recompiles them: routes first, then their Gateways. `Publisher` opens the ports,
-and `Writer` sends the API writes later, one at a time.
+Objects are identified by a `Key`: kind, namespace and name. To *compile* an object is to translate
+it into the proxy's routing rules and the object's desired status. `sync` recompiles what is stale:
+routes first, then their Gateways. It works with these collaborators:
+
+- `Kinds` has the informers of the Gateway API's kinds.
+- `Lookups` tracks what is stale. `mark` makes a key stale, and `take` returns and clears the stale
+  keys of a kind. Whatever is looked up within `reading(key)` becomes a dependency of that key, and
+  `mark_dependents` makes everything stale that depends on a changed object.
+- `Publisher` opens a Gateway's ports, and manages its Service.
+- `Writer` queues the API writes, and sends them later, one at a time.
 """
 
 from functools import partial
@@ -38,7 +45,7 @@ class Gateways:
         self._routes_by_gateway: dict[Key, dict[Key, Route]] = {}
         """The routes that reference each Gateway, whether or not the Gateway exists."""
         self._route_statuses: dict[Key, dict[Key, list[Json]]] = {}
-        """For each of our Gateways, its entries in the status of each route."""
+        """By Gateway and then by route, the entries that belong in the route's `status.parents`."""
         self._statuses: dict[Key, tuple[object, Json]] = {}
         """For each of our Gateways, its compiled `_spec_version` and its desired status."""
         self._namespaces = lookups.namespaces = proxy.informers.of(Namespace)
@@ -54,8 +61,8 @@ class Gateways:
         classes = lookups.take("GatewayClass")
         if lookups.take("CRD"):  # the GatewayClass CRD may be new, so that ours can be created
             classes = classes | {BUILTIN_CLASS}
-        routes = {key for kind in ROUTE_KINDS for key in lookups.take(kind)}
-        for key in routes:
+        routes_to_write = {key for kind in ROUTE_KINDS for key in lookups.take(kind)}
+        for key in routes_to_write:
             self._compile_route(key)
         for key in lookups.take("Gateway"):
             before = self._route_statuses.pop(key, {})
@@ -64,11 +71,11 @@ class Gateways:
             after = self._route_statuses.get(key, {})
             for route_key in before.keys() | after.keys():
                 if before.get(route_key) != after.get(route_key):
-                    routes.add(route_key)
+                    routes_to_write.add(route_key)
             self._writer.add(key, partial(self._write_gateway, key))
         for key in classes:
             self._writer.add(key, partial(self._write_class, key))
-        for key in routes:
+        for key in routes_to_write:
             self._writer.add(key, partial(self._write_route, key))
 
     def _on_change(self, key: Key) -> None:
@@ -157,6 +164,7 @@ class Gateways:
             await self._writer.patch_status(gateway_class, patch)
 
     async def _write_gateway(self, key: Key) -> None:
+        """Write a Gateway's desired status, unless its spec has changed since it was compiled."""
         gateway_object = self._kinds.get(key)
         version, desired = self._statuses.get(key, ("", {}))
         if gateway_object is not None and _spec_version(gateway_object) == version:

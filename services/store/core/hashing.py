@@ -19,8 +19,9 @@ SLICE_RECORDS = 1_000
 def hash_kv(mvcc: Mvcc, revision: int = 0) -> Generator[None, None, tuple[int, int, int]]:
     """Return the hash, the compacted revision and the hashed revision, as a generator's result.
 
-    The generator pauses after each slice, and writes may be applied in between. Its first step
-    raises Compacted or FutureRevision.
+    `mvcc` is the key space with its history, and `revision` 0 means the latest. The generator
+    pauses after each slice, and writes may be applied in between. Its first step raises Compacted
+    or FutureRevision.
     """
     mvcc.check(revision)
     revision = revision or mvcc.revision
@@ -29,13 +30,13 @@ def hash_kv(mvcc: Mvcc, revision: int = 0) -> Generator[None, None, tuple[int, i
     try:
         checksum = 0
         # First the keys as they were at the compacted revision, if there has been a compaction.
-        start = b"\0"
+        start = b"\0"  # the lowest key; as the range's end, ALL_FROM means no limit
         while compacted:
             records = list(islice(mvcc.live_records(start, ALL_FROM, compacted), SLICE_RECORDS))
             checksum = _update_checksum(checksum, records)
             if len(records) < SLICE_RECORDS:
                 break
-            start = records[-1].key + b"\0"
+            start = records[-1].key + b"\0"  # the next possible key
             yield
         # Then every later write.
         history = mvcc.since(compacted + 1)

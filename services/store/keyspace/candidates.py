@@ -54,6 +54,7 @@ class Candidate:
     """The store's revision when the candidate was enqueued."""
     value: bytes
     is_first: bool
+    """Whether its key was the oldest when it was enqueued, so that it need not wait."""
 
 
 class Candidates:
@@ -66,8 +67,9 @@ class Candidates:
         self._pending_deletes: dict[Compare, Candidates] = {}
         """The deletions that `run` has to make, each keyed by its condition on the key.
 
-        All copies from `with_store` share this. The value is the copy that asked, so that the key
-        is deleted with its caller's permissions.
+        `with_store` makes a shallow copy of this object for each caller, and all copies share this
+        dictionary. A value is the copy that asked for the deletion, so that the key is deleted with
+        that caller's permissions.
         """
         self._wake = asyncio.Event()
 
@@ -80,7 +82,9 @@ class Candidates:
                 condition = next(iter(self._pending_deletes))
                 try:
                     candidates = self._pending_deletes[condition]
-                    await candidates._write(condition, (DeleteRange(condition.key),), ())
+                    await candidates._write(
+                        condition, then=(DeleteRange(condition.key),), otherwise=()
+                    )
                 except StoreError as error:
                     log.warning(
                         "cannot delete the lock or election key; it expires with its lease",
@@ -130,8 +134,8 @@ class Candidates:
     async def wait_until_first(self, candidate: Candidate) -> int | None:
         """Wait until all earlier candidates are deleted, and return the store's revision.
 
-        The result is None if this candidate was deleted too. It is removed if the wait is cancelled
-        or fails.
+        The result is None if this candidate was deleted too. If the wait is cancelled or fails,
+        the candidate's key is deleted in the background.
         """
         try:
             return await self._wait_until_first(candidate)
@@ -157,15 +161,17 @@ class Candidates:
         return (page.kvs[0] if page.kvs else None), revision
 
     async def change(self, key: bytes, created: int, value: bytes, lease: int) -> int | None:
-        """Update a candidate's value; return None if the candidate no longer exists."""
+        """Update a candidate's value; return the revision, or None if the candidate is gone."""
         result, revision = await self._write(
-            _if_created_at(key, created), (Put(key, value, lease),), ()
+            _if_created_at(key, created), then=(Put(key, value, lease),), otherwise=()
         )
         return revision if result.succeeded else None
 
     async def leave(self, key: bytes, created: int) -> int:
         """Delete a candidate if it still exists; return the store's revision."""
-        _, revision = await self._write(_if_created_at(key, created), (DeleteRange(key),), ())
+        _, revision = await self._write(
+            _if_created_at(key, created), then=(DeleteRange(key),), otherwise=()
+        )
         return revision
 
     def _schedule_delete(self, condition: Compare) -> None:
@@ -190,6 +196,7 @@ def prefix(name: bytes) -> tuple[bytes, bytes]:
 def _if_created_at(
     key: bytes, revision: int, result: CompareResult = CompareResult.EQUAL
 ) -> Compare:
+    """Return the condition that a key was created at `revision`, or with GREATER, after it."""
     return Compare(result, CompareTarget.CREATE, key, revision)
 
 
@@ -221,7 +228,8 @@ async def watch(
 
     That function returns None if the required history was compacted; the caller must read again.
     """
-    stream = hub.open(lambda message: False)
+    # Declining to send at once makes every response wait for `stream.next`.
+    stream = hub.open(send_now=lambda message: False)
 
     async def next_response() -> pb.WatchResponse | None:
         response = pb.WatchResponse.FromString(await stream.next())

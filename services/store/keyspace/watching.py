@@ -3,9 +3,12 @@
 A `Stream` is one client's Watch call, which can have many watchers. The `Hub` gets every write, and
 pushes it to the *synced* watchers: those that have had all earlier events.
 
-A response is sent at once if possible. Otherwise it waits in the stream's bounded outbox, whose
-events leave in as few responses as possible. When that is full, a watcher becomes *unsynced*
-instead of queuing events, and catches up from the history when there is room again.
+A response is sent at once if possible. Otherwise it waits in the stream's outbox. When the outbox
+is full, a watcher becomes *unsynced*: it gets no more pushes, and reads the missed writes from the
+store's history once the outbox is empty.
+
+As in etcd, a *progress* response has no events, and tells the client which revision it has reached.
+A *fragment* is one part of a response that was split because of its size.
 """
 
 import asyncio
@@ -34,6 +37,7 @@ PUBLISH_BATCH = 100
 """Watchers notified per event loop iteration: half a millisecond of work."""
 
 SendNow = Callable[[bytes], bool]
+"""Tries to send an encoded response without waiting, and returns whether it did."""
 
 PROGRESS_ID = -1
 """As in etcd, the watch ID of a progress response for the whole stream."""
@@ -47,7 +51,10 @@ class _Queued(NamedTuple):
 
     message: bytes
     events_of: Watcher | None
-    """The watcher, if the response has only whole revisions of its events."""
+    """The watcher whose events these are, so that its consecutive responses can be merged.
+
+    None for a fragment or a response without events, neither of which may be merged.
+    """
 
 
 class Stream:
@@ -76,7 +83,7 @@ class Stream:
         return len(self._unsynced)
 
     async def next(self) -> bytes:
-        """Return the next response, encoded."""
+        """Wait for the next encoded response that `send_now` has not sent, and return it."""
         while True:
             if self._outbox:
                 return self._take_merged()
@@ -105,9 +112,9 @@ class Stream:
         revision = self._hub.notified_revision
         watcher = Watcher(
             id,
-            request.key or b"\0",
-            request.range_end,
-            request.start_revision if request.start_revision > 0 else revision + 1,
+            key=request.key or b"\0",  # an empty key means the lowest possible one
+            end=request.range_end,
+            next_revision=request.start_revision if request.start_revision > 0 else revision + 1,
             want_puts=pb.WatchCreateRequest.NOPUT not in request.filters,
             want_deletes=pb.WatchCreateRequest.NODELETE not in request.filters,
             with_previous=request.prev_kv,
@@ -148,8 +155,8 @@ class Stream:
     def push(self, watcher: Watcher, records: list[KeyValue], shared: "SharedEvents") -> None:
         """Send or queue new writes for a watcher, or make it unsynced if the outbox is full.
 
-        `shared` has the writes already encoded. It serves if the watcher wants all of them as they
-        are, in one response.
+        `shared` encodes the same writes once for many watchers. It can be used only if this watcher
+        wants all of the writes, without their previous values, in one response.
         """
         can_share = watcher.is_unfiltered and watcher.next_revision <= records[0].mod_revision
         if watcher.may_fragment and shared.size > FRAGMENT_BYTES:
@@ -204,7 +211,7 @@ class Stream:
         """Send an unsynced watcher one slice of the history, or cancel it if that is compacted."""
         mvcc = self._hub.mvcc
         try:
-            records = catch_up(mvcc, watcher)
+            records = catch_up(mvcc, watcher)  # also advances `watcher.next_revision`
         except Compacted:
             self._drop(watcher)
             compacted = mvcc.compact_revision
@@ -242,6 +249,7 @@ class Stream:
             )
 
     def _response(self, id: int, **fields: object) -> bytes:
+        """Encode a response without events. Encoded events can be appended to the result."""
         header = self._hub.store.header_field(self._hub.notified_revision)
         response = pb.WatchResponse(watch_id=id, **fields)  # type: ignore[arg-type]
         return header + response.SerializeToString()
@@ -300,17 +308,19 @@ class SharedEvents:
 
 
 class Hub:
-    """All watchers of this member."""
+    """Passes the writes of this store member to the watchers of all its streams."""
 
     def __init__(self, store: Store) -> None:
         self.store = store
-        self._watchers = Watchers()
-        self._streams: dict[Watcher, Stream] = {}
-        self._open: dict[Stream, None] = {}
+        self._watchers = Watchers()  # the synced watchers, grouped by their key range
+        self._streams: dict[Watcher, Stream] = {}  # the stream of each synced watcher
+        self._open: dict[Stream, None] = {}  # an ordered set
         # Writes that are not pushed to all their watchers yet, with the remaining watchers.
         self._due: deque[tuple[Iterator[Watcher], list[KeyValue], SharedEvents]] = deque()
         self._is_scheduled = False
         self.events = 0  # events sent to clients
+        # The Raft state machine calls these after it has applied writes, and after a snapshot has
+        # replaced its whole state.
         store.machine.on_writes = self.publish
         store.machine.on_replaced = self.restart
 
@@ -390,6 +400,7 @@ class Hub:
         streams = self._streams
         remaining = at_most
         while self._due:
+            # `watchers` is an iterator, so each batch resumes where the previous one stopped.
             watchers, matched, shared = self._due[0]
             for watcher in islice(watchers, remaining):
                 remaining -= 1

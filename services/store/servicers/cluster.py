@@ -45,6 +45,7 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
         urls = tuple(request.peerURLs)
         check_urls(urls)
         id = self._rng.getrandbits(63) or 1
+        # A new voter may raise the quorum before it runs, so all current voters must be reachable.
         if not request.isLearner and self._reachable_voters() < len(self._voters()):
             raise UnhealthyCluster
         await self._change(MemberAdd(id, urls, request.isLearner))
@@ -59,6 +60,7 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
         """Remove a member unless quorum would be lost."""
         voters = self._voters()
         target = next((member for member in voters if member.id == request.ID), None)
+        # Removing a learner or an unreachable voter cannot cost the quorum.
         if target is not None and len(voters) > 1 and self._is_reachable(target):
             remaining = self._reachable_voters() - 1
             quorum = 1 + (len(voters) - 1) // 2
@@ -95,7 +97,7 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
         await self._store.write(change)
 
     async def _remove_self(self) -> None:
-        """Remove this member. A peer's removal notice also counts as success."""
+        """Propose this member's removal, and wait until that is applied or a peer reports it."""
         try:
             async with TaskGroup() as tasks:
                 removed = tasks.create_task(self._store.node.removed.wait())

@@ -44,12 +44,12 @@ class Guarded:
         method = getattr(self._servicer, name)
         if name in self._unauthenticated:
             return method
-        machine = self._store.machine
+        state_machine = self._store.machine
         is_stream = inspect.isasyncgenfunction(inspect.unwrap(method))
         guarded = self._guard_stream(name) if is_stream else self._guard_unary(name)
 
         def call(request: Any, context: Context) -> Any:
-            if machine.state.auth.is_enabled:
+            if state_machine.state.auth.is_enabled:
                 return guarded(request, context)
             return method(request, context)
 
@@ -79,6 +79,7 @@ class Guarded:
         return guarded
 
     async def _authenticate(self, name: str, context: Context) -> AuthInfo:
+        """Identify the caller of the method `name`. Raises StoreError if the call is refused."""
         auth_info = await self._tokens.identify(context)
         if name in self._admin:
             self._tokens.auth.check_admin(auth_info.user)

@@ -1,7 +1,10 @@
-"""Snapshot files: written in slices while the member runs, and read in slices at startup.
+"""Writes and reads the snapshot files of a store member, a chunk at a time.
 
-A snapshot is atomic: it is renamed into place once it is durable, and only then is the log
-compacted. Writing one neither forks, copies nor pauses the state.
+A snapshot holds the member's `State` as of one Raft log entry, which `index` and `term` identify.
+Its `Head` has that position and all state except the keys.
+
+A snapshot is written to a file that ends in ".new", and renamed to INDEX-TERM.snap once it is
+durable. Only then may the caller compact the log. The member keeps serving during the write.
 """
 
 import asyncio
@@ -82,17 +85,20 @@ class SnapshotFiles:
     ) -> None:
         """Write a snapshot of the current state while writes continue; durable on return.
 
-        Throttling is skipped while `is_urgent` returns true.
+        The write pauses after each chunk to leave time for requests, unless `is_urgent()` is true.
         """
         path = self.directory / f"{index}.new"
         chunks = snapshot.encode(state, index, term)
-        first = next(chunks)  # pin the state before the first await
+        # Taking the first chunk fixes which revision is encoded, so it must precede any await.
+        first = next(chunks)
         loop = asyncio.get_running_loop()
         disk = self.disk
         limits = self._limits
-        with writing(path):
+        with writing(path):  # turns an OSError into DiskFailed
             file = disk.create(path)
-        in_use = Lock()  # a cancelled write goes on in its thread, and needs the descriptor
+        # `disk.run` calls `_write` in a thread, which goes on even if this task is cancelled. The
+        # lock keeps the file from being closed under that thread.
+        in_use = Lock()
         try:
             buffer = [first]
             buffered_bytes = 0

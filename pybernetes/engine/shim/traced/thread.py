@@ -2,6 +2,7 @@
 
 The tracer emulates a container with ptrace where the host forbids namespaces. When a thread stops
 at a system call, the tracer uses `Thread` to read the call, and to change, skip or repeat it.
+The host may also be gVisor, a sandbox whose ptrace differs from that of Linux in some details.
 """
 
 import ctypes
@@ -30,7 +31,7 @@ INT_SIGN_BIT = 0x80000000
 NO_CALL = -1
 """The call number that makes the kernel skip a call."""
 
-# Sets of registers
+# The register sets of ptrace: the general registers, and the call number on aarch64.
 NT_PRSTATUS = 1
 NT_ARM_SYSTEM_CALL = 0x404
 
@@ -53,6 +54,7 @@ _select_arguments = itemgetter(*CPU.argument_registers)
 
 def as_int(argument: int) -> int:
     """Return an argument of C's type `int`. The upper half of its register is undefined."""
+    # Keep the low 32 bits, and read them as a signed number: 0xFFFFFFFF becomes -1.
     return ((argument + INT_SIGN_BIT) & UINT_MASK) - INT_SIGN_BIT
 
 
@@ -78,9 +80,10 @@ class PathContext:
         self.chroot: bytes = parent.chroot if parent else b""
         """The process's root directory, as a path of the container."""
         self.opened_through: dict[int, bytes] = dict(parent.opened_through) if parent else {}
-        """The mount point that led to a descriptor or to AT_FDCWD, the latest last.
+        """For a descriptor, the container's mount point through which its file was opened.
 
-        The host's path does not tell this when a volume is mounted twice.
+        The key AT_FDCWD stands for the working directory. The newest entry is last. When a volume
+        is mounted twice, a file's path on the host does not tell which mount was used.
         """
 
     def strip_chroot(self, path: bytes) -> bytes:
@@ -91,7 +94,10 @@ class PathContext:
 
 
 class Thread:
-    """One thread of one program: an exec replaces the object. A new thread joins `all_threads`."""
+    """One thread while it runs one program. After an exec, the tracer creates a new `Thread`.
+
+    The constructor adds the thread to `all_threads`, which it shares with its parent.
+    """
 
     def __init__(self, tid: int, parent: "Thread | None" = None) -> None:
         self.tid = tid
@@ -112,6 +118,7 @@ class Thread:
         self.arguments: tuple[int, ...] = ()
         """The six arguments as the program gave them."""
         self.on_return: OnReturn | None = None
+        """A callback for when the call returns, if the call's `Handler` has asked for one."""
         self.repetitions = 0
         """How often the handler has asked to handle the call again."""
         self.lent_descriptor: int | None = None
@@ -197,6 +204,7 @@ class Thread:
             _registers[CPU.number_register] = number
 
     def _transfer_registers(self, operation: int) -> None:
+        """Copy the thread's registers into `_registers` (GETREGSET), or back (SETREGSET)."""
         _registers_vector.size = len(_register_bytes)  # each time, because gVisor overwrites it
         ptrace.request(operation, self.tid, NT_PRSTATUS, _registers_vector_address)
 
@@ -220,6 +228,7 @@ class Thread:
             self._write_word_by_word(address, data)
 
     def _write_word_by_word(self, address: int, data: bytes) -> None:
+        """Write with ptrace, which takes whole words, so pad `data` with the memory around it."""
         bytes_before = address % WORD_BYTES
         bytes_after = -(address + len(data)) % WORD_BYTES
         aligned_address = address - bytes_before

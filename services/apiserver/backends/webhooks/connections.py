@@ -1,4 +1,9 @@
-"""A pool of keep-alive connections to webhooks."""
+"""A pool of keep-alive connections to webhooks.
+
+An `Upstream` is a webhook's address. If it names a node, the connection is tunneled through that
+node's agent, which `Nodes` reaches. A `Pipe` is a byte stream, and an `Exchange` is one HTTP/1.1
+request and response on it.
+"""
 
 from collections import OrderedDict
 from collections.abc import AsyncGenerator, Sequence
@@ -111,6 +116,7 @@ class Connections:
         self._nodes = nodes
         self._clock = clock
         self._idle: OrderedDict[int, PooledConnection] = OrderedDict()
+        """The idle connections, keyed by their `id()`."""
 
     async def send(self, destination: ConnectionKey, call: Call) -> WebhookResponse:
         """Send a request on an idle or new connection. Raises OSError, Disconnected, ApiError."""
@@ -119,8 +125,9 @@ class Connections:
             try:
                 return await connection.send(call)
             except (Disconnected, Unavailable):
+                # Retry only if the server seems to have closed the connection while it was idle.
                 if connection.has_response or not connection.was_pooled:
-                    raise  # otherwise the connection was closed while idle: retry
+                    raise
             finally:
                 await self._release(connection)
 
@@ -177,6 +184,7 @@ async def connect_external(upstream: Upstream) -> AsyncGenerator[Pipe, None]:
     port = upstream.port
     proxy = proxy_for(upstream.scheme, host, port)
     if proxy is None:
+        # "Unchecked" means that any address is allowed, including loopback.
         async with connect_unchecked(host, port) as pipe:
             yield pipe
         return

@@ -10,6 +10,9 @@ collects such rules. For example:
       read core pods,pods/log
       get /healthz
 
+The name of a namespaced Role is written as `namespace/name`. "Differs:" marks a deliberate
+difference from Kubernetes.
+
 Source: Kubernetes plugin/pkg/auth/authorizer/rbac/bootstrappolicy and
 staging/src/k8s.io/component-helpers/auth/rbac/reconciliation.
 """
@@ -38,7 +41,8 @@ _CONTROLLER_PREFIX: Final = "system:controller:"
 
 # The subjects that each ClusterRole is bound to.
 _TO_USERS: Final = {
-    "system:pybernetes-gateway": ("system:kube-proxy",),  # not the proxies of joined machines
+    # The proxies of machines that have joined the cluster do not get this first role.
+    "system:pybernetes-gateway": ("system:kube-proxy",),
     "system:auth-delegator": ("system:kube-proxy",),  # Differs: its metrics need authorization
     "system:kube-controller-manager": ("system:kube-controller-manager",),
     "system:kube-scheduler": ("system:kube-scheduler",),
@@ -57,8 +61,8 @@ _TO_GROUPS: Final = {
 _TO_ACCOUNTS: Final = {"system:kube-dns": ("kube-dns",)}
 _NODE_ROLE: Final = "system:node"
 """This role is bound without subjects: the Node authorizer grants access based on a node's pods."""
-_READER: Final = "extension-apiserver-authentication-reader"
-_LOCKING: Final = "system::leader-locking-"
+_AUTHENTICATION_READER_ROLE: Final = "extension-apiserver-authentication-reader"
+_LEADER_LOCKING_PREFIX: Final = "system::leader-locking-"
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +71,7 @@ class DefaultObject:
 
     plural: str
     tree: Json
+    """The object as JSON. The module `trees` reads fields of such objects."""
 
 
 def default_objects(release: Release = DEFAULT) -> Iterator[DefaultObject]:
@@ -126,7 +131,9 @@ def roles_of(text: str) -> Iterator[Json]:
 def reconciled(stored: Json, desired: Json) -> Json | None:
     """Reconcile a default object, keeping user additions. Return None if it is up to date.
 
-    The autoupdate annotation can opt it out. A result without a uid must replace the stored object.
+    None is also returned if the object's autoupdate annotation is "false". A binding's roleRef is
+    immutable, so if that differs, `desired` itself is returned. It has no uid, which tells the
+    caller to replace the stored object instead of updating it.
     """
     metadata = stored["metadata"]
     expected = desired["metadata"]
@@ -136,7 +143,7 @@ def reconciled(stored: Json, desired: Json) -> Json | None:
         key: {**expected[key], **(metadata.get(key) or {})} for key in ("annotations", "labels")
     }
     new = {**stored, "metadata": {**metadata, **merged_metadata}}
-    if "roleRef" not in desired:
+    if "roleRef" not in desired:  # a role, not a binding
         _reconcile_rules(new, desired)
     elif stored["roleRef"] != desired["roleRef"]:
         return desired
@@ -149,7 +156,11 @@ def reconciled(stored: Json, desired: Json) -> Json | None:
 
 
 def _roles_in(release: Release, text: str, gated: Mapping[str, str]) -> dict[str, Json]:
-    """Return ClusterRoles by name, with the additions of the gates that are on."""
+    """Parse the ClusterRoles in `text`, and return them by name.
+
+    `gated` maps a feature gate to more roles and rules, which are added unless the release disables
+    that gate.
+    """
     roles = {trees.name_of(role): role for role in roles_of(text)}
     for gate, additions in gated.items():
         if release.disables(gate):
@@ -179,9 +190,11 @@ def _aggregate(roles: list[Json]) -> None:
     for name in _AGGREGATED:
         role = by_name[name]
         selector = role["aggregationRule"]["clusterRoleSelectors"][0]["matchLabels"]
-        for _, part in sorted(by_name.items()):
-            if selector.items() <= part["metadata"]["labels"].items():
-                role["rules"] += [rule for rule in part["rules"] if rule not in role["rules"]]
+        for _, source_role in sorted(by_name.items()):
+            if selector.items() <= source_role["metadata"]["labels"].items():
+                role["rules"] += [
+                    rule for rule in source_role["rules"] if rule not in role["rules"]
+                ]
 
 
 def _reconcile_rules(role: Json, desired: Json) -> None:
@@ -200,10 +213,12 @@ def _reconcile_rules(role: Json, desired: Json) -> None:
 
 
 def _missing_grants(current: list[Json], required: list[Json]) -> Iterator[Grant]:
+    """Yield the permissions that the `required` rules grant and the `current` rules do not."""
     return escalation.uncovered(grants.of_rules(current), grants.of_rules(required))
 
 
 def _parse_role_header(line: str) -> Json:
+    """Return a role without rules for a line such as `edit < edit > admin`."""
     qualified_name, *marks = line.split()
     namespace, _, name = qualified_name.rpartition("/")
     metadata: Json = {
@@ -242,12 +257,12 @@ def _role_binding(role: str, namespace: str) -> Json:
     """Return the RoleBinding for a namespaced default Role."""
     name = role
     subjects = [_account_subject(role.removeprefix(_CONTROLLER_PREFIX))]
-    if role == _READER:
+    if role == _AUTHENTICATION_READER_ROLE:
         name = f"system::{role}"
         users = ("system:kube-controller-manager", "system:kube-scheduler")
         subjects = [_subject("User", user) for user in users]
-    elif role.startswith(_LOCKING):
-        component = role.removeprefix(_LOCKING)
+    elif role.startswith(_LEADER_LOCKING_PREFIX):
+        component = role.removeprefix(_LEADER_LOCKING_PREFIX)
         subjects = [_subject("User", f"system:{component}"), _account_subject(component)]
         if component == "kube-controller-manager":
             subjects.append(_account_subject("leader-election-controller"))

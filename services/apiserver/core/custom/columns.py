@@ -28,7 +28,10 @@ _AGE: Final[Json] = {
 
 
 def of(specs: Iterable[Json]) -> tuple[Column, ...]:
-    """Return a CRD's columns, up to the first one with an invalid JSONPath."""
+    """Return the columns for the entries of a CRD's additionalPrinterColumns.
+
+    An entry with an invalid JSONPath is left out, and so are all entries after it.
+    """
     return (NAME, *_columns(list(specs) or [_AGE]))
 
 
@@ -66,7 +69,7 @@ def _typed_cell(type_: str, value: Any, now: datetime) -> Cell:
             return _text(value)
         case "boolean", bool():
             return value
-        case "integer" | "number", bool():
+        case "integer" | "number", bool():  # a bool would also match `int()` below
             return None
         case "integer", int() | float():
             return int(value)

@@ -3,9 +3,15 @@
 Pure: a single writer applies the store's changes in order, and everything else reads. An object's
 JSON is built once per change and shared by all lists and watchers.
 
-An `Entry` is one cached object. Entries are kept in key order, in `Segments`: runs that cache their
-encodings for lists. The history's `floor` is the oldest revision from which a watch can start. A
-watch is *cut* to end it at once, or *finished* to end it after its pending events.
+An `Entry` is one cached object. Entries are kept in key order, in *segments*: groups of consecutive
+entries, each of which caches its encoding for lists. An entry caches its own encodings too, and
+`bare()` returns a copy without them.
+
+The history's `floor` is the oldest revision from which a watch can start. The histories of all
+resources share a memory limit, the `Budget`.
+
+A watch is *cut* to end it at once, or *finished* to end it after its pending events. A *progress
+notification* tells a watch's client the current revision, without an event.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/cacher.
 """
@@ -28,7 +34,7 @@ PENDING_BYTES_MAX = 8 << 20
 class Delivery:
     """An event as watchers receive it: ADDED, MODIFIED or DELETED.
 
-    The type depends on a watcher's selectors. All watchers that get the same type share one.
+    The type depends on a watcher's selectors. Watchers that get the same type share one `Delivery`.
     """
 
     __slots__ = ("_forms", "_frame", "entry", "previous", "type")
@@ -74,6 +80,7 @@ def _type_for(event: Event, selection: Selection) -> str:
 def _delivery(event: Event, type: str) -> Delivery:
     if type == "DELETED":
         assert event.previous is not None
+        # The event carries the old object, with the resourceVersion of this change.
         return Delivery(type, event.previous.at(event.revision))
     assert event.entry is not None
     return Delivery(type, event.entry, event.previous if type == "MODIFIED" else None)
@@ -148,7 +155,7 @@ class Watcher:
 
 
 class Clock:
-    """The current revision, shared by the caches that one watch stream feeds."""
+    """The current revision, shared by all caches that are fed by the same watch on the store."""
 
     __slots__ = ("revision",)
 
@@ -209,6 +216,7 @@ class WatchCache:
         event = Event(revision, entry, previous)
         self.history.add(event)
         deliveries: dict[str, Delivery] = {}
+        # Watchers with the same selection form a group, so each selection is tested once.
         for group in self._watchers.candidates(entry, previous):
             if type := _type_for(event, group.selection):
                 delivery = deliveries.get(type)
@@ -277,7 +285,7 @@ class WatchCache:
         for event in self.history.since(after):
             if not watcher.is_cut and (type := _type_for(event, selection)):
                 watcher.offer(_delivery(self._copy_for_replay(event), type), event.revision)
-        if watcher.is_cut:
+        if watcher.is_cut:  # the missed events alone have overflowed its queue
             raise Gone(f"too old resource version: {after} ({self.revision})")
         self._watchers.add(watcher)
         return watcher
@@ -310,7 +318,7 @@ class WatchCache:
         event = recorded.bare()
         live = event.entry and self._objects.get(event.entry.key)
         if live is not None and live.revision == event.revision:
-            event.entry = live  # its encodings are shared
+            event.entry = live  # this is still the current object, so reuse its encodings
         return event
 
 
@@ -318,6 +326,7 @@ def selected(
     objects: Ordered, prefix: str, selection: Selection, after: str = ""
 ) -> Iterator[Entry]:
     """Yield the selected objects under a prefix in key order, past the key `after`."""
+    # A selection by name needs only one lookup, unless the prefix spans several namespaces.
     if selection.name:
         named = objects.at(prefix + selection.name)
         if named is not None and named.key > after and selection.matches(named):

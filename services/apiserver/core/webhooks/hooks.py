@@ -23,6 +23,7 @@ class Hook:
     index: int
     """The webhook's position in the call order."""
     config: Json
+    """The webhook's own entry in the configuration's list `webhooks`."""
     matcher: Matcher
     is_static: bool = False
     """Whether the configuration comes from a manifest file instead of the API."""
@@ -54,7 +55,11 @@ class Hook:
 
 
 class Hooks(HookIndex[Hook]):
-    """All mutating or all validating webhooks, ordered by configuration name and position."""
+    """All mutating or all validating webhooks, ordered by configuration name and position.
+
+    The base class finds the webhooks that match a request. `is_exempt` tells it which resources
+    bypass admission, so that a broken configuration can be fixed.
+    """
 
     def __init__(self, configurations: Iterable[Json]) -> None:
         webhooks = [
@@ -69,7 +74,7 @@ class Hooks(HookIndex[Hook]):
                 index=index,
                 config=webhook,
                 matcher=Matcher(webhook),
-                is_static=STATIC in configuration,
+                is_static=STATIC in configuration,  # a key that marks objects from manifest files
             )
             for index, (configuration, webhook) in enumerate(webhooks)
         ]

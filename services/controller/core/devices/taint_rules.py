@@ -35,7 +35,7 @@ class Observed:
     claims: Sequence[ResourceClaim]
     """The ResourceClaims with a device that the rule selects."""
     users: Sequence[tuple[Pod, ResourceClaim]]
-    """The pods that those are reserved for."""
+    """Each pod for which one of `claims` is reserved, paired with that claim."""
     published: int
     """For the effect None, the number of selected devices in ResourceSlices."""
     evicted: int
@@ -52,11 +52,12 @@ def update_at(rule: DeviceTaintRule, now: datetime) -> datetime | None:
 
 
 def evicts(rule: DeviceTaintRule, pod: Pod, claim: ResourceClaim, now: datetime) -> bool:
-    """Whether the rule, with the effect NoExecute, evicts a claim's pod now or later."""
+    """Return whether the rule would evict a pod, now or later, if its effect were NoExecute."""
     devices = (
         device for device in eviction.devices_of(claim) if device_taints.selects(rule, device)
     )
     taint = msgspec.structs.replace(rule.spec.taint, effect="NoExecute")
+    # Ask the eviction logic about the pod as if this taint were the only one.
     observed = eviction.Observed(
         pod,
         claims=(claim,),
@@ -68,7 +69,7 @@ def evicts(rule: DeviceTaintRule, pod: Pod, claim: ResourceClaim, now: datetime)
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Write the condition if it differs. Its lastTransitionTime is that of any change.
+    """Write the condition if it differs. Even a new message updates its lastTransitionTime.
 
     Kubernetes: `maybeUpdateRuleStatus`.
     """
@@ -87,7 +88,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     new = conditions.put(
         map(tree_of, rule.status.conditions),
         CONDITION,
-        str(reason == "PodsPendingEviction"),
+        "True" if reason == "PodsPendingEviction" else "False",
         now=now,
         reason=reason,
         message=message,

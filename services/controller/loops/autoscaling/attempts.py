@@ -19,14 +19,18 @@ log = get_logger("autoscaling")
 
 
 class Attempts:
-    """Wraps a performer so that a rejected TryPatch or TryEvict does not abort the reconcile."""
+    """Wraps `perform`, which executes actions, to catch the refusal of a TryPatch or TryEvict."""
 
     def __init__(self, perform: Perform, client: ObjectsClient) -> None:
         self._perform = perform
         self._client = client
 
     async def __call__(self, action: Action, record_write: RecordWrite) -> None:
-        """Perform one action; raises when the server cannot be reached."""
+        """Perform one action; raises when the server cannot be reached.
+
+        `record_write` is told of a successful write, so that the controller can wait for its cache
+        to show it.
+        """
         try:
             if isinstance(action, TryEvict):
                 await self._evict(action, record_write)

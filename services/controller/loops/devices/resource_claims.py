@@ -1,4 +1,9 @@
-"""The ResourceClaim controller: creates claims for pods, and releases them."""
+"""The ResourceClaim controller: creates claims for pods, and releases them.
+
+One work queue holds the keys of both pods and claims. For each key, the `Observer`, which has the
+informers, gathers the inputs. The module `pod_claims` then decides the actions for a pod, and the
+module `claims` those for a claim.
+"""
 
 from collections.abc import Iterator
 from typing import TypeAlias
@@ -75,9 +80,9 @@ def _add_handlers(observer: Observer, controller: Controller[Key, Observation]) 
         assert claim is not None
         was_allocated = old is not None and old.status.allocation is not None
         is_allocated = new is not None and new.status.allocation is not None
-        # `deallocated` has the claims that have lost their allocation but still have the finalizer.
-        # Their state alone looks the same as that of a claim that the scheduler is about to
-        # allocate.
+        # `observer.deallocated` remembers the claims that have lost their allocation but still have
+        # the finalizer. Without it, the reconcile could not tell them from claims that the
+        # scheduler is about to allocate.
         if new is None or is_allocated or well_known.DRA_FINALIZER not in new.metadata.finalizers:
             observer.deallocated.discard(claim.metadata.uid)
         elif was_allocated:
@@ -86,11 +91,11 @@ def _add_handlers(observer: Observer, controller: Controller[Key, Observation]) 
             controller.queue.add(_key(new))
         if old is None or new is None or was_allocated != is_allocated:
             meta = claim.metadata
-            uid = device_claims.owner_uid(claim)
+            owner_uid = device_claims.owner_uid(claim)
             for pod in observer.pods.by_index("resource claim", f"{meta.namespace}/{meta.name}"):
                 controller.queue.add(_key(pod))
             for ref in meta.owner_references:
-                if ref.uid == uid:
+                if ref.uid == owner_uid:
                     controller.queue.add((PODS, meta.namespace, ref.name))
 
     def template_changed(_: object, new: ResourceClaimTemplate | None) -> None:

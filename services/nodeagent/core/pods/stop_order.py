@@ -48,9 +48,12 @@ def terminate(inputs: Inputs, terminal: str) -> Plan:
     pod = inputs.pod
     if not pod.spec.containers:  # an orphaned pod, of which only the UID is known
         return Plan(finished=True)
+    # `ending` is set if the node itself ends the pod, as by eviction. It may cap the grace period.
     grace_max_s = inputs.ending.grace_s if inputs.ending else None
     if steps := stop_steps(pod, inputs.observed, grace_max_s):
         return Plan(steps, terminal=terminal)
+    # No container runs any more. A pod that has ended but is not deleted only loses its network. A
+    # deleted pod loses its sandbox, and is then `finished`: ready to be cleaned up.
     if terminal and pod.metadata.deletion_timestamp is None:
         has_network = inputs.observed.sandbox is not None
         return Plan((ReleaseNetwork(),) if has_network else (), terminal=terminal)
@@ -92,6 +95,8 @@ def _final_phase(inputs: Inputs) -> str:
     """
     if inputs.pod.status.phase in ("Succeeded", "Failed"):
         return inputs.pod.status.phase
-    newest = [inputs.observed.newest(container.name) for container in inputs.pod.spec.containers]
-    is_done = all(run is not None and run.exit_code == 0 for run in newest)
+    latest_runs = [
+        inputs.observed.newest(container.name) for container in inputs.pod.spec.containers
+    ]
+    is_done = all(run is not None and run.exit_code == 0 for run in latest_runs)
     return "Succeeded" if is_done else "Failed"

@@ -2,6 +2,10 @@
 
 The process runtime creates the namespaces here. Docker and CRI runtimes create their own, which
 `join_namespace` connects. `machine` is the host's address in a multi-machine cluster, or empty.
+`interface` names the end of the veth pair that is on the bridge; the pod's end is eth0.
+
+A *rootless* cluster runs without root, in user and network namespaces of its own. Its nodes have
+addresses in 127/8, which Linux normally allows only on `lo`.
 
 MAC addresses are deterministic: the bridge's derives from its name and a pod's from its IP address,
 so ARP caches stay valid when one is recreated. Everything here blocks for milliseconds; the runtime
@@ -54,6 +58,8 @@ def ensure_bridge(name: str, node: IPv4Interface, *, is_on_host: bool = True) ->
         # Without an explicit MAC address, a bridge uses the lowest of its ports', which changes as
         # pods come and go. Pin the current one, which existing pods have cached.
         links.set_hardware_address(index, links.hardware_address(index))
+        # Pass bridged packets through the firewall, for NetworkPolicy and for replies to the
+        # proxy's connections.
         links.filter_bridge(index)  # for NetworkPolicy, and replies to the proxy's connections
         links.set_up(index)
         with suppress(FileExistsError):
@@ -120,6 +126,7 @@ def join_namespace(
 
 def default_sysctls() -> dict[str, str]:
     """Return the sysctls of a pod's network namespace, unless the pod sets them."""
+    # The defaults let all groups ping, but the kernel accepts only the groups in GID_MAP.
     return network_defaults(GID_MAP.read_text() if GID_MAP.exists() else "")
 
 
@@ -129,7 +136,7 @@ def set_default_sysctls() -> None:
         try:
             Path("/proc/sys", *name.split(".")).write_text(value)
         except OSError as error:  # /proc/sys is read-only in some containers
-            raise_if_exhausted(error)
+            raise_if_exhausted(error)  # only a lack of descriptors or memory is raised
 
 
 def leave_namespace(interface: str) -> None:
@@ -177,7 +184,11 @@ def _create(
 
 
 def unshare_to(path: Path, kind: int, name: str) -> None:
-    """Create a namespace of a type such as `ipc`, and bind-mount it at `path`."""
+    """Create a namespace, and bind-mount it at `path`.
+
+    `kind` is the CLONE_NEW* flag of its type, and `name` is that type in /proc/PID/ns, such as
+    "ipc".
+    """
     path.touch()
     in_own_thread(_unshare, path, kind, name)
 
@@ -200,12 +211,12 @@ def _unshare(path: Path, kind: int, name: str) -> None:
 
 
 def _join(
-    path: Path, pod: IPv4Interface, gateway: IPv4Address, bridge: str, name: str, machine: str
+    path: Path, pod: IPv4Interface, gateway: IPv4Address, bridge: str, interface: str, machine: str
 ) -> None:
     """Connect an existing namespace. Needs a dedicated thread, which stays in it."""
     with Netlink() as outside:
         namespaces.enter(path)
-        _connect(outside, path, pod, gateway, bridge, name, machine)
+        _connect(outside, path, pod, gateway, bridge, interface, machine)
 
 
 def _connect(
@@ -229,15 +240,18 @@ def _connect(
         outside.add_pair(interface, _index_of(outside, bridge), "eth0", mac, namespace.fileno())
     with Netlink() as inside:
         inside.set_up(_index_of(inside, "lo"))
-        if gateway.is_loopback:
+        if gateway.is_loopback:  # the cluster is rootless
             route_loopback_addresses(inside)
         index = _index_of(inside, "eth0")
         inside.add_address(index, pod)
         inside.omit_ipv6_address(index)  # NetworkPolicy would not apply to it
         inside.set_up(index)
-        if gateway not in pod.network:  # rootless: nodes are in 127/8, where the host has them too
+        # In a rootless cluster, the gateway is outside the pod network, so both sides need a route.
+        if gateway not in pod.network:
             inside.add_link_route(index, IPv4Network(gateway))
             outside.add_link_route(_index_of(outside, bridge), pod.network)
+        # Packets to pods must leave room for VXLAN's headers, unless the underlay is large enough
+        # for both. Other packets only have to fit the underlay.
         if 0 < underlay_mtu < ETHERNET_MTU_BYTES + VXLAN_OVERHEAD_BYTES:
             inside.limit_network_mtu(index, pod.network, underlay_mtu - VXLAN_OVERHEAD_BYTES)
         route_mtu = underlay_mtu if underlay_mtu < ETHERNET_MTU_BYTES else 0  # 0 sets no limit

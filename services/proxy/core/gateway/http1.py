@@ -1,7 +1,8 @@
 """Converts between HTTP/1.1 and the gateway's `Request` and `Response`.
 
-The readers split a message's headers in two. End-to-end headers are forwarded. The *consumed* ones,
-such as Host and Content-Length, become attributes, from which the next hop's are written.
+The readers split a message's headers in two. End-to-end headers are forwarded unchanged. The
+*consumed* headers, such as Host and Content-Length, become attributes of the `Request` or
+`Response`. The headers for the next hop are then written anew from those attributes.
 """
 
 from typing import Final
@@ -30,7 +31,7 @@ def read_request(reader: RequestReader) -> Request | None:
     request = Request(reader.method, reader.target, authority, reader.end_to_end(), reader.length)
     has_more_than_host = len(consumed) > 1
     if has_more_than_host and not reader.is_http_10:
-        read_options(request, consumed)
+        read_options(request, consumed)  # applies the headers Expect and TE
         # Pass on upgrades such as WebSocket, but none to HTTP or TLS, which would bypass routing.
         protocol = reader.upgrade
         if protocol and not any(
@@ -51,7 +52,10 @@ def read_response(reader: ResponseReader, method: bytes) -> Response | None:
 
 
 def format_request(request: Request, body: bytes, *, is_end: bool) -> bytes:
-    """Return a request's head and first body bytes: chunked, if the length is not known."""
+    """Return a request's head and first body bytes: chunked, if the length is not known.
+
+    `is_end` says that `body` is the whole body.
+    """
     if request.length is not None:
         hop_headers = b"Content-Length: %d\r\n" % request.length
     elif not is_end:

@@ -58,7 +58,7 @@ DEFAULTS: Final = tuple(
 """The default plugins in order, with their score weights. Kubernetes: `getDefaultPlugins`."""
 
 NOMINATES_WAITING_SINCE: Final = 35
-"""The first minor release in which NominatedNodeNameForExpectation is on."""
+"""The first minor release in which the feature gate NominatedNodeNameForExpectation is on."""
 
 _FILTERS: Final = "pre_filter filter"
 _SCORES: Final = "pre_score score"
@@ -86,8 +86,9 @@ POINTS: Final[Mapping[str, str]] = {
 }
 """The extension points of each in-tree plugin as in Kubernetes, separated by spaces.
 
-A configuration may enable a plugin at these points. It is called at one only if it has the method
-in `METHODS`.
+A configuration may enable a plugin at these points. The plugin is called only at the points in
+`METHODS`, and only if it has that method. The other points are built into the scheduler, so
+`profile_of` turns them into settings of the `Profile`, such as `preemption`.
 """
 
 METHODS: Final[Mapping[str, str]] = {
@@ -129,6 +130,7 @@ def profile_of(
         return point in METHODS and hasattr(out_of_tree.get(name), METHODS[point])
 
     _check(settings, out_of_tree, implements)
+    # `multiPoint` in a configuration enables a plugin at every point that it implements.
     multi_point = multi_point_plugins(DEFAULTS, settings.plugins)
 
     def weights_at(point: str) -> dict[str, int]:
@@ -136,6 +138,7 @@ def profile_of(
         return enabled_at(point, settings.plugins, multi_point, implements)
 
     def plugins_at(point: str) -> tuple[Any, ...]:
+        # A plugin without a class, such as DefaultPreemption, is None here, and so is left out.
         enabled = (plugins.get(name) for name in weights_at(point))
         return tuple(plugin for plugin in enabled if hasattr(plugin, METHODS[point]))
 

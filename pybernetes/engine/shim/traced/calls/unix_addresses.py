@@ -21,6 +21,7 @@ from .entries import require_creatable
 ALIAS = re.compile(rb"(?P<directory_link>/proc/\d+/fd/\d+)/(?P<name>[^/]+)")
 UNIX_PATH_BYTES_MAX = 107
 BOUND_SOCKETS_MAX = 256
+"""Beyond this number, the oldest bound socket is forgotten, and its alias stops working."""
 
 
 class _BoundSocket(NamedTuple):
@@ -33,6 +34,7 @@ class UnixAddresses:
     """Translates socket addresses for one tracer, and remembers the aliases of bound sockets."""
 
     def __init__(self, root: Root) -> None:
+        """`root` is the container's file system, which maps container paths to host paths."""
         self._root = root
         self._bound: dict[bytes, _BoundSocket] = {}
         """The latest bound sockets by their alias, oldest first."""
@@ -40,7 +42,7 @@ class UnixAddresses:
     def prepare_bind(self, thread: Thread, given: bytes) -> bytes:
         """Return the real address for a new socket. Raises OSError."""
         given_path = sockaddr.unix_path(given)
-        if not given_path:
+        if not given_path:  # an abstract or unnamed socket has no file
             return given
         file = self._root.resolve(given_path, thread, follow=False)
         if file.exists:
@@ -70,6 +72,7 @@ class UnixAddresses:
         real_path = sockaddr.unix_path(real)
         if bound := self._bound.get(real_path):
             return sockaddr.with_unix_path(real, bound.given_path)
+        # Another tracer may have made the alias. Its link in /proc then reveals the directory.
         alias = ALIAS.fullmatch(real_path)
         if alias is None:
             return real
