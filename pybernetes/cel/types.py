@@ -29,7 +29,7 @@ class CelType:
     fields: Callable[[str], Field | None] | None = None
     """Finds a field of an object type by its name in CEL, where `a-b` is `a__dash__b`."""
     keys: "tuple[str, ...] | None" = None
-    """For list-type map: the keys of its items; () for list-type set."""
+    """The key fields of a list with `x-kubernetes-list-type: map`; () for `set`, otherwise None."""
 
     def __eq__(self, other: object) -> bool:
         return self is other or (
@@ -72,7 +72,8 @@ TIMESTAMP: Final = _simple("timestamp")
 DURATION: Final = _simple("duration")
 """Encoded as a string such as `1h30m` in JSON."""
 TYPE: Final = _simple("type")
-ERROR: Final = _simple("!error!", "error")
+ERROR: Final = _simple("!error!", kind="error")
+"""The type of an invalid expression. It fits everywhere, so one mistake is reported once."""
 
 
 def list_of(

@@ -1,6 +1,10 @@
 """Shared code of the commands: registration, flag types and cluster selection.
 
-`--help` imports every command's module, so those import slow modules on demand.
+`--help` imports every command's module, so commands import their slow dependencies on demand.
+
+Each cluster has a data directory; `data_dirs.home()` is the default cluster's. A cluster counts as
+running if its supervisor process holds the lock (`run_dir.locked_by`), or if any of its services
+is still alive (`run_dir.running_pids`).
 """
 
 import argparse
@@ -53,7 +57,8 @@ class Commands:
     def add_for_cluster(self, name: str, run: Run, help: str, *, is_nested: bool = False) -> Parser:
         """Add a command that selects a cluster with --name or --data-dir.
 
-        A command `is_nested` if its parent has these flags too. It must not reset their values.
+        Set `is_nested` if the parent command has these flags too. They then get no default here,
+        which would overwrite the values that the parent has parsed.
         """
         parser = self.add(name, run, help)
         default = argparse.SUPPRESS if is_nested else None
@@ -98,7 +103,7 @@ def seconds(text: str) -> float:
 
 
 def given_values(arguments: argparse.Namespace, names: Iterable[str]) -> dict[str, Any]:
-    """Return the values of those of the named arguments that are on the command line."""
+    """Return the value of each argument in `names` that the user has given, by name."""
     values = {name: getattr(arguments, name) for name in names}
     return {name: value for name, value in values.items() if value is not None}
 
@@ -134,12 +139,13 @@ def follow_kubeconfig(arguments: argparse.Namespace) -> bool:
     from pybernetes.cluster import current
 
     spec = current.of_kubeconfig()
+    # If $PYBERNETES_DATA_DIR is set, a cluster outside that directory is out of scope.
     if spec is None or not data_dirs.is_in_scope(spec.data_dir):
         return False
     if data_dirs.exists(data_dirs.home()) and not _is_running(spec.data_dir):
         return False
     arguments.data_dir = str(spec.data_dir)
-    arguments.follows_kubeconfig = True
+    arguments.follows_kubeconfig = True  # tells `has_selection` that the user gave no --data-dir
     return True
 
 
@@ -207,7 +213,7 @@ def sudo_hint(arguments: argparse.Namespace) -> str:
         return ""
     for directory in sorted(run_dir.supervised()):
         try:
-            os.path.getsize(directory / "cluster.json")
+            os.path.getsize(directory / "cluster.json")  # only tests whether we have access
         except PermissionError:
             return f"\nAnother user's cluster runs in {directory}. To manage that one, use sudo."
         except OSError:  # the cluster has just stopped, or runs in a container

@@ -68,13 +68,14 @@ async def proxy_middleware(
 
 
 def _send_through(proxy: SplitResult, request: "ClientRequest") -> None:
-    """Set a request's proxy. The login is kept from aiohttp, which would encode it as Latin-1."""
+    """Set a request's proxy. We build the login header, which aiohttp would encode as Latin-1."""
     from yarl import URL
 
     host_and_port = proxy.netloc.rpartition("@")[2]
     proxy_url = URL(f"{proxy.scheme}://{host_and_port}")
     headers = login_headers(proxy)
-    if request.is_ssl():  # only CONNECT is for the proxy; the destination reads the request
+    # With HTTPS, the login goes into the CONNECT request, so that the destination never sees it.
+    if request.is_ssl():
         request.update_proxy(proxy_url, None, headers)
     else:
         request.update_proxy(proxy_url, None, None)
@@ -115,7 +116,7 @@ def _matches(entry: str, host: str, address: IPv4Address | IPv6Address | None, p
             return address is not None and address in ip_network(entry, strict=False)
         except ValueError:
             return False
-    if entry.count(":") == 1 or "]:" in entry:
+    if entry.count(":") == 1 or "]:" in entry:  # `host:port` or `[IPv6]:port`
         entry, _, only_port = entry.rpartition(":")
         if only_port and only_port != str(port):
             return False

@@ -38,6 +38,7 @@ class PeerTls:
         """
         self._key_pair = key_pair
         self._bundle: Sequence[bytes] = ()
+        """The certificates of `ca_pem`. Without any, OpenSSL's refusal is final."""
         if is_insecure:
             context = insecure_context()
         elif ca_pem:
@@ -59,14 +60,14 @@ class PeerTls:
         except ssl.SSLCertVerificationError as error:
             if not self._bundle:
                 raise
-            refusal = error
+            first_error = error
         second = self._own_context if first is self._openssl_context else self._openssl_context
         try:
             result = await attempt(second)
         except ssl.SSLCertVerificationError as error:
             is_openssl_first = first is self._openssl_context
-            openssl_error = refusal if is_openssl_first else error
-            own_error = error if is_openssl_first else refusal
+            openssl_error = first_error if is_openssl_first else error
+            own_error = error if is_openssl_first else first_error
             cause: Any = getattr(own_error, "certificate_error", own_error)  # aiohttp wraps it
             # Our own check sees no intermediate CAs, so OpenSSL knows more about the issuer.
             if cause.verify_code == UNKNOWN_ISSUER:
@@ -93,7 +94,11 @@ class PeerTls:
         inner.sslobject_class = Connection
 
         class Context(ssl.SSLContext):
-            """Trusts no CA, so that a library that bypasses `Connection` gets no connection."""
+            """Hands each connection to `inner`, and thus to our check.
+
+            Returning `inner` itself would be unsafe: a library that does not use `wrap_bio` would
+            connect without any verification. This context trusts no CA, so such a library fails.
+            """
 
             def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
                 return inner.wrap_bio(*arguments, **options)

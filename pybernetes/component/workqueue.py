@@ -4,8 +4,8 @@ Keys are processed in FIFO order. A key is queued at most once and held by at mo
 that is added meanwhile is handed out again afterwards. The queue is bounded by the number of
 distinct keys.
 
-Pending work is what the client's `settle` waits for: every key that is queued, held or due for a
-retry, but not one that is only due for a recheck.
+Tests can wait until a controller has no *pending work*. That is every key that is queued, is with a
+worker, or waits for `add_after` or `retry`. A key that only waits for `recheck_after` is not work.
 
 A key moves through these fields:
 
@@ -14,6 +14,7 @@ A key moves through these fields:
     done    takes it out of `_working`, and makes it ready again if it is in `_waiting`
 
 `add_after`, `recheck_after` and `retry` set a timer that calls `add`.
+`rest` is different: it adds nothing, but keeps a key in `_held_back` for a while.
 
 Source: client-go util/workqueue.
 """
@@ -85,11 +86,11 @@ class WorkQueue(Generic[K]):
 
     @property
     def failing(self) -> int:
-        """How many keys have failed since `forget`."""
+        """The number of keys that have failed, and for which `forget` has not been called since."""
         return len(self._failures)
 
     def left(self) -> Iterator[K]:
-        """Yield the keys that are queued, being processed, or delayed with pending work."""
+        """Yield the work that is left: the keys of the pending work, each once."""
         yield from self._working
         yield from self._waiting.keys() - self._working.keys()
         yield from self._delayed_work.difference(self._working, self._waiting)
@@ -121,7 +122,7 @@ class WorkQueue(Generic[K]):
         if delay_s <= 0:
             self.add(key)
             return
-        source = timers.source()
+        source = timers.source()  # the event loop, or a cluster clock that tests can move
         due = source.time() + delay_s
         if key in self._timers:
             earlier_due, timer = self._timers[key]
@@ -169,7 +170,10 @@ class WorkQueue(Generic[K]):
         self._failures.pop(key, None)
 
     def drop_timers(self) -> None:
-        """Cancel all delayed additions; the next consumer starts by enqueueing all keys."""
+        """Cancel all delayed additions, and release the keys that are held back.
+
+        No work is lost, because whoever next works on this queue starts by enqueueing all keys.
+        """
         for _, timer in self._timers.values():
             timer.cancel()
         self._delayed_work.difference_update(self._timers)

@@ -2,6 +2,8 @@
 
 A handler that yields is a live view: it yields its whole value again after each change. It reads
 from a mirror, which is a local copy of the objects that a watch keeps current.
+`mirrors.private(selection, Objects())` runs a mirror for one view, starting from an empty store.
+If the selection names one object, `only()` returns that object, or None if it does not exist.
 """
 
 import asyncio
@@ -34,11 +36,12 @@ _REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 async def describe(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json, None]:
     """Yield an object's details."""
     kind, path = await cluster.locate(ref)
-    retrying = cluster.connection.retrying
+    retrying = cluster.connection.retrying  # repeats a read after outages and transient errors
     with cluster.mirrors.private(Selection(kind, ref.namespace, ref.name), Objects()) as mirror:
         allowed = await retrying(partial(_allowed_actions, cluster, kind, ref))
         async for update in mirror.updates():
             obj = update.only()
+            # The details begin with the columns that `kubectl get` shows for the object.
             cells = update.cells.get((ref.namespace, ref.name), ())
             facts = details.table_facts(update.columns, cells)
             value = await asyncio.to_thread(details.describe, kind, ref, obj, allowed)
@@ -79,7 +82,10 @@ async def _replicas(cluster: Cluster, kind: Kind, obj: Json, path: str) -> int |
 
 
 async def events(cluster: Cluster, ref: Events) -> AsyncGenerator[Json, None]:
-    """Yield the Events about an object."""
+    """Yield the Events about the object that `ref` names.
+
+    If `ref.uid` is empty, the Events of earlier objects with the same name are included.
+    """
     kind, _ = await cluster.locate(ref)
     fields = (("involvedObject.kind", kind.resource.kind), ("involvedObject.name", ref.name))
     selection = Selection(await cluster.kind("events"), ref.namespace, fields=fields)
@@ -121,6 +127,7 @@ async def usage(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json, None]:
 
 async def _measure(cluster: Cluster, kind: Kind, obj: Json) -> tuple[list[Json], str]:
     """Return an object's metrics, or why there are none."""
+    # The source is one object of the metrics API if it has a name, or else a label selector.
     source = metrics.source(kind, obj)
     if source is None:
         raise BadRequest(f"{kind.name} have no CPU or memory usage")

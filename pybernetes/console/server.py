@@ -1,5 +1,7 @@
-"""The web console's HTTP server: static files, and a WebSocket with Host, Origin and login
-checks.
+"""The web console's HTTP server, which serves static files and a WebSocket.
+
+Each open browser tab (a *page*) has one WebSocket. Its Host and Origin headers are checked, and its
+first message (`Hello`) must log it in.
 """
 
 import asyncio
@@ -25,7 +27,10 @@ MESSAGE_BYTES_MAX = 8 << 20
 """The largest message. An edit has two copies of an object of up to 1.5 MiB, as YAML in JSON."""
 PAGES_MAX = 64
 ANONYMOUS_CONNECTIONS_MAX = 128
-"""The most connections without a login. The oldest is closed, so none can lock the user out."""
+"""The limit on connections without a login.
+
+At the limit, a new connection displaces the oldest, so idle ones cannot lock the user out.
+"""
 REQUEST_TIMEOUT_S = 30.0
 """How long a connection may take to send its next request."""
 CLOSE_TIMEOUT_S = 1.0
@@ -90,7 +95,9 @@ class _Server(web.Server):
         self._sessions = sessions
         self._files = StaticFiles()
         self._anonymous: dict[object, asyncio.Transport] = {}
+        """The connections without a login, oldest first, by their handler (`request.protocol`)."""
         self._admitted: list[asyncio.Transport] = []
+        """The connections of the pages that have logged in."""
 
     def connection_made(self, handler: web.RequestHandler, transport: asyncio.Transport) -> None:
         super().connection_made(handler, transport)
@@ -157,7 +164,11 @@ class _Server(web.Server):
 
 
 class _BytesLimit(asyncio.Protocol):
-    """Ends a connection that sends too much before its login; aiohttp has one limit per socket."""
+    """Ends a connection that sends more than `HELLO_BYTES_MAX` before its login.
+
+    aiohttp has only one size limit for a WebSocket's whole life. So during a `with` block, this
+    object sits between the transport and aiohttp's protocol, and counts the bytes.
+    """
 
     def __init__(self, transport: asyncio.Transport) -> None:
         self._transport = transport

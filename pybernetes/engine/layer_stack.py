@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from pybernetes.linux.xattrs import USER_OVERLAY
 
 WHITEOUT = ".wh."
-"""The prefix of a marker file that hides the rest of its name."""
+"""The prefix of a marker file: `.wh.foo` hides `foo` in the lower layers."""
 OPAQUE_MARKER = ".wh..wh..opq"
 """The name of the marker file that makes its directory opaque."""
 
@@ -35,12 +35,12 @@ def visible_entries(directories: Sequence[str]) -> dict[str, list[os.DirEntry[st
             if entry.is_dir(follow_symlinks=False):
                 visible.setdefault(entry.name, []).append(entry)
                 continue
-            hidden_names.add(entry.name)
+            hidden_names.add(entry.name)  # anything but a directory hides the lower layers' entries
             if not _is_overlay_whiteout(entry):
                 visible.setdefault(entry.name, [entry])  # an upper directory wins
         if OPAQUE_MARKER in markers or _overlay_attribute(directory, "opaque") == b"y":
             break
-        # Only now, because a marker does not hide a file of its own layer.
+        # Markers take effect after the loop, because they do not hide files of their own layer.
         hidden_names.update(marker.removeprefix(WHITEOUT) for marker in markers)
     return visible
 
@@ -49,7 +49,7 @@ def _is_overlay_whiteout(entry: os.DirEntry[str]) -> bool:
     """Return whether an entry is the device 0:0, or an empty file that is marked as a whiteout."""
     status = entry.stat(follow_symlinks=False)
     is_empty_file = stat.S_ISREG(status.st_mode) and status.st_size == 0
-    if is_empty_file and status.st_mode & stat.S_IRUSR:
+    if is_empty_file and status.st_mode & stat.S_IRUSR:  # reading an xattr needs read permission
         return bool(_overlay_attribute(entry.path, "whiteout"))
     return is_whiteout_device(status.st_mode, status.st_rdev)
 

@@ -25,7 +25,10 @@ NO_RESPONSE = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
 
 
 def observe(spec: ClusterSpec) -> dict[str, Json]:
-    """Return each service's report by its name; it has only `error` if there is no report."""
+    """Return the reports of the services "controller" and "proxy", by these names.
+
+    If a service cannot be queried, its report is `{"error": message}`.
+    """
 
     async def both() -> dict[str, Json]:
         async with TaskGroup() as tasks:

@@ -1,7 +1,7 @@
 """Joining nodes: bootstrap tokens and their RBAC permissions.
 
-Source: https://kubernetes.io/docs/reference/access-authn-authz/kubelet-tls-bootstrapping/, whose
-names the bindings have.
+The bindings are named as in the source.
+Source: https://kubernetes.io/docs/reference/access-authn-authz/kubelet-tls-bootstrapping/
 """
 
 import ipaddress
@@ -38,6 +38,7 @@ POD_CIDR: Final = "pybernetes.io-pod-cidr"
 SUBNETS: Final = 256
 """The number of /24 subnets in the pod network; each node has one."""
 PORT: Final = 10250
+"""The port on which a joining node's agent listens."""
 BOOTSTRAPPERS: Final = "system:bootstrappers"
 BINDINGS: Final = {
     "create-csrs-for-bootstrapping": ("system:node-bootstrapper", BOOTSTRAPPERS),
@@ -52,7 +53,10 @@ BINDINGS: Final = {
 }
 """The role and the group of each ClusterRoleBinding that TLS bootstrapping needs, by name."""
 PROXY_LABEL: Final = "pybernetes.io/proxy"
-"""The label on the bindings of a joined machine's proxy: the ID of its token, or of the machine."""
+"""The label on the ClusterRoleBindings of a joined machine's proxy (our kube-proxy).
+
+Its value is the ID of the machine's bootstrap token, or the ID of the machine.
+"""
 PROXY_RENEWER: Final = "pybernetes:proxy-certificate-renewer"
 PROXY_ROLES: Final = ("system:node-proxier", "system:auth-delegator")
 
@@ -90,7 +94,11 @@ async def create_bootstrap_kubeconfig(spec: ClusterSpec) -> str:
 
 
 async def authorize_proxy(client: ObjectsClient, id: str, *, can_renew: bool) -> None:
-    """Bind one machine's proxy to its roles: deleting these bindings revokes its certificate."""
+    """Bind one machine's proxy to its roles. Without these bindings, its certificate is useless.
+
+    `id` ends the proxy's user name, `system:kube-proxy:ID`. With `can_renew`, the proxy may also
+    request a new certificate for itself.
+    """
     if can_renew:
         csrs = "certificatesigningrequests"
         verbs = {csrs: ["create", "get", "watch"], f"{csrs}/{PROXY_RENEWAL}": ["create"]}
@@ -109,9 +117,9 @@ async def authorize_proxy(client: ObjectsClient, id: str, *, can_renew: bool) ->
 
 
 def free_cidr(spec: ClusterSpec, used_cidrs: Container[str]) -> str:
-    """Return a /24 of the pod network that is unused, and outside the range of `up`'s nodes.
+    """Return an unused /24 of the pod network. Raises ClusterError if all are taken.
 
-    Raises ClusterError if all are taken.
+    The subnets up to number `NODES_MAX` are left to the nodes that `pybernetes up` starts.
     """
     for number in range(NODES_MAX + 1, SUBNETS):
         if spec.subnet(number) not in used_cidrs:
@@ -121,7 +129,8 @@ def free_cidr(spec: ClusterSpec, used_cidrs: Container[str]) -> str:
 
 def node_settings(spec: ClusterSpec, pod_cidr: str) -> Mapping[str, str]:
     """Return the flags for a node agent that joins this cluster."""
-    address = str(ipaddress.ip_network(pod_cidr)[1])
+    address = str(ipaddress.ip_network(pod_cidr)[1])  # a node has its subnet's first address
+    # The user's cluster settings that also apply to a joining node.
     declared_flags = {
         flag_of(name).removeprefix("--"): str(value)
         for name, value in non_default_values(spec).items()

@@ -3,15 +3,20 @@
 `bring_up` applies the flags to the saved spec and validates the result. What follows depends on
 the supervisor, the process that starts and restarts the services:
 
-- No supervisor runs: the cluster is new, is down, or has lost its supervisor. `preparation` chooses
-  its addresses, and `supervising` starts a supervisor.
+- No supervisor runs: the cluster is new, is down, or has lost its supervisor. `prepare` chooses
+  the cluster's addresses, and a supervisor is started.
 - A supervisor runs: the settings that may change while it runs are applied, and others are refused.
   If the package was upgraded, the supervisor and the services restart, and the pods keep running.
 
-In both cases, `readiness` then waits for the services and the nodes.
+In both cases, `wait_ready` then waits for the services and the nodes.
 
-The spec (`ClusterSpec`) is the cluster's saved settings. Its `machine` is this machine's name in a
-multi-machine cluster, and otherwise empty.
+A `ClusterSpec` holds a cluster's settings: `saved` is the spec on disk, and `spec` the desired one.
+`spec.machine` is this machine's name in a multi-machine cluster, and otherwise empty.
+`spec.max_nodes` is nonzero if the node autoscaler is on. `NODE_SIZE` and `BACKUP_SCHEDULE` are
+groups of the spec's field names.
+
+The module `launch` keeps a record of the code version and environment with which the cluster was
+started. That record exists from `up` until `down`, even if the supervisor dies.
 """
 
 import os
@@ -78,14 +83,15 @@ def bring_up(
     """Start a cluster unless it is running, and print progress until it is ready.
 
     `overrides` are the ClusterSpec fields that flags set. A newly started cluster stops when the
-    process `owner` exits. `etcd_files` replace those in `ClusterSpec.etcd_pki`. `force` restarts
-    services even if that loses quorum, and shrinks nodes below their pods' requests. `reserved`
-    are the reservations of its networks and ports, if the caller has them. Raises ClusterError.
+    process with the PID `owner` exits. `etcd_files` are TLS files for an external etcd, which
+    replace the saved ones. `force` restarts services even if that loses quorum, and shrinks nodes
+    below their pods' requests. `reserved` are sockets with which the caller has already reserved
+    the cluster's networks and ports. Raises ClusterError.
     """
     started_s = time.monotonic()
     if owner is not None and not 0 < owner < 2**31:
         raise ClusterError(f"--owner: Invalid value: {owner}: there is no such process")
-    systemd.before_up(directory, owner)
+    systemd.before_up(directory, owner)  # acts only if the cluster is installed under systemd
     saved = load(directory)
     spec = _desired_spec(directory, name, overrides, saved)
     etcd_content = external_etcd.check(spec, saved, etcd_files)
@@ -97,7 +103,7 @@ def bring_up(
         started_s=started_s,
         timeout_s=timeout_s,
     )
-    supervisor = run_dir.locked_by(spec.run)
+    supervisor = run_dir.locked_by(spec.run)  # its PID; None if no supervisor runs
     if saved and _changes_host_network(spec, saved) and launch.exists(spec):
         _refuse_live_changes(spec, saved)  # also without a supervisor: pods keep their networks
     if saved and supervisor is not None:
@@ -115,6 +121,8 @@ def bring_up(
             return bring_up(directory, name, size, timeout_s)
     was_down = not (launch.exists(spec) or run_dir.running_pids(spec.run))
     spec, supervisor = _start(spec, saved, request, reserved)
+    # If the wait fails because a signal has killed the supervisor, that signal is reported. With
+    # `new_supervisor`, a failed start stops the cluster again.
     with control.reporting_signal(supervisor):
         wait_ready(spec, timeout_s, started_s, new_supervisor=supervisor if was_down else None)
     return spec
@@ -140,16 +148,17 @@ def _update_running_cluster(
     is_outdated = launch.read(spec).code != code_version.running()
     is_resized = _resizes_nodes(spec, request.overrides)
     if is_resized:
-        from . import node_sizes  # imports the client
+        from . import node_sizes  # slow to import, because it loads the API client
 
     # All checks come first, so that a refused command changes nothing.
     if is_outdated and not request.force:
         require_spare_member(saved)
-    local.require_member(spec)
+    local.require_member(spec)  # refuses a machine that is still joining, or was removed
     _refuse_live_changes(spec, saved)
     launch.refuse_other_settings(spec, os.environ)
-    store_data.check(spec)
+    store_data.check(spec)  # a quorum of store members must still have their data
     if is_resized and not request.force:
+        # The check may start gRPC threads, after which this process could not fork services.
         forks.check_in_fork(partial(node_sizes.require_fit, spec))
 
     if request.overrides.keys() & BACKUP_SCHEDULE:
@@ -181,7 +190,7 @@ def _resizes_nodes(spec: ClusterSpec, overrides: Mapping[str, Any]) -> bool:
 def _shrinks_nodes(spec: ClusterSpec, saved: ClusterSpec, overrides: Mapping[str, Any]) -> bool:
     if not _resizes_nodes(spec, overrides):
         return False
-    from . import node_sizes  # imports the client
+    from . import node_sizes  # slow to import, because it loads the API client
 
     return node_sizes.is_smaller(spec, saved)
 
@@ -198,7 +207,11 @@ def _change_backups(
 
 
 def _changes_host_network(spec: ClusterSpec, saved: ClusterSpec) -> bool:
-    """Return whether `spec` needs another set-up of the host's network, which takes a `down`."""
+    """Return whether `spec` needs another set-up of the host's network, which requires a `down`.
+
+    There are three kinds of API address: `LOOPBACK` itself, other loopback addresses, and all the
+    rest. Only a move from one kind to another counts.
+    """
     return (
         spec.has_rootless_network != saved.has_rootless_network
         or (spec.api_address == LOOPBACK) != (saved.api_address == LOOPBACK)
@@ -216,7 +229,10 @@ def require_spare_member(spec: ClusterSpec) -> None:
 
 
 def _kill_outdated(spec: ClusterSpec, supervisor: int) -> None:
-    """Kill a supervisor that runs old code, unless its successor could not start."""
+    """Kill a supervisor that runs old code.
+
+    The first two steps raise if a successor would be unable to start; the old one then survives.
+    """
     certificates.require_cas(spec, is_running=False)
     settings = launch.hand_over(spec, supervisor)  # fails on a full disk
     print("The package has changed: restarting the services. Pods keep running.")
@@ -251,7 +267,7 @@ def _desired_spec(
     requested = replace(defaults, **overrides)
     if "transport" not in overrides:
         requested = replace(requested, transport=platforms.default_transport(requested))
-    spec = reconcile(saved, requested, frozenset(overrides))
+    spec = reconcile(saved, requested, explicit_fields=frozenset(overrides))
     if saved is None and spec.etcd_servers and "stores" not in overrides:
         spec = replace(spec, stores=0)
     becomes_multi_machine = spec.machine and not (saved and saved.machine)
@@ -260,6 +276,7 @@ def _desired_spec(
         custom_ports = {
             name: port for name, port in spec.ports.items() if name not in ports.WELL_KNOWN
         }
+        # An existing cluster's store member keeps its default name, for which "" stands.
         spec = replace(spec, ports=custom_ports, store_member="" if saved else spec.machine)
         spec = replace(spec, cluster_id=local.new_cluster_id())
     if saved and saved.machine and saved.api_address != spec.api_address:
@@ -267,7 +284,7 @@ def _desired_spec(
     if spec.has_rootless_network and spec.runtime == "auto":
         spec = replace(spec, runtime="process")
     validate(spec)
-    spec = platforms.adapted(spec)
+    spec = platforms.adapted(spec)  # changes nothing on Linux
     preflight.check_flags(spec, overrides)
     if spec.backup_to or overrides.keys() & BACKUP_SCHEDULE:
         from .backup import settings

@@ -1,4 +1,4 @@
-"""Lets a test settle a cluster in Docker, and reach its Services.
+"""Lets a test wait until a cluster in Docker has no pending work, and reach its Services.
 
 The host reaches only the API server of such a cluster. So `settle` and `forwarding` run this module
 as a program inside the container, with `docker exec`.

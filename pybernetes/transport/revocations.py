@@ -11,7 +11,11 @@ class Revocations:
     """Verifies the certificates of open connections again after a CA was removed."""
 
     def __init__(self, bundle: CaBundle, key_pair: KeyPair, on_removal: Callable[[], None]) -> None:
-        """Follow the bundle until `close`. `key_pair` is the server's certificate."""
+        """Watch the bundle until `close`. `key_pair` is the server's certificate.
+
+        `on_removal` is called after a CA was removed. The caller can then ask `refuses` about each
+        open connection; this class closes none itself.
+        """
         self._bundle = bundle
         self._key_pair = key_pair
         self._on_removal = on_removal
@@ -24,9 +28,11 @@ class Revocations:
 
     def refuses(self, chain: list[bytes]) -> bool:
         """Return whether a certificate (DER), with its intermediates, is no longer trusted."""
+        # `refusal` returns the verification error, or "" for a valid chain.
         if self._verifier is None or not self._verifier.refusal(chain):
             return False
-        if (ca := self._bundle.newest()) != self._trusted:  # its CA may have been added since
+        # The chain's CA may have been added after the verifier was made, so try the newest CAs.
+        if (ca := self._bundle.newest()) != self._trusted:
             self._verifier = ClientCertVerifier(ca, self._key_pair)
             self._trusted = ca
         return bool(self._verifier.refusal(chain))

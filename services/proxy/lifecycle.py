@@ -40,7 +40,8 @@ class Lifecycle:
     """Starts and stops the parts that have listening sockets.
 
     `follower` watches Services and applies them to `listeners`. `routes` serves Ingresses and
-    Gateways. `proxy.writers` runs the tasks that a freeze must stop.
+    Gateways; it is not `listeners.routes`, the routing table of the Services. `proxy.engine` relays
+    connections. `proxy.writers` runs the tasks that a freeze must stop.
     """
 
     def __init__(
@@ -71,7 +72,8 @@ class Lifecycle:
     async def run(self, predecessor: handover.Predecessor | None, opened: asyncio.Event) -> None:
         """Watch the API server until a successor takes over; then drain and exit.
 
-        The proxy is ready only once the host's firewall is `opened`.
+        The proxy reports ready only after `opened` is set, which says that the host's firewall has
+        been opened.
         """
         if predecessor is None:
             self._follow()
@@ -80,8 +82,8 @@ class Lifecycle:
         with handover.listening(self._proxy.config.handover_socket) as listener:
             self._proxy.writers.start(self._report_ready(opened), "announce")
             if listener is None:
-                return
-            bound = self._proxy.engine.network.bound
+                return  # no handover is possible; the tasks that were started keep serving
+            bound = self._proxy.engine.network.bound  # the sockets that a successor inherits
             await handover.wait_for_successor(listener, bound, self._freeze)
         await self._retire()
         signal.raise_signal(signal.SIGTERM)
@@ -110,6 +112,7 @@ class Lifecycle:
         If it dies before that, serve the saved routing table at once.
         """
         proxy = self._proxy
+        # `lasts_until` returns False if the old proxy exits before our caches have synced.
         if await predecessor.lasts_until(lambda: proxy.informers.wait_synced(None)):
             self._follow()
             await self._follower.synced.wait()
@@ -117,6 +120,8 @@ class Lifecycle:
             self._follower.restore()
             self._follow()
         self.serve_dns()
+        # Let the old proxy go once we have claimed all its sockets. If some stay unclaimed, first
+        # wait until all our caches have completed their initial lists.
         await predecessor.release(lambda: proxy.client.progress.wait(FIRST_REVISION, SETTLE_S))
 
     async def _freeze(self) -> None:

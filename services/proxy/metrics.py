@@ -22,7 +22,11 @@ IPV4: Final = ("IPv4",)
 
 
 class ProxyMetrics:
-    """The proxy's metrics, collected on each scrape."""
+    """The proxy's metrics, collected on each scrape.
+
+    `syncs` has the statistics of routing table updates, `engine` relays the connections, and
+    `gateway` yields the metrics of Ingresses and Gateways.
+    """
 
     def __init__(
         self,

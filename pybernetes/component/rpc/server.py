@@ -82,7 +82,7 @@ class RpcServer:
         receive_max: int = MESSAGE_BYTES_MAX,
         send_max: int = MESSAGE_BYTES_MAX,
         on_error: "Failure | None" = None,
-        reflected_files: Files = tuple,
+        reflected_files: Files = tuple,  # calling `tuple` returns no files
     ) -> None:
         """Prepare a server for the address `listen`; `start` binds it.
 
@@ -94,6 +94,8 @@ class RpcServer:
         self.listen = listen
         self.health = Health()
         self._tls = tls
+        # The peer on a Unix socket is not one of our services, so it gets the default
+        # implementation.
         self._pair = pair or pair_for(is_third_party=listen.startswith("unix:"))
         self._receive_max = receive_max
         self._send_max = send_max
@@ -131,7 +133,11 @@ class RpcServer:
 
     @property
     def accept(self) -> "GrpcAccept":
-        """The callback through which a front end hands over connections; read it before `start`."""
+        """The callback through which a front end hands over connections.
+
+        Read this property before `start`: reading it creates the server, and `start` starts only
+        the servers that exist. Without ngh2, the connections are relayed to grpcio.
+        """
         return self._h2.accept if has_ngh2() else self._grpcio.relay
 
     def methods(self) -> Iterable[Method]:
@@ -144,6 +150,7 @@ class RpcServer:
         `is_serving` only sets the initial health status; see `set_serving`. With `binds=False` a
         front end does the listening, and the port is 0.
         """
+        # A listening socket that the parent process has passed to us is already bound.
         if binds and not activation.is_inherited(self.listen):
             _check_bindable(self.listen)
         health_pb2_grpc.add_HealthServicer_to_server(self.health, self.server)
@@ -164,6 +171,7 @@ class RpcServer:
 
     def set_serving(self, is_serving: bool) -> None:
         """Set the health status of the process and all its services."""
+        # In gRPC's health protocol, the name "" stands for the whole server.
         self.health.set(serving=is_serving, services=("", *self._services))
 
     async def drain(self, grace_s: float) -> None:

@@ -2,6 +2,10 @@
 
 A card's state is the worse of the object's own state and the severity of the findings (the problems
 that `pybernetes.diagnosis` has found) that involve the object.
+
+The states are "error", "warning", "busy", "ok" and "idle", from worst to best. The `Model` is the
+console's copy of the cluster's objects. `Key` and `Ref` both identify an object: the console uses
+keys, whereas findings and the model's snapshot use refs.
 """
 
 from collections.abc import Collection, Iterable
@@ -22,7 +26,7 @@ HEALTHY: Final[tuple[State, ...]] = ("ok", "idle")
 
 def key_of(ref: Ref) -> Key:
     """Return the key of the object that `ref` names."""
-    _plural, _, group = ref.resource.partition(".")
+    _plural, _, group = ref.resource.partition(".")  # such as "deployments.apps"
     return Key(ref.name, ref.namespace, ref.kind, group)
 
 
@@ -32,7 +36,8 @@ class Cards:
     def __init__(self, model: Model, findings: Iterable[Finding]) -> None:
         self.model = model
         self.severities: dict[Key, State] = {}
-        for finding in findings:  # worst first
+        for finding in findings:  # the worst come first, so an object keeps its worst severity
+            # `chain` leads from the affected object to the root cause.
             for ref in finding.chain + finding.also_affects:
                 self.severities.setdefault(key_of(ref), finding.severity)
 
@@ -52,10 +57,11 @@ class Cards:
         return self.model.workloads.selected_by(service.metadata.namespace, service.spec.selector)
 
     def of_service(self, service: Service, backends: Collection[Workload]) -> State:
-        """Return the state of a Service: ok if any pod behind it is ready.
+        """Return the state of a Service: "ok" if any pod behind it is ready.
 
-        Otherwise it has the worst state of its workloads, but at best "busy" instead of "ok". If it
-        selects no workload, that is a warning.
+        If no pod is ready, the Service gets the worst state of its workloads, except that "ok"
+        becomes "busy". A Service that selects no workload gets "warning". Pods do not count if the
+        Service has no selector, or if the console has not read the namespace's pods.
         """
         own_state: State = "ok"
         has_read_pods = self.model.snapshot.has_read(Pod, service.metadata.namespace)
@@ -76,9 +82,10 @@ class Cards:
         return card | {"state": self.state(key, summary.state), "detail": summary.detail}
 
     def summary(self, key: Key) -> Summary:
-        """Summarize any object.
+        """Return the state and the detail text of an object of any kind.
 
-        An object that is not loaded is ok unless a finding refers to it.
+        An object that is known not to exist gets a warning. An object that merely is not loaded is
+        "ok" here; `card` still applies its findings.
         """
         if (route := self.model.routes.get(key)) is not None:
             return route.summary

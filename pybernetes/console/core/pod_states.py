@@ -87,6 +87,8 @@ def _was_ready(pod: Pod, ready: PodCondition | None) -> bool:
         return False
     if all(container.ready for container in containers):
         return not pod.spec.readiness_gates  # the node lifecycle controller marked it not ready
+    # Ready must have turned False after every container's start. In a pod that was never ready, it
+    # has been False since before they started.
     before = ready.last_transition_time - STARTUP_SKEW
     running = [container.state.running for container in containers]
     return all(run and run.started_at and run.started_at < before for run in running)
@@ -120,6 +122,7 @@ def _container_status(pod: Pod, reason: str) -> str:
     """Return the reason of the first container that does not run, or else `reason`."""
     is_any_ready = False
     error = ""
+    # The order is reversed, so that the first container's reason is assigned last and wins.
     for container in reversed(pod.status.container_statuses):
         waiting = container.state.waiting
         terminated = container.state.terminated
@@ -132,6 +135,7 @@ def _container_status(pod: Pod, reason: str) -> str:
             is_any_ready = True
     if reason != "Completed":
         return reason
+    # One container has completed, but another may still run or may have failed.
     if is_any_ready and _is_true(pod, "Ready"):
         return "Running"
     if error:

@@ -21,11 +21,14 @@ MAGIC_BYTES = 4
 GZIP_MAGIC = b"\x1f\x8b"
 ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
 ZSTD_SKIPPABLE_MAGIC = b"\x2a\x4d\x18"
-"""Follows the first byte of a skippable frame, which may precede the data."""
+"""Bytes 2 to 4 of a skippable frame, with which a zstd file may begin. The first byte varies."""
 
 
 def decompress(file: IO[bytes], magic: bytes) -> Any:
-    """Return the content of a file in gzip or zstd, given its first bytes; otherwise the file."""
+    """Wrap a gzip or zstd file in a reader that decompresses it; return any other file as it is.
+
+    `magic` holds the file's first `MAGIC_BYTES` bytes.
+    """
     if magic.startswith(GZIP_MAGIC):
         from isal import igzip
 

@@ -27,7 +27,7 @@ from pybernetes.services.nodeagent.core.pods.static import static_pod
 
 
 class Component(NamedTuple):
-    """A pod of kind, and the process that does its work."""
+    """A system pod that kind clusters have, and the name of our process that does its work."""
 
     name: str
     process: str
@@ -76,7 +76,10 @@ def pod_of(component: Component, process: Process, node: str) -> Pod:
 
 
 def deployment_of(addon: Component) -> dict[str, Any]:
-    """Return a Deployment that scripts can wait for. The mirror pod needs no replica."""
+    """Return a Deployment that scripts can wait for.
+
+    It has zero replicas, because the mirror pod already represents the add-on.
+    """
     template = {
         "metadata": {"labels": addon.labels},
         "spec": {"containers": [{"name": addon.name, "image": PAUSE_IMAGE}]},
@@ -156,4 +159,5 @@ def _container_exit_code(exit_code: int | None) -> int:
     """Convert a process's exit code or negated signal; None means that it could not be started."""
     if exit_code is None:
         return START_ERROR_CODE
+    # As in a shell, a signal becomes 128 plus its number: -9 becomes 137.
     return exit_code if exit_code >= 0 else SIGNAL_BASE - exit_code

@@ -27,7 +27,7 @@ async def problems(spec: ClusterSpec, client: ObjectsClient, machines: Machines)
     async with TaskGroup() as tasks:
         probes = {
             machine.name: tasks.create_task(_probe(spec, machine))
-            for machine in core.servers(machines)
+            for machine in core.servers(machines)  # the control-plane machines
             if machine.report.address not in serving
         }
     return {name: probe.result() for name, probe in probes.items() if probe.result()}
@@ -48,6 +48,7 @@ async def _probe(spec: ClusterSpec, machine: Machine) -> str:
     report = machine.report
     async with dial(f"{report.address}:{report.api_port}", fencing.credentials(spec)) as channel:
         try:
+            # The result is not needed, only whether the read succeeds.
             await _serving_addresses(
                 ObjectsClient(channel, field_manager="probe", timeout_s=PROBE_S)
             )

@@ -18,16 +18,18 @@ from pybernetes.cel.types import DYN
 from pybernetes.machinery.resource import Json
 
 TIMEOUT_S = 30
+"""The timeout of commands and assertions if the TestSuite sets none."""
 CEL_COST_MAX = 10_000_000
 SHOWN_CHARACTERS = 200
 
 
 class Check(Struct, frozen=True, rename="camel"):
-    """A command of a TestAssert."""
+    """A command of a TestAssert. A step's `Command` extends it with further options."""
 
     command: str = ""
     script: str = ""
     namespaced: bool = False
+    """Whether to add `--namespace` with the test's namespace, unless the command has that flag."""
     skip_log_output: bool = False
 
     def __post_init__(self) -> None:
@@ -55,10 +57,11 @@ class Command(Check, frozen=True):
     ignore_failure: bool = False
     background: bool = False
     timeout: int = 0
+    """In seconds. 0 means the suite's timeout, and a negative value means no limit."""
 
 
 class Reference(Struct, frozen=True, rename="camel"):
-    """An object; without a name, all that have the labels."""
+    """Selects one object by its name or, if `name` is empty, all objects that have the labels."""
 
     api_version: str
     kind: str
@@ -82,7 +85,9 @@ class TestStep(Struct, frozen=True, rename="camel"):
     commands: tuple[Command, ...] = ()
     apply: tuple[str, ...] = ()
     assert_: tuple[str, ...] = ()
+    """Further files with objects that must exist."""
     error: tuple[str, ...] = ()
+    """Further files with objects that must not exist."""
     kubeconfig: str = ""
     context: str = ""
 
@@ -148,7 +153,11 @@ class TestSuite(Struct, frozen=True, rename="camel"):
 
 
 def unused_fields(tree: Any, used: Any, path: str = "") -> Iterator[str]:
-    """Yield the paths of the fields that only the first tree has."""
+    """Yield the paths of the fields that `tree` has and `used` lacks, such as `commands[0].output`.
+
+    `tree` is an object as the user wrote it. `used` is the same object after a round trip through
+    one of the classes above, which drop unknown fields.
+    """
     if isinstance(tree, list):
         for index, item in enumerate(tree):
             yield from unused_fields(item, used[index], f"{path}[{index}]")
@@ -183,8 +192,12 @@ def _split_command(command: str) -> list[str]:
             return shlex.quote(unescaped)
         return "" if token.startswith("#") else token
 
-    # An escape, a text in single or double quotes, or a comment.
-    special = r"""(?s)\\.|'[^']*'|"(?:\\.|[^"\\])*"|(?<!\S)#[^\n]*"""
+    special = (
+        r"(?s)\\."  # an escaped character
+        r"|'[^']*'"  # a text in single quotes
+        r'|"(?:\\.|[^"\\])*"'  # a text in double quotes
+        r"|(?<!\S)#[^\n]*"  # a comment
+    )
     return shlex.split(re.sub(special, to_python_syntax, command))
 
 
@@ -203,6 +216,7 @@ def mismatch(expected: Any, actual: Any, path: str = "") -> str:
         for index, item in enumerate(expected):
             if problem := mismatch(item, actual[index], f"{path}[{index}]"):
                 return problem
+    # Python considers True equal to 1, but in JSON they differ.
     elif expected != actual or isinstance(expected, bool) != isinstance(actual, bool):
         return f"{path} is {_format_value(actual)}, expected {_format_value(expected)}"
     return ""
@@ -218,7 +232,9 @@ def violation(
 ) -> str:
     """Return how the objects that `reference` selects violate an assertion; "" if they do not.
 
-    One of them must match `pattern`. With `is_error` it comes from an errors file, and none may.
+    Normally, at least one object must match `pattern`. If none does, the alphabetically first
+    mismatch is reported. With `is_error`, the pattern comes from one of kuttl's errors files, and
+    no object may match it.
     """
     labels = ",".join(map("=".join, reference.labels.items()))
     selection = f"with labels {labels}" if labels else ""

@@ -32,7 +32,7 @@ Fields = dict[Path, tuple[str, ...]]
 """The values of each field, as JSON texts. A string of several lines has one for each line."""
 
 MASK = "…"
-"""Replaces the part of a value that differs by nature."""
+"""Replaces the part of a value that differs between any two runs."""
 MASKED = f'"{MASK}"'
 """A value that is nothing but a time, a UID or an address."""
 # An observedGeneration is replaced by one of these, since runs differ in their generations.
@@ -51,10 +51,12 @@ _DERIVED_FROM = {
 """The kinds that a built-in controller derives from an owner, which is compared instead."""
 
 _GENERATIONS = "*:status.*bservedGeneration"
-"""The ignore pattern for observed generations, which may be those of other objects.
+"""The ignore pattern for all observed generations, since some refer to other objects.
 
-Only an object's own (see `is_observed_generation`) is compared. Here and below, `*` in place of a
-first letter matches both cases.
+`_compute_fields` makes an exception for an object's own observedGeneration.
+
+The missing letter is no typo: `*bservedGeneration` matches both `observedGeneration` and
+`lastObservedGeneration`. `*esourceVersion` and `*odePort` below work in the same way.
 """
 _BUILT_IN_IGNORES = (
     "*:metadata.resourceVersion",
@@ -104,7 +106,10 @@ _ALWAYS_DIFFERENT = re.compile(
 _ABNORMAL = re.compile(
     "Degraded|Error|Fail|Stalled|Progress|Pending|Reconciling|Updating|Upgrading"
 )
-"""Conditions for which False means the same as absent: it only shows that they were once True."""
+"""Matches the condition types for which False is treated as absent.
+
+`Degraded=False`, for example, may only show that the condition was True earlier in this run.
+"""
 _WORD = re.compile(r"[A-Za-z0-9]+")
 _IGNORE = re.compile(r"(?P<kind>[\w.*-]+)(?:/(?P<name>[^:\s]+))?(?::(?P<field>\S+))?")
 _ITEM_KEYS = ("name", "type")
@@ -164,7 +169,10 @@ def words_of(text: str) -> list[str]:
 
 
 def masked_name(name: str, stable: frozenset[str]) -> str:
-    """Return a name as a shell pattern, in which `*` replaces each word not in `stable`."""
+    """Return a name as a shell pattern, in which `*` replaces each word not in `stable`.
+
+    For example, `web-x7k2p` becomes `web-*` if only `web` is stable.
+    """
     name = _ALWAYS_DIFFERENT.sub("*", name)
     return _WORD.sub(lambda word: word.group() if word.group() in stable else "*", name)
 
@@ -236,7 +244,8 @@ class Ignores:
     def fields(self, key: Key, obj: Json, random_words: Iterable[str] | None = None) -> Fields:
         """Return the fields of an object that are not ignored; the caller must not change them.
 
-        With `random_words`, those are masked, and so is everything that differs by nature.
+        If `random_words` is None, nothing is masked. Otherwise those words are masked, and so are
+        UIDs, times and addresses.
         """
         words = None
         if random_words is not None:
@@ -295,6 +304,7 @@ def _leaves(tree: Any, path: Path, mask: Callable[[str], str]) -> Iterator[tuple
             yield from _leaves(value, (*path, mask(name)), mask)
     elif isinstance(tree, list):
         for item in tree:
+            # A condition such as Degraded=False counts as absent, but only when values are masked.
             if path[-1:] == ("conditions",) and mask is not _NO_MASK and _is_cleared(item):
                 continue
             selectors = [

@@ -23,6 +23,16 @@ For example, with a downtime from step 1 (create) to step 2 (delete), the operat
 step 1, whose result is not compared. It restarts after step 2, and must then reach the same objects
 as if it had never been down.
 
+A `Run` is one execution of the scenario. Its `observer` watches the cluster's objects, its `note`
+adds a line to the report's timeline, and it raises `Stuck` if it cannot go on. The operator reaches
+the API server through a proxy, which injects the faults; a `SetFault` is a fault that was added to
+that proxy. The driver waits for three kinds of time:
+
+- *quiet*: the silence after which a run counts as idle. `MATCH_QUIET_S` is a short one, for when no
+  more changes are expected;
+- *pause*: a longer silence after which this operator is known to resume its work;
+- *patience*: the time that the operator gets to repair a difference.
+
 Only a few runs work at a time. Each holds one of the `Slots`, and *lends* it out while it waits.
 """
 
@@ -88,11 +98,12 @@ class _Driver:
         self._quiet_s = shared.options.quiet_s
         self._is_patient = is_patient
         self._slots = slots
-        activities = baseline.activities[0]
+        activities = baseline.activities[0]  # what each step did in the first run without faults
         self._step_count = len(activities)
         changing_steps = (number for number, activity in enumerate(activities) if activity.changed)
         self._last_changing_step = max(changing_steps, default=0)
         self._trace: list[State] = []
+        """The state of the objects at each comparison."""
         self._step = 0
         self._last_matched_step = -1
         self._fault: SetFault | None = None
@@ -120,8 +131,8 @@ class _Driver:
     def _patience_s(self) -> float:
         """How long the operator gets to repair a difference.
 
-        A difference before the fault gets the full time at once, since it is reported as a race
-        without a repetition.
+        A difference that appears before the fault has fired is reported as a race, and that run is
+        not repeated. So it gets the longer confirmation time right away.
         """
         is_final = self._is_patient or not self._has_fired
         return self._baseline.confirmation_s if is_final else self._baseline.patience_s
@@ -145,6 +156,8 @@ class _Driver:
         try:
             while not differences and self._step < self._step_count:
                 differences = await self._take_step()
+                # A control, or a plan whose fault never fired, has nothing to show after its last
+                # step.
                 ends_with_plan = self._plan.kind == "control" or not self._has_fired
                 if differences or (ends_with_plan and self._step == self._plan.last):
                     break
@@ -245,7 +258,7 @@ class _Driver:
         is_first_step_of_fault = self._step <= self._plan.first
         while True:
             change_count = observer.changes.total()
-            await asyncio.sleep(BLOCKED_S * slowdown())
+            await asyncio.sleep(BLOCKED_S * slowdown())  # longer on a busy machine
             # In the fault's first step, there is nothing to wait for before the first change.
             may_be_waiting = change_count > 0 or not is_first_step_of_fault
             if may_be_waiting and observer.changes.total() == change_count:
@@ -277,7 +290,7 @@ class _Driver:
         what it creates for a deleted owner.
         """
         run = self._run
-        changes = self._run.observer.changes
+        changes = self._run.observer.changes  # the observer counts each object's changes here
 
         def is_churning() -> bool:
             return max(changes.values(), default=0) >= OUTDATED_CHANGES_MAX
@@ -328,7 +341,7 @@ class _Driver:
         run = self._run
         plan = self._plan
         revision = self._stale_revision
-        if plan.is_terminating:
+        if plan.is_terminating:  # show the moment when an object waited for its finalizers
             revision = run.activities[plan.first].terminating.get(fault.resource, 0)
         if revision:
             await run.kill()
@@ -360,6 +373,7 @@ class _Driver:
 
     def _object_differences(self) -> list[Difference]:
         state = self._run.observer.state()
+        # A step is hidden if the operator was down and never saw its result.
         has_hidden_steps = self._plan.has_hidden_steps(self._step)
         return self._baseline.reference.differences(
             state, self._step, self._last_matched_step, has_hidden_steps
@@ -409,7 +423,7 @@ class _Driver:
             )
             now = time.monotonic()
             if not differences:
-                baseline.note_retry(woke_at - began_at)
+                baseline.note_retry(woke_at - began_at)  # a late match gives all runs more time
                 return []
             if any(difference.type == "recreated" for difference in differences):
                 return differences  # no retry can undo that

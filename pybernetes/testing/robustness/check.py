@@ -1,8 +1,8 @@
 """Checks the history of a robustness test against every guarantee of the etcd API.
 
 1. The events of the watches on all keys give the store's content at each revision (the `World`).
-2. Every response must be right at its revision, in an order that respects real time (`revisions`).
-3. Every watch must have got exactly its events (`watches`), and no lease may end early (`leases`).
+2. Every response must be right at its revision, in an order that respects real time (revisions.py).
+3. Every watch must get exactly its events (watches.py), and no lease may end early (leases.py).
 4. A few keys are used as simple registers. A search checks that their operations are linearizable,
    without relying on revisions.
 """
@@ -38,7 +38,8 @@ REGISTERS = b"register/"
 SEARCH_STEPS_MAX = 30_000
 """The search step limit per register.
 
-If unknown outcomes exhaust it, the revision checks still apply.
+Writes that got no response multiply the possible orders. If the search reaches the limit, the
+register counts as undecided, and only steps 1 to 3 cover it.
 """
 
 
@@ -81,8 +82,9 @@ class _KeyedRequest(NamedTuple):
 
 def check_history(history: History, promises: Guarantees = ALL) -> CheckResult:
     """Run all checks on a history."""
-    recorded = record(history.watches)
+    recorded = record(history.watches)  # merges the events of the watches on all keys
     violations = list(recorded.violations)
+    # Only the revisions before the first gap can be replayed.
     complete = {
         revision: events
         for revision, events in recorded.events.items()
@@ -97,7 +99,7 @@ def check_history(history: History, promises: Guarantees = ALL) -> CheckResult:
     except Inconsistent as error:
         violations.append(f"impossible: {error}")
         return CheckResult(tuple(violations), revisions=len(complete), searched=0, undecided=0)
-    ordered = order(history.calls, world)
+    ordered = order(history.calls, world)  # orders the calls by revision and checks each response
     violations += ordered.violations
     for watch in history.watches:
         violations += check_watch(watch, ordered, bookmarks=promises.bookmarks)
@@ -106,6 +108,7 @@ def check_history(history: History, promises: Guarantees = ALL) -> CheckResult:
             history.calls, ordered, recorded, rate_max=promises.clock_rate_max
         )
     searched = undecided = 0
+    # Each part holds the operations on one register.
     for operations in partition(_register_operations(history.calls), _keys_of):
         result = _search_linear_order(operations)
         searched += len(operations)
@@ -152,7 +155,8 @@ def _register_operations(
 def _as_register_call(call: Call) -> tuple[bytes, RegisterRequest, RegisterAnswer] | None:
     """Return a call's key, request and response in a register's terms; None for other calls.
 
-    The response to a read is a tuple of the value. That to a write is whether it took effect.
+    The response to a read is `(value,)`, or `(None,)` if the key is absent. The response to a write
+    is whether the write took effect.
     """
     request = call.request
     response = call.answer
@@ -167,6 +171,7 @@ def _as_register_call(call: Call) -> tuple[bytes, RegisterRequest, RegisterAnswe
         case pb.TxnRequest() if _is_compare_and_set(request):
             (compare,) = request.compare
             (write,) = request.success
+            # The only other comparison on a register is `version == 0`: the key must be absent.
             expected = compare.value if compare.target == pb.Compare.VALUE else None
             swap = CompareAndSet(expected, write.request_put.value)
             return compare.key, swap, bool(response and response.succeeded)

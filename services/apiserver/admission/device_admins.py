@@ -17,10 +17,15 @@ from .summary import Objects
 
 LABEL: Final = "resource.kubernetes.io/admin-access"
 SPECS: Final = {"resourceclaims": "spec", "resourceclaimtemplates": "spec.spec"}
+"""The path of the claim's spec in each resource."""
 
 
 class DeviceAdmins:
-    """Checks requests and allocations with `adminAccess`; neither changes once it is set."""
+    """An admission plugin that checks device requests and allocations with `adminAccess`.
+
+    Both are immutable. So requests are checked only on creation, and an allocation only in the
+    status update that first sets it.
+    """
 
     name = "DeviceAdminAccess"
 
@@ -45,7 +50,10 @@ class DeviceAdmins:
             raise errors.invalid(attributes.resource, attributes.shown_name, [cause])
 
     def cache_key(self, attributes: Attributes) -> str | None:
-        """Cacheable only without admin access, because the namespace label may change."""
+        """Return "" if the verdict depends on the object alone, and None if it must not be cached.
+
+        With admin access, the verdict depends on the namespace's label, which may change.
+        """
         return None if any(_admin_access_paths(attributes)) else ""
 
 

@@ -37,6 +37,7 @@ class Nodes:
         self._reader = reader
         self._tls = tls
         self._idle: OrderedDict[str, grpc.aio.Channel] = OrderedDict()
+        """The unused connections by address, the least recently used first."""
 
     @asynccontextmanager
     async def agent(self, node_name: str) -> AsyncGenerator["pb_grpc.NodeAgentAsyncStub", None]:
@@ -57,11 +58,12 @@ class Nodes:
     ) -> AsyncGenerator[grpc.aio.Channel, None]:
         """Yield a channel to the agent at an address. Raises Unavailable.
 
-        Connections are not shared, because a slow reader would block the others.
+        The caller has the connection to itself, because a slow reader would block other users.
+        Afterwards, the connection is kept for reuse.
         """
-        # This always uses the default gRPC transport, even if the cluster uses grpc.aio. If input
-        # is written after a command has exited, grpc.aio discards the unread output and the exit
-        # code.
+        # `pair` selects the gRPC implementation. It is always the default one here, even if the
+        # cluster uses grpc.aio: if input is written after a command has exited, grpc.aio discards
+        # the unread output and the exit code.
         channel = self._idle.pop(address, None) or dial(
             address, self._tls, pair=default_pair(), limits=LIMITS
         )
@@ -95,6 +97,7 @@ class Nodes:
 
     async def address(self, node_name: str) -> str:
         """Return the address of a node's agent; nodes may share one. Raises NotFound."""
+        # Nodes have no namespace, and resourceVersion "0" allows an answer from the cache.
         entry = await self._reader.entry(self._served, "", node_name, resource_version="0")
         if address := agent_address(entry.tree()):
             return address

@@ -40,12 +40,17 @@ def groups(local: Sequence[Target], nodes: Iterable[Json]) -> Iterator[Json]:
         if not address:
             continue
         for path in KUBELET_PATHS:
-            kubelet = Target("kubelet", address, "https", address, path)
+            kubelet = Target(
+                job="kubelet", instance=address, scheme="https", address=address, path=path
+            )
             yield _target_group(kubelet, node=name, metrics_path=path)
+        # An agent relays the metrics of the components that this annotation of its Node lists.
         relayed_jobs = trees.annotations_of(node).get(node_agents.RELAYED_METRICS, "").split(",")
         for job in JOBS:
             if job in relayed_jobs and (job, name) not in scraped_directly:
-                yield _target_group(Target(job, name, "https", address, f"/metrics/relay/{job}"))
+                path = f"/metrics/relay/{job}"
+                relayed = Target(job=job, instance=name, scheme="https", address=address, path=path)
+                yield _target_group(relayed)
 
 
 def _target_group(target: Target, **labels: str) -> Json:

@@ -2,6 +2,9 @@
 
 Each turns its request into the query of the equivalent REST request, so that both share their
 validation, admission and auditing. It then relays the stream to the pod's node agent.
+
+A *console* is an exec or attach session. `Idle` is a session's idle timeout: `touch` restarts it,
+and the block of `limited` is ended when it expires.
 """
 
 import codecs
@@ -37,7 +40,7 @@ SWITCHING_PROTOCOLS: Final = 101
 
 
 class PodStreams:
-    """One streaming method of Pods."""
+    """Serves one of the four methods; `subresource` is "log", "exec", "attach" or "portforward"."""
 
     def __init__(
         self,
@@ -64,7 +67,11 @@ class PodStreams:
     async def _admit_stream(
         self, request: Any, verb: str, query: Query, context: Context
     ) -> AsyncIterator[tuple[Call, Json]]:
-        """Authorize and admit a stream; yield its pod."""
+        """Authorize and admit a stream; yield its `Call` and its pod.
+
+        The Call records the response for auditing. Its `start_stream` sends the response headers,
+        and frees the request's seats in API Priority and Fairness.
+        """
         if not (request.namespace and request.name):
             raise BadRequest("namespace and name are required")
         ref = pb.ResourceRef(version="v1", resource="pods", subresource=self._subresource)
@@ -90,7 +97,7 @@ class PodStreams:
                 await call.start_stream()
                 async for chunk in log:
                     part = {"data": chunk} if request.binary else {"text": decode(chunk)}
-                    if any(part.values()):
+                    if any(part.values()):  # the text is empty after an incomplete character
                         await _write(context, "LogsResponse", **part)
             if rest := decode(b"", final=True):
                 await _write(context, "LogsResponse", text=rest)
@@ -218,5 +225,6 @@ async def _relay(inputs: Coroutine[Any, Any, None], outputs: Coroutine[Any, Any,
 
 
 async def _write(context: Context, message: str, **fields: Any) -> None:
+    """Send the client a protobuf message of the type that `message` names."""
     response = descriptors.message_class(f"kube.rpc.v1.{message}")(**fields)
     await context.write(response.SerializeToString())

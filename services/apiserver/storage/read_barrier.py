@@ -8,7 +8,11 @@ from .etcd import Etcd
 
 
 class ReadBarrier:
-    """Asks the store for its revision. All reads that arrive during one request share the next."""
+    """Asks the store for its revision, with one request at a time.
+
+    A read cannot use a request that is already under way, whose answer may miss the latest write.
+    So all reads that arrive during one request wait, and share the next request.
+    """
 
     def __init__(self, etcd: Etcd) -> None:
         self._etcd = etcd

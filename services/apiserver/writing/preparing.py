@@ -3,6 +3,14 @@
 Nothing here awaits or writes, so the registry can repeat it after a conflict. The steps follow the
 order in `core/resource.py`. Each resource's own rules are in its *strategy*, and *emulation* adapts
 fields and errors to the Kubernetes release that the server emulates.
+
+`served` is the resource with its schema, which is `served.type`. The validators get two things from
+here: `structural` has the schema's errors, and `revise` turns the latest release's errors into
+those of the emulated release.
+
+`Emulation.drop` removes the fields of later releases, both before and after the strategy runs. An
+update skips the first drop if a change to such fields must still raise the object's generation
+(`counts_dropped_fields`).
 """
 
 from collections.abc import Callable, Iterator
@@ -102,7 +110,8 @@ class Preparer:
     ) -> list[Json]:
         """Default a new object before mutating admission. Raises BadRequest.
 
-        Returns its managedFields, so that fields added by plugins have no manager.
+        Returns its managedFields. They are computed before admission, so that fields added by
+        plugins have no manager.
         """
         strategies.of(served).default(new)
         meta.match_request_namespace(trees.ensure(new, "metadata"), served.resource, namespace)
@@ -144,7 +153,7 @@ class Preparer:
         spec_key = self._valid_specs.key(strategy, new)
         is_validated = spec_key in self._valid_specs
         structural = _schema_errors(served, new, is_validated=is_validated)
-        revise = partial(self._emulation.causes, served, new, None, "")
+        revise = partial(self._emulation.causes, served, new, None, "")  # no old, no subresource
         try:
             check_create(
                 new, resource, strategy, structural, is_validated=is_validated, revise=revise
@@ -202,7 +211,7 @@ class Preparer:
             release=self._release,
             ip_families=self._ip_families,
         )
-        if not strategy.counts_dropped_fields:  # or else they must still raise the generation
+        if not strategy.counts_dropped_fields:
             self._emulation.drop(served, new, old)
         # Equal values, such as the quantities 1000m and 1, must not count as a change.
         comparable_old = aligned(served.type, old, new, is_status=subresource == "status")
@@ -219,7 +228,7 @@ class Preparer:
                 resource,
                 strategy,
                 structural=_schema_errors(served, new, is_validated=is_validated),
-                changed=validate_update(served.type, new, comparable_old),
+                changed=validate_update(served.type, new, comparable_old),  # immutable fields
                 subresource=subresource,
                 is_validated=is_validated,
                 revise=partial(self._emulation.causes, served, new, comparable_old, subresource),
@@ -233,7 +242,7 @@ class Preparer:
             self._valid_specs.add(spec_key)
         set_managed_fields(new, managed_fields, comparable_old)
         strategy.after_update(served.type, new, old, writer)
-        if deletion.is_removable(new, strategy):
+        if deletion.is_removable(new, strategy):  # terminating, and nothing holds it back any more
             return Remove(new)
         return Leave() if _is_same(new, old) else Store(new)
 
@@ -278,7 +287,7 @@ def _is_same(new: Json, old: Json) -> bool:
 
 def _fill_empty_status(served: ResourceType, new: Json) -> None:
     """Fill an empty status with the zero values that clients expect in every status."""
-    is_built_in = served.type.handling is None
+    is_built_in = served.type.handling is None  # only custom resources have a `handling`
     if is_built_in and new.get("status") == {}:
         status = served.type.fields["status"].type
         assert status is not None

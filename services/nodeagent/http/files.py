@@ -26,8 +26,13 @@ NOT_FOUND: Final = text_response("404 page not found\n", 404)
 
 
 async def serve(reply: Reply, path: str, root: Path = LOGS) -> Response | None:
-    """Serve a file or directory listing; `path` is relative. None if already streamed."""
-    # `in_thread` waits even if the client leaves, so the descriptor outlasts each use.
+    """Serve the file or directory at `path`, which is relative to `root`.
+
+    A file is streamed to `reply`, and the result is None. A listing, a redirect or an error is
+    returned for the caller to send.
+    """
+    # Even when cancelled, `in_thread` waits for its thread. So the file is never closed while a
+    # thread still uses it.
     with ExitStack() as opened:
         try:
             file = await in_thread(_open, root, path, opened)

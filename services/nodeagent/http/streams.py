@@ -37,20 +37,22 @@ log = get_logger("streams")
 class Streams:
     """Handlers of the kubelet API's streaming endpoints.
 
-    Their `segments` are the namespace, the pod's name, its UID (optional, and not for logs), and
-    the container (not for port-forward).
+    A handler's `segments` are the parts of the URL path after the endpoint's name. For exec, attach
+    and run they are NAMESPACE/POD[/UID]/CONTAINER. Logs have no UID, and port-forward has no
+    container.
     """
 
     def __init__(self, agent: NodeAgent, pods: PodLookup, tasks: asyncio.TaskGroup) -> None:
         self._agent = agent
         self._pods = pods
         self._calls = local_agent(agent, tasks)
+        """Works like a gRPC stub, but calls `agent` within this process."""
 
     async def logs(self, request: Request, reply: Reply, segments: list[str]) -> None:
         """Stream a container's log, optionally following it."""
         namespace, name, container = segments
         options = _log_options(Query(request.query))
-        pod = self._pods.find(namespace, name, "")
+        pod = self._pods.find(namespace, name, "")  # "" matches any UID
         if pod is None:
             raise RequestError(404, f'pod "{name}" does not exist')
         if container not in container_names(pod):
@@ -61,7 +63,7 @@ class Streams:
         except ApiError as error:
             raise RequestError(400, error.message) from None
         async with aclosing(chunks):
-            reply.allow_pauses()
+            reply.allow_pauses()  # the client may stop reading for a while, as a pager does
             reply.start(200, [("Content-Type", TEXT_TYPE)])
             async for chunk in chunks:
                 await reply.write(chunk)

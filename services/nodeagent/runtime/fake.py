@@ -1,6 +1,9 @@
 """A container runtime that runs nothing and keeps its containers in memory, for tests.
 
-Container state lives in a World, which outlives its runtimes as a host outlives its agents.
+The containers are stored in a `World`, which stands for the host. A test can imitate a restart of
+the node agent by giving the same World to a new runtime.
+
+A *run* is one execution of a container; each restart begins a new run. `uid` is always a pod's UID.
 """
 
 import asyncio
@@ -91,6 +94,7 @@ class World:
         self.program_of = program_of
         self.pods: dict[str, _Pod] = {}
         self.on_change: OnChange = lambda _uid: None
+        """Tells the current node agent that the pod with this UID has changed."""
 
 
 class FakeRuntime(ContainerRuntime):
@@ -136,11 +140,11 @@ class FakeRuntime(ContainerRuntime):
         pod = self._world.pods.get(uid)
         if pod is None or pod.sandbox is None:
             raise StartError("CreateContainerError", "the pod sandbox no longer exists")
-        # These three calls raise the StartErrors that a real runtime would.
-        reference_of(config.image)
-        refuse_root(pod.config, config, image_user=None)
-        granted_capabilities(config)
-        if config.target:
+        # The results are not needed: the calls raise the StartErrors that a real runtime would.
+        reference_of(config.image)  # for an invalid image name
+        refuse_root(pod.config, config, image_user=None)  # for a violation of runAsNonRoot
+        granted_capabilities(config)  # for an unknown capability
+        if config.target:  # an ephemeral container joins its target's PID namespace
             self._require_running(uid, config.target)
         program = self._world.program_of(config)
         run = _Run(
@@ -159,7 +163,7 @@ class FakeRuntime(ContainerRuntime):
         )
         runs = pod.runs.setdefault(config.name, [])
         runs.append(run)
-        del runs[:-KEPT_RUNS]
+        del runs[:-KEPT_RUNS]  # keep only the newest runs
         if program.fails:
             self._end_run(uid, run, START_ERROR_CODE)
             run.state = replace(run.state, reason=START_ERROR, message=program.fails)
@@ -221,7 +225,7 @@ class FakeRuntime(ContainerRuntime):
         pod = self._world.pods.get(uid)
         if pod is not None:
             for name in list(pod.runs):
-                await self.stop_container(uid, name, 0)
+                await self.stop_container(uid, name, grace_s=0)
         self._world.pods.pop(uid, None)
 
     async def storage(self, uid: str) -> Mapping[str, Storage]:
@@ -237,7 +241,7 @@ class FakeRuntime(ContainerRuntime):
     async def image_layers(
         self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
     ) -> Sequence[Path]:
-        reference_of(config.image)
+        reference_of(config.image)  # raises StartError for an invalid image name
         return ()
 
     async def logs(
@@ -305,7 +309,7 @@ class FakeExec:
     """A fake command that prints its arguments and then echoes its input until EOF."""
 
     def __init__(self, command: Sequence[str], *, stdin: bool) -> None:
-        self._input: asyncio.Queue[bytes | None] = asyncio.Queue(64)
+        self._input: asyncio.Queue[bytes | None] = asyncio.Queue(maxsize=64)  # None is EOF
         self._first_line = " ".join(command).encode() + b"\n"
         self._has_input = stdin
 

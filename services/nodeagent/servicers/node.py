@@ -69,7 +69,11 @@ class PodLookup(Protocol):
 
 
 class NodeAgent(pb_grpc.NodeAgentServicer):
-    """The NodeAgent service of one node."""
+    """The NodeAgent service of one node.
+
+    `meter` measures CPU and memory usage. `freezer` keeps the PVs unchanged while they are saved.
+    `extension` adds mirror pods that only represent processes of the host, and supplies their logs.
+    """
 
     def __init__(
         self,
@@ -110,8 +114,8 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         else:
             attempt = (await self._find_run(pod, name, previous=request.previous)).attempt
             lines = self._runtime.logs(pod.metadata.uid, name, attempt, follow=follow, tail=tail)
-        stream = request.stream.lower().replace("all", "")
-        return coalesce(_select_lines(lines, selection, stream))
+        stream = request.stream.lower().replace("all", "")  # "stdout", "stderr", or "" for both
+        return coalesce(_select_lines(lines, selection, stream))  # joins lines into larger chunks
 
     async def Exec(
         self, requests: AsyncIterator[pb.ExecInput], context: Caller
@@ -132,7 +136,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
                     uid, name, command, tty=start.tty, stdin=start.stdin
                 )
 
-        session = open_session()
+        session = open_session()  # `serve` awaits this
         async with aclosing(self._sessions.serve((uid, name), start, session, requests)) as outputs:
             async for output in outputs:
                 yield output
@@ -147,7 +151,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         self._require_container(pod)
         uid = pod.metadata.uid
         start.ClearField("command")
-        session = self._runtime.attach(uid, name, stdin=start.stdin)
+        session = self._runtime.attach(uid, name, stdin=start.stdin)  # `serve` awaits this
         async with aclosing(self._sessions.serve((uid, name), start, session, requests)) as outputs:
             async for output in outputs:
                 yield output
@@ -208,11 +212,12 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         if self._is_host_process(pod):
             return await localhost.dial_first(("127.0.0.1", self._node_ip), start.port)
         uid = pod.metadata.uid
-        if not start.at_pod_ip:
+        if not start.at_pod_ip:  # connect to localhost inside the pod
             return await self._runtime.dial(uid, start.port)
         sandbox = (await self._runtime.inspect(uid)).sandbox
         if sandbox is None:
             raise ConnectionRefusedError(f"the pod {diagnosed_messages.NO_POD_ADDRESS}")
+        # The runtime returns a socket only if an ordinary one cannot reach the pod's IP.
         if sock := await self._runtime.socket_for(sandbox.ip):
             return await localhost.connect_or_close(sock, sandbox.ip, start.port)
         return await localhost.dial_first((sandbox.ip,), start.port)
@@ -250,7 +255,8 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         runs = observed.runs.get(name, ())
         status = _status(pod, name)
         if previous:
-            # The run in lastState. While the container waits to restart, that is the newest.
+            # The "previous" run is the one in lastState. That is normally the second newest, but it
+            # is the newest while the container waits to restart.
             last = status.last_state.terminated
             is_newest_in_last_state = runs and last and last.container_id == runs[-1].id
             if not is_newest_in_last_state:
@@ -274,6 +280,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         raise BadRequest(f"{subject} is waiting to start: {PULL_TEXTS.get(reason, reason)}")
 
     def _selection(self, request: pb.LogsRequest) -> Selection:
+        """Return the filter that applies a request's start time, `timestamps` and `limitBytes`."""
         since = None
         if request.since_time:
             try:
@@ -314,12 +321,12 @@ async def _select_lines(
                     continue
                 if data := selection.take(Piece(line.time, line.text)):
                     yield data
-                if selection.is_full:
+                if selection.is_full:  # limitBytes is reached
                     return
 
 
 def _convert_runtime_errors(what: str) -> AbstractContextManager[None]:
-    """Convert an error of the runtime or the host to an ApiError."""
+    """Return a context manager that turns errors other than ApiError into `Internal`."""
     return contain_errors(what, raise_as(Internal), passing=(ApiError,))
 
 

@@ -1,4 +1,9 @@
-"""The NodeAgent service of all simulated nodes: metrics, and replies to logs and exec calls."""
+"""The NodeAgent service of all simulated nodes: metrics, and replies to logs and exec calls.
+
+A simulated pod runs nothing. Its usage and its log come from its annotations or from the user's
+simulation *rules*. A rule may set a *load*: an amount of CPU that is divided among the running pods
+that match the rule.
+"""
 
 from collections.abc import AsyncIterator
 from typing import Any, Final
@@ -17,6 +22,7 @@ from ..servicers.node import authorize
 from .pods import Pods
 
 WINDOW_S: Final = 10.0
+"""The period over which a reply claims that the usage was measured."""
 NANOCORES: Final = 1_000_000_000
 
 Caller = grpc.aio.ServicerContext[Any, Any]
@@ -32,7 +38,7 @@ class SimulatedAgent(pb_grpc.NodeAgentServicer):
     async def Usage(self, request: pb.UsageRequest, context: Caller) -> pb.UsageReply:
         """Return the configured usage of nodes and pods."""
         authorize(context)
-        tracked = self._pods.tracked
+        tracked = self._pods.tracked  # the pods of all simulated nodes, by UID
         loads = Loads(self._pods.rules, self._pods.pods_per_load)
         nodes = {name: pb.Usage() for name in request.nodes}
         if nodes:

@@ -3,6 +3,10 @@
 These steps may have to wait, for an auth server or for DNS, so they run in a task. Meanwhile a
 `HeldRequest` stands in for the client's *exchange*, the object that normally forwards its request.
 Then the request is dispatched again, with a copy of the rule that has no policy.
+
+A `Rule` is the rule of an Ingress or route that matched the request. Each of its *targets* is a
+Service port or an external host (`ExternalRef`), and a *backend* is one endpoint of a target.
+`Routed` holds the request, where it came from (`origin`), and its path and query after routing.
 """
 
 import asyncio
@@ -56,6 +60,7 @@ class HeldRequest:
         self._client.exchange = self
         self._trailers = [] if is_end else None
         self.request_data(body)
+        # Run `_run(policy)` in a background task.
         self._gateway.endpoints.dialer.spawn(self._run, policy)
 
     async def _run(self, policy: Policy) -> None:
@@ -80,20 +85,24 @@ class HeldRequest:
             self._forward(rule)
 
     async def _authenticate(self, policy: Policy) -> None:
+        """Run the access checks, and pass on the auth server's cookies and headers.
+
+        Raises HttpError if access is denied.
+        """
         if (spec := policy.access) is None:
             return
         checks = Authentication(
             self._gateway, self._router, self._dispatch, self._rule, self._routed
         )
         try:
-            granted = await checks.check(spec)
+            auth_headers = await checks.check(spec)
         finally:
             if spec.external is not None and spec.external.always_sets_cookie:
                 self._client.headers.extend(checks.cookies)
             elif spec.external is not None:
                 self._client.on_success.extend(checks.cookies)
         request = self._routed.request
-        request.headers = access.backend_headers(spec, request.headers, granted)
+        request.headers = access.backend_headers(spec, request.headers, auth_headers)
 
     async def _choose_targets(self, policy: Policy) -> tuple[Target, ...]:
         """Resolve external names, and choose the canary or the endpoint of a session."""
@@ -114,6 +123,7 @@ class HeldRequest:
 
         if canary and sessions.selects_canary(canary, request, self._gateway.rng):
             service = canary.target.service
+            # A canary Service without endpoints is passed over.
             if isinstance(service, ExternalRef) or (service and endpoints.backends(service)):
                 targets = (canary.target,)
         for target in targets:
@@ -141,12 +151,14 @@ class HeldRequest:
         request, origin, path, query = self._routed
         client.exchange = None
         if len(self._body) > REPLAY_BYTES_MAX:
-            client.resume_reading()
+            client.resume_reading()  # `request_data` has paused it
         body = bytes(self._body)
+        # With trailers, the body is not the end of the request: `request_end` follows below.
         is_end = self._trailers == []
         route = (rule, path, query)
         self._dispatch(self._gateway, self._router, client, origin, request, body, is_end, route)
-        # after a response, the exchange would be that of the next pipelined request
+        # Dispatching has set `client.exchange` to the real exchange. But if it has already
+        # responded, that attribute may belong to the next pipelined request.
         if self._trailers and not client.has_responded and client.exchange is not None:
             client.exchange.request_end(self._trailers)
         if self._is_response_paused and not client.has_responded and client.exchange is not None:
@@ -162,7 +174,7 @@ class HeldRequest:
         if self._task is not None and self._task is not asyncio.current_task():
             self._task.cancel()
 
-    # --- RequestSink ---
+    # --- RequestSink: the client's connection calls these methods on its exchange ---
 
     def request_data(self, data: bytes) -> None:
         self._body += data
@@ -185,11 +197,11 @@ class HeldRequest:
         self._respond(error.status, response, body)
 
     def cancel(self) -> None:
-        self._end(CLIENT_CLOSED)
+        self._end(CLIENT_CLOSED)  # status 499, which appears only in the metrics
 
 
 class _HeaderAddingClient:
-    """A client whose response gets further headers."""
+    """Wraps a `Client` to add headers to its response. All other calls are passed through."""
 
     def __init__(self, client: Client) -> None:
         self.headers: Fields = []

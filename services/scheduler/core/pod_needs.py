@@ -55,6 +55,7 @@ def needs_of(spec: PodSpec) -> PodNeeds:
         for container in (*spec.init_containers, *spec.containers)
     ]
     key = _encode((len(spec.containers), parts, spec.resources, spec.overhead))
+    # `put` returns the value that it stores.
     return _cache.get(key) or _cache.put(key, _compute_needs(spec))
 
 
@@ -82,6 +83,7 @@ def held_spec(pod: Pod) -> PodSpec:
     """
     spec = pod.spec
     status = pod.status
+    # First the pod-level requests, then those of each container.
     if spec.resources is not None and status.resources is not None:
         desired = spec.resources.requests
         largest = _largest(desired, [status.resources.requests, status.allocated_resources], pod)
@@ -90,7 +92,7 @@ def held_spec(pod: Pod) -> PodSpec:
     statuses = (*status.init_container_statuses, *status.container_statuses)
     if not statuses:
         return spec
-    held: dict[str, Container] = {}
+    resized_containers: dict[str, Container] = {}
     for container in (*spec.containers, *filter(resources.is_sidecar, spec.init_containers)):
         for actual in statuses:
             if actual.name == container.name and actual.resources is not None:
@@ -99,36 +101,40 @@ def held_spec(pod: Pod) -> PodSpec:
                 allocated = actual.allocated_resources
                 if applied != desired or (allocated and allocated != desired):
                     largest = _largest(desired, [applied, allocated], pod)
-                    held[container.name] = replace(
+                    resized_containers[container.name] = replace(
                         container, resources=ResourceRequirements(requests=largest)
                     )
-    if not held:
+    if not resized_containers:
         return spec
     return replace(
         spec,
-        containers=tuple(held.get(container.name, container) for container in spec.containers),
+        containers=tuple(
+            resized_containers.get(container.name, container) for container in spec.containers
+        ),
         init_containers=tuple(
-            held.get(container.name, container) for container in spec.init_containers
+            resized_containers.get(container.name, container) for container in spec.init_containers
         ),
     )
 
 
-def _largest(desired: dict[str, str], sizes: list[dict[str, str]], pod: Pod) -> dict[str, str]:
-    """Return each resource's largest request among `sizes` and, if feasible, `desired`."""
+def _largest(
+    desired: dict[str, str], request_maps: list[dict[str, str]], pod: Pod
+) -> dict[str, str]:
+    """Return each resource's largest request in `request_maps` and, if feasible, in `desired`."""
     conditions = ((condition.type, condition.reason) for condition in pod.status.conditions)
     if ("PodResizePending", "Infeasible") not in conditions:
-        sizes = [*sizes, desired]
-    requests = (request for size in sizes for request in size.items())
+        request_maps = [*request_maps, desired]
+    requests = (request for request_map in request_maps for request in request_map.items())
     # Sorted by amount, so the largest of each name comes last and wins.
     return dict(sorted(requests, key=lambda request: quantity.parse(request[1])))
 
 
 def capped(amounts: Amounts) -> Amounts:
-    """Cap amounts so that they fit in the int64 columns."""
+    """Cap amounts at `AMOUNT_MAX`, because the scheduler computes with 64-bit integers."""
     return {name: min(amount, AMOUNT_MAX) for name, amount in amounts.items()}
 
 
 def likeness_of(meta: ObjectMeta) -> Likeness:
-    """Return the interned identity by which other pods' terms match a pod."""
+    """Return a pod's `Likeness`. Equal pods share one instance, which saves memory."""
     key = meta.namespace, meta.deletion_timestamp is not None, frozenset(meta.labels.items())
     return _interned.get(key) or _interned.put(key, Likeness(*key), size_of(key))

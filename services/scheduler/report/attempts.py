@@ -42,8 +42,9 @@ class Attempts:
         """The number of attempts that each scheduled pod has needed."""
 
     def end(self, queued: Queued, result: Result, now_s: float) -> None:
-        """Record a finished attempt."""
-        key = result.value, scheduler_of(queued.pod.pod)
+        """Record a finished attempt to schedule the pod of the queue entry `queued`."""
+        profile = scheduler_of(queued.pod.pod)  # `queued.pod` is a PodInfo, which wraps the Pod
+        key = result.value, profile
         _histogram_for(self.duration_s, key, ATTEMPT_BUCKETS_S).observe(now_s - queued.popped_s)
         if result is Result.SCHEDULED:
             tries = queued.attempts

@@ -1,8 +1,11 @@
-"""A stage's variables and image configuration, from one instruction to the next. Pure.
+"""A Dockerfile stage's variables and image configuration, from one instruction to the next.
 
-The global settings come first, and have only the variables of the ARG instructions before the
-first FROM. `for_image` derives a base image's settings from them, `for_new_stage` a stage's from
-those of its base, and `apply` the settings after each instruction.
+Pure.
+
+A build begins with the global settings, which have only the variables of the ARG instructions
+before the first FROM. For `FROM image`, `for_image` turns the global settings into the base
+image's. `for_new_stage` then turns the base's settings into the stage's first settings, and `apply`
+returns the settings after each instruction.
 
 Source: Dockerfile reference.
 """
@@ -37,6 +40,7 @@ class Settings:
     env: Mapping[str, str] = field(default_factory=dict)
     """The variables of ENV and ARG."""
     config: ImageConfig = field(default_factory=dict)
+    """The `config` object of the image's JSON document, such as `{"User": "app"}`."""
     author: str = ""
     has_own_command: bool = False
     """Whether this stage has had a CMD instruction."""
@@ -55,12 +59,15 @@ class Settings:
         return list(self.config.get("OnBuild", []))
 
     def for_image(self, document: Any) -> Self:
-        """Return the settings of a base image, from its JSON document. Raises ValueError."""
+        """Return the settings of a base image, from its JSON document. Raises ValueError.
+
+        Call this on the global settings: their `env` becomes the result's `global_args`.
+        """
         config = inherit_config(document)
-        env = dict(configuration(document).env)
+        env = dict(configuration(document).env)  # the image's `Env` list, parsed
         env.setdefault("PATH", STANDARD_PATH)
         config["Env"] = format_env(env)
-        author = fields(document).get("author") or ""
+        author = fields(document).get("author") or ""  # `fields` puts the keys in lower case
         return replace(self, config=config, env=env, global_args=self.env, author=author)
 
     def for_new_stage(self) -> Self:
@@ -98,6 +105,7 @@ class Settings:
         return replace(self, config=config)
 
     def _env_with_args(self, instruction: Instruction) -> dict[str, str]:
+        """Return `env` with the variables that an ARG instruction declares."""
         env = dict(self.env)
         for word in instruction.words():
             name, has_default, default = word.partition("=")

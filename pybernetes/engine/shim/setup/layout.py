@@ -1,8 +1,10 @@
-"""What is put into a container's root, and in which order.
+"""What is put into a container's root file system, and in which order.
 
-The root begins with the image or the host's files, and with /proc, /sys and /dev. `lay_out` then
-directs a `RootBuilder`: either real mounts (`namespaced/root.py`), or the tracer's imitation of
-them (`traced/mount_points.py`). Source: runc, prepareRootfs; containerd, WithMounts.
+At first, the root has the image's or the host's files, and /proc, /sys and /dev. `lay_out` adds the
+rest through a `RootBuilder`. One builder makes real mounts (`namespaced/root.py`). The other
+imitates them with ptrace, where the host forbids namespaces (`traced/mount_points.py`).
+
+Source: runc, prepareRootfs; containerd, WithMounts.
 """
 
 from contextlib import suppress
@@ -12,14 +14,17 @@ from typing import NamedTuple, Protocol
 from ...spec import Mount, Spec
 
 HOSTS = "/etc/hosts"
-"""The one shared file that stays writable under a read-only root, as the kubelet mounts it."""
+"""Of the files that containers share in /etc, only this one stays writable under a read-only root.
+
+The kubelet mounts it in the same way.
+"""
 
 
 class ImageVolume(NamedTuple):
     """A directory that the image declares with VOLUME.
 
-    Differs: inside another volume it is a directory of that one, and not a copy of the image's.
-    Data that earlier releases stored there would otherwise be hidden.
+    Differs: if the directory lies inside another volume, it shows that volume's files, and not a
+    copy of the image's. A copy would hide the data that earlier releases stored there.
     """
 
     target: str
@@ -32,7 +37,7 @@ class RootBuilder(Protocol):
         """Replace a file."""
 
     def mount(self, mount: Mount) -> None:
-        """Show one of `bind_mounts`, and create its mount point if that is missing."""
+        """Apply a mount that `bind_mounts` returned; create its mount point if that is missing."""
 
     def add_image_volume(self, path: str) -> None:
         """Keep a directory writable under a read-only root, with the image's files in it."""
@@ -56,8 +61,8 @@ def lay_out(spec: Spec, root: RootBuilder) -> None:
             root.add_image_volume(mount.target)
         else:
             root.mount(mount)
-    # The working directory may be in a volume. On NFS that may be closed to root, but open to the
-    # container's user, who tries to enter the directory later.
+    # The working directory may be in an NFS volume that denies access to the root user, but not to
+    # the container's user. So a refusal is no error yet: that user enters the directory later.
     with suppress(PermissionError):
         root.create_directory(spec.working_dir or "/")
     if spec.read_only_root:

@@ -6,10 +6,12 @@ The kernel itself opens the interpreter, such as /lib/ld-musl-x86_64.so.1, so th
 translate that path. It starts a patched copy of the program instead. The copies are in the
 container's scratch directory on the host:
 
-    programs/DEPTH/PATH    the copy of the container's PATH, which has DEPTH names
+    programs/DEPTH/PATH    the copy of the container's PATH, which has DEPTH components
     programs-HASH/NAME     a symlink that starts one program under another name
 
-DEPTH keeps an old copy out of the way when its path becomes a directory.
+For example, the copy of /bin/app is programs/2/bin/app. If /bin/app later becomes a directory, the
+copy of /bin/app/run goes under programs/3, so the old copy is not in its way.
+
 Source: elf(5).
 """
 
@@ -41,7 +43,10 @@ class ElfInterpreter(NamedTuple):
 
 
 def read_elf_interpreter(program: int, head: bytes, file_size: int) -> ElfInterpreter | None:
-    """Return the interpreter of an open program that starts with `head`. Raises OSError."""
+    """Return the interpreter that a program names; None if it is static or not 64-bit ELF.
+
+    `program` is a file descriptor, and `head` holds the file's first bytes. Raises OSError.
+    """
     if not head.startswith(ELF_64_MAGIC) or len(head) < ELF_HEADER.size:
         return None
     table_offset, header_count = ELF_HEADER.unpack_from(head)
@@ -73,7 +78,10 @@ class ProgramCopies:
     def ensure_copy(
         self, program: int, *, path: bytes, interpreter: ElfInterpreter, version: int
     ) -> bytes:
-        """Return the host's path of a copy of an open program, with another interpreter.
+        """Copy a program unless a current copy exists; return the copy's path on the host.
+
+        `program` is a file descriptor, and `path` is the program's path in the container. The copy
+        names `interpreter.path` as its interpreter.
 
         `version` must change whenever the program does. The copy stores it as its mtime.
         """
@@ -81,6 +89,7 @@ class ProgramCopies:
         if os.path.exists(copy_path) and os.stat(copy_path).st_mtime_ns == version:
             return copy_path
         os.makedirs(os.path.dirname(copy_path), exist_ok=True)
+        # Other tracers must never see half a copy, so it is written under a temporary name.
         partial_path = b"%s.%d" % (copy_path, os.getpid())
         copy = os.open(partial_path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o755)
         try:

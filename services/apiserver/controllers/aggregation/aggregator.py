@@ -6,7 +6,11 @@ from .parts import Parts
 
 
 async def run(parts: Parts) -> None:
-    """Run until cancelled."""
+    """Maintain the APIServices of the groups that this server itself serves, until cancelled.
+
+    The controllers for extension API servers start only once an APIService points to such a server;
+    `parts.local` then sets its event `has_remote`.
+    """
     async with TaskGroup() as tasks:
         tasks.create_task(parts.local.run(), name="local-apiservices")
         await parts.local.has_remote.wait()

@@ -1,6 +1,8 @@
 """Validation of the certificate chain and the times in an issued PodCertificateRequest.
 
 The leaf is the first certificate of the chain, the one that was issued to the pod.
+The validators yield `Causes`, which are field errors. `trees.text` and `trees.count` read the
+string or the number at a dotted path of the request.
 
 Source: Kubernetes pkg/apis/certificates/validation/validation.go.
 """
@@ -30,13 +32,16 @@ REFRESH_MARGIN: Final = timedelta(minutes=10)
 """The least time between `beginRefreshAt` and either end of the certificate's validity."""
 
 STUB = "spec.stubPKCS10Request"
+"""The field with a certificate signing request, which carries the requested public key."""
 _CHAIN = "status.certificateChain"
 _START = "status.notBefore"
 _END = "status.notAfter"
 _REFRESH = "status.beginRefreshAt"
 _ONLY_CERTIFICATES: Final = "issued certificate chain must consist entirely of {} PEM blocks"
 _ATOMS: Final = r"[\w!#$%&'*+/=?^`{|}~-]+(\.[\w!#$%&'*+/=?^`{|}~-]+)*"
+"""Words with single dots between them, such as `first.last` or `example.com`."""
 _EMAIL: Final = rf'({_ATOMS}|"[^"]+")@({_ATOMS}|\[[0-9A-Fa-f:.]+\])'
+"""`name@domain`. The name may be in quotes, and the domain may be an IP address in brackets."""
 
 
 def validate(request: Json) -> Causes:
@@ -128,7 +133,7 @@ def _validate_times(request: Json, leaf: "x509.Certificate") -> Causes:
             yield checks.invalid(field, reported, detail)
     lifetime_s = int((end - start).total_seconds())
     limit_s = trees.count(request, "spec.maxExpirationSeconds")
-    lifetime_ns = lifetime_s * 10**9
+    lifetime_ns = lifetime_s * 10**9  # the errors show a Go duration, which counts nanoseconds
     if lifetime_s < LIFETIME_S_MIN:
         yield checks.invalid(_CHAIN, lifetime_ns, "leaf certificate lifetime must be >= 1 hour")
     if lifetime_s > limit_s:
@@ -145,7 +150,8 @@ def _validate_times(request: Json, leaf: "x509.Certificate") -> Causes:
 def _validate_intermediates(text: str, blocks: list[pem_blocks.Block]) -> Causes:
     for block in blocks:
         if block.type != CERTIFICATE:
-            yield checks.invalid(_CHAIN, text, _ONLY_CERTIFICATES.format("CERTFICATE"))  # sic
+            # Kubernetes' message has this misspelling.
+            yield checks.invalid(_CHAIN, text, _ONLY_CERTIFICATES.format("CERTFICATE"))
         elif block.certificate() is None:
             detail = "intermediate certificate does not parse as valid X.509"
             yield checks.invalid(_CHAIN, text, detail)

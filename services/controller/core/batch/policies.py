@@ -70,11 +70,14 @@ def _matches_exit_code(
 ) -> bool:
     if requirement.container_name not in (None, container):
         return False
+    # The operator is either In or NotIn.
     return (code in requirement.values) == (requirement.operator == "In")
 
 
 def match_success_policy(spec: JobSpec, succeeded: Ranges) -> str:
     """Describe which successPolicy rule is met; empty if none is.
+
+    `succeeded` has the succeeded indexes as (first, last) pairs: "1-3,7" is `((1, 3), (7, 7))`.
 
     Kubernetes: `matchSuccessPolicy`.
     """

@@ -23,7 +23,9 @@ def is_disruption_target(pod: Pod) -> bool:
 
 
 def set_disruption_target(pod: Pod, reason: str, message: str, now: datetime) -> Iterator[Patch]:
-    """Set the pod's DisruptionTarget condition, unless it is already set."""
+    """Yield a patch that sets DisruptionTarget, unless the pod has it with this reason and
+    message.
+    """
     existing = pods.condition(pod, TYPE)
     desired = ("True", reason, message)
     if existing is None or (existing.status, existing.reason, existing.message) != desired:

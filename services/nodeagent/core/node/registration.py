@@ -19,6 +19,7 @@ EFFECTS: Final = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 UNINITIALIZED: Final = "node.cloudprovider.kubernetes.io/uninitialized"
 PROVIDED_NODE_IP: Final = "alpha.kubernetes.io/provided-node-ip"
 CLOUD_ANNOTATIONS: Final = (node_agents.NODE_IP, node_agents.MACHINE_IP, node_agents.ADDRESS)
+"""The annotations in which a `CloudNode` publishes its addresses for our own components."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -29,6 +30,7 @@ class CloudNode:
     machine_ip: str
     """The machine's IP address; empty in a single-machine cluster."""
     port: int
+    """The port on which the node agent listens."""
 
     def annotations(self) -> dict[str, str]:
         """Return the addresses for the proxies, the API server and the cloud controller manager."""
@@ -50,7 +52,7 @@ class Registration:
     pod_cidr: str
     provider_id: str = ""
     labels: Mapping[str, str]
-    """The labels from --node-labels, applied only at registration."""
+    """The labels from --node-labels. After registration, only the well-known ones are restored."""
     taints: tuple[Json, ...] = ()
     """The taints from --register-with-taints, applied only at registration."""
     annotations: Mapping[str, str]
@@ -89,10 +91,11 @@ class Registration:
     def repair_patch(self, node: Node, extra: Mapping[str, str | None]) -> Json:
         """Return a patch that restores the fields that the agent maintains; empty if none differ.
 
-        `extra` holds dynamic annotations; a value of None removes one.
+        `extra` holds the annotations that change while the agent runs; a value of None removes one.
         """
+        # `OWN` lists the well-known labels that a node may set, such as its zone and hostname.
         configured = {key: value for key, value in self.labels.items() if key in node_labels.OWN}
-        # These annotations are removed unless the node has a cloud provider that needs them.
+        # None removes an annotation. Only a node with a cloud provider replaces None by a value.
         cloud: dict[str, str | None] = dict.fromkeys(CLOUD_ANNOTATIONS)
         if self.cloud:
             cloud.update(self.cloud.annotations())
@@ -137,6 +140,7 @@ def labels(values: Iterable[str]) -> dict[str, str]:
                 f"--node-labels: Invalid value: {key!r}: labels in the domain of kubernetes.io must"
                 f" begin with one of {domains}, or be one of {allowed}"
             )
+        # Each validator of `names` returns its error messages.
         if errors := (*names.qualified_name(key), *names.label_value(value)):
             raise ValueError(f"--node-labels: Invalid value: {pair!r}: {'; '.join(errors)}")
         parsed[key] = value

@@ -1,8 +1,10 @@
 """Corrects what a runtime reports of a pod after its node's reboot. Pure.
 
-A *run* is one execution of a container. After a reboot, the runtime may have lost a run, or may
-show one as successful that the shutdown has cut short. `pods/termination.py` applies the
-corrections.
+A *run* is one execution of a container, and its `attempt` is the container's restart count at that
+time. After a reboot, the runtime may have lost a run. It may also report success for a run that the
+shutdown has cut short. Both kinds get the reason `UNKNOWN` and the nonzero exit code
+`UNKNOWN_CODE`, unless the pod's status says how the lost run ended. `pods/termination.py` applies
+the corrections.
 
 Source: kubelet, pkg/kubelet/kubelet_pods.go (convertToAPIContainerStatuses).
 """
@@ -22,7 +24,9 @@ INTERRUPTED: Final = "The node shut down, and the container exited with code 0 o
 
 
 def completed_runs(pod: Pod, observed: Observed) -> Iterator[ContainerRun]:
-    """Yield the runs that count as finished work: they exited with 0, and that is final."""
+    """Yield the runs that exited with code 0, and whose container is not restarted after that
+    code.
+    """
     for container in all_containers(pod):
         for run in observed.runs.get(container.name, ()):
             is_success = run.phase is Phase.EXITED and run.exit_code == 0
@@ -50,6 +54,7 @@ def lost_runs(pod: Pod, observed: Observed) -> Iterator[ContainerRun]:
             if container.state.waiting
             else (container.state, container.last_state)
         )
+        # The newest state belongs to attempt `restart_count`, and the other to the attempt before.
         attempts_newest_first = range(container.restart_count, -1, -1)
         for attempt, state in zip(attempts_newest_first, states, strict=False):
             if attempt in observed_attempts:

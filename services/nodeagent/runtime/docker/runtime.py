@@ -6,6 +6,11 @@ share one Docker network, and each allocates addresses from its own /24.
 
 The methods are documented in `ContainerRuntime`. A *run* is one execution of a pod's container,
 which is a Docker container of its own. An `entry` is an item of Docker's list of containers.
+A `tree` is the JSON body of a request to Docker. `POD`, `NAME` and `ATTEMPT` are the keys
+of the Docker labels that hold a run's pod UID, container name and restart count.
+
+`self._config` is the node agent's configuration, whereas a method's `config` describes one sandbox
+or container. `self._files` manages each pod's directory on the host.
 """
 
 import asyncio
@@ -115,9 +120,10 @@ class DockerRuntime(ContainerRuntime):
         version, engine = await require_engine(self._docker, START_TIMEOUT_S)
         self._docker.api_version = api_version(version)
         self.version = str(engine["ServerVersion"])
+        # An option looks like `name=seccomp,profile=builtin`.
         security_features = {option.partition(",")[0] for option in engine["SecurityOptions"] or ()}
         has_userns = "name=userns" in security_features
-        names = ("", *sorted(engine["Runtimes"]))
+        names = ("", *sorted(engine["Runtimes"]))  # "" is the default RuntimeClass handler
         major = int(self.version.partition(".")[0])
         has_recursive_read_only = major >= RECURSIVE_READ_ONLY_SINCE
         self.handlers = tuple(Handler(name, has_recursive_read_only, has_userns) for name in names)
@@ -126,11 +132,11 @@ class DockerRuntime(ContainerRuntime):
         self._sandboxes.has_userns = has_userns
         self._sandboxes.has_selinux = "name=selinux" in security_features
         directory = Path(engine["DockerRootDir"])
-        # the engine may be on another host
+        # The engine may be on another host, where its directory of images and logs is out of reach.
         self.folder = directory if await in_thread(directory.is_dir) else None
         await ensure_network(self._docker, self._config, major)
-        node = network.with_prefix_of(self._config.node_ip, self._config.cluster_cidr)
-        await in_thread(network.ensure_bridge, self._config.bridge, node)
+        node_address = network.with_prefix_of(self._config.node_ip, self._config.cluster_cidr)
+        await in_thread(network.ensure_bridge, self._config.bridge, node_address)
         await self._images.ensure_pause()
 
     async def run_events(self) -> None:
@@ -138,6 +144,7 @@ class DockerRuntime(ContainerRuntime):
         while True:
             try:
                 await self._follow_events()
+            # `fault` says why the runtime is unavailable; it is empty while the runtime is healthy.
             except (DockerError, aiohttp.ClientError, OSError) as error:
                 fault = f"container runtime is down: {error}"
                 if fault != self.fault:
@@ -153,7 +160,8 @@ class DockerRuntime(ContainerRuntime):
             if self.fault:
                 log.info("Docker event stream resumed")
             self.fault = ""
-            self._sandboxes.default_limits = ""  # a cache, which a restart of the engine outdates
+            # Forget the engine's cached default ulimits, which its restart may have changed.
+            self._sandboxes.default_limits = ""
             for uid in await self.pods():
                 self._on_change(uid)
             async for line in response.content:
@@ -181,6 +189,7 @@ class DockerRuntime(ContainerRuntime):
                 # A container that was only created is no run, unless its start has failed.
                 if details["State"]["Status"] != "created" or details["State"].get("Error"):
                     run = run_of(details, await self._images.status_image_id(details["Image"]))
+                    # The run keeps its PID only if that really is a process of this container.
                     runs.append(with_verified_pid(run, entry["Id"]))
             except DockerError as error:
                 if error.status != NOT_FOUND:
@@ -193,16 +202,17 @@ class DockerRuntime(ContainerRuntime):
         old_sandboxes = [entry for entry in containers if is_sandbox(entry)]
         for entry in old_sandboxes:
             if await self._sandboxes.observe(config.uid, entry):
-                return
+                return  # this sandbox still runs, and its network is set up
         for name in {entry["Labels"][NAME] for entry in containers if not is_sandbox(entry)}:
-            await self.stop_container(config.uid, name, 0)
+            await self.stop_container(config.uid, name, grace_s=0)
         await self._images.ensure_pause()  # unused images may have been pruned
         await self._sandboxes.create(config, old_sandboxes)
 
     async def start_container(
         self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
     ) -> None:
-        pod = self._files.load(uid)
+        pod = self._files.load(uid)  # the SandboxConfig, saved when the sandbox was created
+        # The `refuse_` functions raise StartError if the security context cannot be satisfied.
         refuse_apparmor(config)
         seccomp = seccomp_text(self._config, config.security.seccomp)
         image = await self._pulls.ensure(self._images, config, emit)
@@ -223,14 +233,16 @@ class DockerRuntime(ContainerRuntime):
             )
             tree["HostConfig"]["Ulimits"] = ulimits(await self._sandboxes.process_limits(uid))
             tree["HostConfig"]["LogConfig"] = log_config(self._settings)
-            if config.target:
+            if config.target:  # an ephemeral container joins its target's PID namespace
                 target = await self._containers.running_id(uid, config.target)
                 tree["HostConfig"]["PidMode"] = f"container:{target}"
+            # `finish` defers a cancellation until the call has ended.
             await finish(self._create(tree, name, config.log_link))
         except DockerError as error:  # a container that failed to start stays, with the error
             raise StartError("RunContainerError", error.message) from error
 
     async def _create(self, tree: Mapping[str, Any], name: str, log_link: Path | None) -> None:
+        """Create and start a container, and link `log_link` to its log file for log collectors."""
         id = await self._containers.create(tree, name)
         if log_link and self.folder:  # a symlink, as with cri-dockerd: the file is the engine's
             log_links.add(log_link, id)
@@ -283,6 +295,7 @@ class DockerRuntime(ContainerRuntime):
         """Return each container's disk usage; logs count only if they are readable."""
         by_container = await in_thread(self._files.storage, uid)
         containers = await self._containers.list({POD: uid}, with_sizes=True)
+        # Oldest run first: the logs of all runs add up, but only the newest writable layer counts.
         for entry in sorted(containers, key=lambda entry: int(entry["Labels"].get(ATTEMPT, 0))):
             if name := entry["Labels"].get(NAME):
                 before = by_container.get(name, Storage())
@@ -312,7 +325,7 @@ class DockerRuntime(ContainerRuntime):
         try:
             await self._docker.containers.create(tree, name=name)
         except DockerError as error:
-            if error.status != CONFLICT:
+            if error.status != CONFLICT:  # a conflict means that the container already exists
                 raise StartError("CreateContainerError", error.message) from error
         return await self._images.layers(image.id, self._files.folder(uid) / "images")
 
@@ -375,7 +388,7 @@ async def cleanup(config: Config, end_pods: EndPods = remove_pods) -> None:
     runtime = DockerRuntime(config, SystemClock())
     async with runtime._docker as docker:
         await end_pods(runtime)
-        if not config.keep_address:
+        if not config.keep_address:  # with that flag, other nodes' pods still need the network
             await remove_network(docker, config)
     with suppress(OSError):  # the directory is not empty if the pods were only stopped
         (config.data_dir / "docker").rmdir()

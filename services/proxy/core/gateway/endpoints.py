@@ -34,6 +34,7 @@ def backends_of(slices: Iterable[EndpointSlice], port_name: str) -> tuple[Backen
             continue
         for endpoint in endpoint_slice.endpoints:
             conditions = endpoint.conditions
+            # Only an endpoint's first address is used, as in kube-proxy.
             backends = [Backend(address, number) for address in endpoint.addresses[:1]]
             if is_ready(conditions):
                 ready.update(backends)

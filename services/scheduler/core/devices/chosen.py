@@ -1,8 +1,13 @@
 """The devices that the DRA allocator's backtracking search has chosen so far.
 
-A choice counts at once against constraints, capacities and a pool's shared counters, and can be
-undone. A `claim` here is the index of a ResourceClaim among the pod's. `Usage` has what other pods
-were allocated.
+The search calls `evaluate` to test a device, `add` to choose it, and `undo` to backtrack. A choice
+counts at once against three kinds of limits. A claim's *constraints* relate its devices to each
+other, as `matchAttribute` does. A device that allows multiple allocations has *capacities*, of
+which each allocation takes a *share*. A pool has *shared counters*, on which several devices draw,
+such as the partitions of one GPU.
+
+A `claim` here is an index into the pod's ResourceClaims. A `Candidate` is a device with its ID,
+which is (driver, pool, device name). `Usage` holds what is already allocated to other pods.
 """
 
 from collections.abc import Mapping, Sequence
@@ -63,6 +68,7 @@ class Chosen:
         """
         device = candidate.device
         holders = self._holders.get(candidate.id, ())
+        # With adminAccess, a request may get a device that is in use, unless its own claim has it.
         if request.is_admin:
             if claim in holders:
                 return None
@@ -75,7 +81,7 @@ class Chosen:
                 return None
         used = self._used_capacity(candidate.id)
         share = capacity.consumption(device, request.capacity, used or {})
-        if share is None:
+        if share is None:  # the device does not have the requested capacity left
             return None
         is_shared = bool(device.allow_multiple_allocations)
         # A shared device consumes its pool's counters only with its first allocation.
@@ -97,7 +103,7 @@ class Chosen:
         else:
             self._shares.setdefault(device, []).append(allocated.share)
         driver, pool, _ = device
-        self._count((driver, pool), allocated.counters, 1)
+        self._count((driver, pool), allocated.counters, sign=1)
 
     def undo(self, claim: int) -> None:
         """Undo the last choice for a ResourceClaim."""
@@ -111,10 +117,14 @@ class Chosen:
         else:
             self._shares[device].pop()
         driver, pool, _ = device
-        self._count((driver, pool), allocated.counters, -1)
+        self._count((driver, pool), allocated.counters, sign=-1)
 
     def equivalence_key(self, candidate: Candidate) -> tuple[object, ...]:
-        """Return what distinguishes a free device in this search, apart from selectors."""
+        """Return a key that is equal for free devices that are interchangeable, selectors aside.
+
+        If one device has led to no solution, the search skips its equivalents. A device that allows
+        multiple allocations is equivalent only to itself.
+        """
         device = candidate.device
         if device.allow_multiple_allocations:
             return (candidate.id,)
@@ -157,6 +167,7 @@ class Chosen:
         )
 
     def _count(self, pool_id: PoolId, counters: Counters, sign: int) -> None:
+        """Add `counters` to what the choices consume of a pool; with `sign` -1, subtract them."""
         in_use = self._counters.setdefault(pool_id, {}) if counters else {}
         for key, amount in counters.items():
             in_use[key] = in_use.get(key, Decimal()) + sign * amount

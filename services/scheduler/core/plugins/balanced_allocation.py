@@ -56,6 +56,7 @@ class BalancedAllocation:
             used = node.requested.get(name, 0)
             if not total:  # DRA devices may provide an extended resource
                 total, used = self._count_devices(name, node)
+            # CPU, memory and ephemeral storage count even if the pod does not request them.
             if total and (requested or name in ALWAYS_SCORED):
                 shares_before.append(used / total if used < total else 1.0)
                 used += requested
@@ -66,6 +67,7 @@ class BalancedAllocation:
         if not self.scores_gain:
             return balance
         balance_before = int((1 - _deviation(shares_before)) * SCORE_MAX)
+        # A balance is between 50 and 100, so the gain is between -50 and 50. Map that to 50 to 100.
         return HALF + (HALF + balance - balance_before) // 2
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:

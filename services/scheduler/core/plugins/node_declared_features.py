@@ -18,12 +18,13 @@ class NodeDeclaredFeatures:
 
     name = "NodeDeclaredFeatures"
     wakes_on = frozenset({Change.NODE_ADDED, Change.NODE_FEATURES})
+    """The changes after which a pod that this plugin has rejected is tried again."""
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         if all(feature in self.node_key(node) for feature in required_by(pod.pod.spec)):
             return None
         reason = "node(s) didn't match Pod's required features"
-        return Rejection(self.name, (reason,), is_final=True)
+        return Rejection(self.name, (reason,), is_final=True)  # preemption cannot help
 
     def concerns(self, pod: PodInfo) -> bool:
         """Whether a pod requires any feature."""
