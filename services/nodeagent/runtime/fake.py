@@ -225,7 +225,7 @@ class FakeRuntime(ContainerRuntime):
         pod = self._world.pods.get(uid)
         if pod is not None:
             for name in list(pod.runs):
-                await self.stop_container(uid, name, grace_s=0)
+                await self.stop_container(uid, name, 0)  # no grace period
         self._world.pods.pop(uid, None)
 
     async def storage(self, uid: str) -> Mapping[str, Storage]:
