@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 JSON = "application/json"
 ERROR_BYTES_SHOWN = 500
 _WARNING = re.compile(r'299 \S+ "((?:[^"\\]|\\.)*)"')
-"""One warning of a Warning header: the code, the agent, and the quoted text."""
+"""One warning of a Warning header, such as `299 - "text"`. The text may have backslash escapes."""
 
 Query = Mapping[str, str] | Sequence[tuple[str, str]]
 
@@ -163,10 +163,13 @@ class Rest:
         import aiohttp
 
         if self._context is None and (tls := self._access.tls):
+            # `tls` is either the path of a CA alone, or also has a client certificate.
             self._context = (
                 client_context(ca_file=tls) if isinstance(tls, Path) else client_ssl_context(tls)
             )
-        # An open connection keeps its certificate, and gets 401 once that has expired.
+        # An open connection keeps its certificate, and gets 401 once that has expired. So a new
+        # session is needed when the context has reloaded the certificate, which changes its
+        # version.
         version = self._context.version() if isinstance(self._context, ReloadingContext) else None
         if not self._sessions or version != self._certificate_version:
             connector = aiohttp.TCPConnector(ssl=self._context or False, limit=0)

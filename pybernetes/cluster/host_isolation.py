@@ -37,7 +37,7 @@ def namespace_restriction() -> Restriction | None:
 def is_traced() -> bool:
     """Return whether this user's pods get their images and volumes from a tracer.
 
-    This can hold for root too, whose files keep their real owners all the same (`owner_keeping`).
+    This can be true for root too. Root's files keep their real owners even under the tracer.
     """
     return bool(restrictions.restriction(network=False)) and restrictions.can_trace()
 
@@ -50,6 +50,7 @@ def with_restart(restriction: Restriction, spec: ClusterSpec | None) -> Restrict
     """
     if restriction.cause not in LIFTABLE:
         return restriction
+    # Drop the fix's closing reminder to restart, since the restart command is appended below.
     steps = [restrictions.with_profile(restriction).fix.removesuffix(THEN_RESTART)]
     # Under the tracer, images could switch users without subordinate IDs. With namespaces they
     # cannot, so that fix is added if it is a command.
@@ -64,7 +65,8 @@ def restart_restriction(spec: ClusterSpec) -> Restriction | None:
     # Our AppArmor profile allows namespaces. This process may have it, and the supervisor not.
     supervisor = run_dir.locked_by(spec.run) if apparmor.has_profile(os.getpid()) else None
     lacks_profile = supervisor and not apparmor.has_profile(supervisor)
-    # `failure` is the recorded reason why the cluster has no pod network.
+    # `failure` is the recorded reason why the cluster has no pod network. `LIFTABLE` has the
+    # reasons that a command can fix.
     lacks_namespaces = lacks_profile or failure(spec.run).startswith(LIFTABLE)
     if lacks_namespaces and not namespace_restriction():
         return Restriction("this cluster started before namespaces were allowed", RESTART)
@@ -79,8 +81,8 @@ def has_real_ids(spec: ClusterSpec) -> bool:
 def user_id_restriction(spec: ClusterSpec | None) -> Restriction | None:
     """Return why a rootless cluster's images cannot switch users.
 
-    A running cluster keeps the IDs with which its holder, the process that owns its namespaces, has
-    started.
+    A running cluster's namespaces belong to a process called the holder. The cluster has only the
+    subordinate IDs that the user had when the holder started.
     """
     on_host = subordinate_id_restriction()
     if spec is None or (holder := rootless.running(spec)) is None:
@@ -91,6 +93,7 @@ def user_id_restriction(spec: ClusterSpec | None) -> Restriction | None:
         if on_host is None:
             return Restriction(cause, RESTART)
         return Restriction(on_host.cause, f"{on_host.fix} && {RESTART}")
+    # With `--full`, real user IDs require the node agents to run in the holder's namespaces.
     if spec.is_rootless_full and not network.has_agents:
         return Restriction("an older version started the pods, without real user IDs", RESTART)
     return None
@@ -117,6 +120,7 @@ def subordinate_id_restriction() -> Restriction | None:
 
 
 def _first_free_id(path: str) -> int:
+    """Return the ID after the highest range in a file with lines of `USER:FIRST:COUNT`."""
     if not os.path.exists(path):
         return 0
     with open(path, errors="replace") as file:
@@ -142,6 +146,7 @@ def linger_restriction() -> Restriction | None:
         return Restriction(cause, "pybernetes up && pybernetes install")
     if not delegation.is_lingering():
         return Restriction(cause, 'sudo loginctl enable-linger "$USER"')
+    # The cluster stays in the login session unless it can get a systemd scope of its own.
     if is_in_session and delegation.scope_restriction():
         return Restriction(cause, "pybernetes down && systemd-run --user --scope pybernetes up")
     return None
@@ -156,4 +161,4 @@ def _logout_kills() -> bool:
     if shutil.which("busctl") is None:
         return False
     result = subprocess.run([*command, "KillUserProcesses"], capture_output=True, check=False)
-    return result.stdout.split() == [b"b", b"true"]
+    return result.stdout.split() == [b"b", b"true"]  # "b" is D-Bus's boolean type

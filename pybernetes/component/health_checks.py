@@ -29,6 +29,7 @@ class HealthChecks:
     def __init__(self, checks: Mapping[str, Callable[[], str]]) -> None:
         self._checks = checks
         self._counts: Counter[tuple[str, str, str]] = Counter()
+        """How often each result occurred, by its metric labels: name, type and status."""
 
     def respond(self, endpoint: str, segments: list[str], query: Query) -> tuple[int, str] | None:
         """Return the HTTP status and body for a request to an endpoint such as `readyz`.

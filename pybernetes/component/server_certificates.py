@@ -36,7 +36,7 @@ _MAY_BE_CRITICAL: Final = {
     ExtensionOID.CERTIFICATE_POLICIES,
 }
 _CONSTRAINTS: Final = {ExtensionOID.NAME_CONSTRAINTS, ExtensionOID.POLICY_CONSTRAINTS}
-"""Differs: only OpenSSL evaluates these, so a certificate that has one is refused here."""
+"""Unlike Go, this module does not evaluate these, so it refuses a certificate that has one."""
 _MALFORMED: Final = (
     ValueError,
     UnsupportedAlgorithm,
@@ -99,12 +99,16 @@ def _is_valid_issuer(issuer: Certificate, leaf: Certificate, now: datetime) -> b
 def _is_ca(certificate: Certificate) -> bool:
     constraints = _extension(certificate, x509.BasicConstraints)
     usage = _extension(certificate, x509.KeyUsage)
+    # A version 1 certificate cannot have extensions, so it counts as a CA without them.
     is_ca = constraints.ca if constraints else certificate.version is x509.Version.v1
     return is_ca and (usage is None or usage.key_cert_sign)
 
 
 def _has_signed(ca: Certificate, leaf: Certificate) -> bool:
-    """Compare the issuer's name and check the signature. Key identifiers do not count."""
+    """Return whether `ca` has signed `leaf`, with a hash other than SHA-1 or MD5.
+
+    The issuer's name and the signature are checked, but key identifiers are not.
+    """
     with suppress(InvalidSignature, TypeError, *_MALFORMED):
         leaf.verify_directly_issued_by(ca)
         return not isinstance(leaf.signature_hash_algorithm, hashes.SHA1 | hashes.MD5)
@@ -124,7 +128,7 @@ def _has_name(certificate: Certificate, host: str) -> bool:
     names = _extension(certificate, x509.SubjectAlternativeName)
     if names is None:
         return False
-    with suppress(ValueError):
+    with suppress(ValueError):  # the host is a DNS name, not an IP address
         return ip_address(host) in names.get_values_for_type(x509.IPAddress)
     host = host.lower().removesuffix(".")
     first, _, parent = host.partition(".")

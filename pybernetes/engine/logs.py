@@ -61,6 +61,8 @@ class LogReader:
         """The file being read, followed by the newer ones."""
         self.present_bytes = 0
         """The number of bytes that were available when the reader was created."""
+        # The newest files supply the `tail` lines first. Once no more are needed, each older file
+        # is positioned after its last line.
         for file in reversed(self._files):
             end = os.fstat(file.fileno()).st_size
             if tail is not None:

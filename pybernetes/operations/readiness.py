@@ -1,4 +1,9 @@
-"""Waits until a starting cluster is ready, prints its progress, and explains a failure."""
+"""Waits until a starting cluster is ready, prints its progress, and explains a failure.
+
+The supervisor is the process that runs and restarts the cluster's services, and reports their
+status. In a cluster of several machines, `spec.machine` names this one, and `require_member` raises
+ClusterError if this machine must not run, for example because it was removed.
+"""
 
 import time
 from collections.abc import Mapping
@@ -25,8 +30,10 @@ def wait_ready(
 ) -> None:
     """Wait until all processes and nodes are ready. Raises ClusterError.
 
-    `new_supervisor` is the pid of the supervisor if the cluster was down: a failure then stops the
-    cluster again. Any other cluster keeps running, with its pods.
+    `started_s` is the monotonic time from which the printed durations count.
+
+    `new_supervisor` is the supervisor's pid if the caller has just started it. A process that fails
+    to start then stops the cluster again. With None, the cluster and its pods keep running.
     """
     reported: set[str] = set()
     restarts_before: dict[str, int] = {}
@@ -41,13 +48,15 @@ def wait_ready(
             local.require_member(load(spec.data_dir) or spec)
         for process in status["processes"]:
             name = process["name"]
-            attempts = process["restarts"] - restarts_before.setdefault(name, process["restarts"])
+            restarts_before.setdefault(name, process["restarts"])  # earlier restarts do not count
+            attempts = process["restarts"] - restarts_before[name]
             if process["state"] == "ready":
                 report(name, f"{name} is ready")
             elif attempts >= ATTEMPTS_MAX:
                 local.require_member(spec)  # if this raises, it is the better explanation
                 raise _give_up(spec, process, new_supervisor)
         for node in status["nodes_ready"]:
+            # With several machines, the first Node of each has the machine's name.
             display_name = spec.machine if spec.machine and node == "node-1" else node
             report(f"Node {node}", f"node {display_name} is Ready")
         if not control.unready(spec, status):
@@ -69,7 +78,8 @@ def _give_up(
     """Stop a cluster that was down before; return the error about the process that failed."""
     name = process["name"]
     text = f"{name} failed to start: {process['detail']}\nLog: {spec.logs / name}.log"
-    if name in store_data.lost(spec):  # replacing it needs the other members
+    # A store member that has lost its data can only be replaced while the other members run.
+    if name in store_data.lost(spec):
         text += f"\nThe other members keep the cluster running. See {store_data.GUIDE}."
     elif new_supervisor is not None:
         stop(spec, new_supervisor)

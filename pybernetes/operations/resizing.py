@@ -20,13 +20,15 @@ if TYPE_CHECKING:
 def resize(spec: ClusterSpec, running: int, supervisor: int) -> ClusterSpec:
     """Make the supervisor start or stop node agents; return the new spec.
 
-    `running` is the current number of nodes. Raises ClusterError.
+    `spec.nodes` is the wanted number of nodes, and `running` the current number. `supervisor` is
+    the pid of the process that runs the cluster's services. Raises ClusterError.
     """
+    # Choose ports and issue certificates for the new nodes. Running listeners keep their ports.
     listening = listeners(replace(spec, nodes=running))
     spec = replace(spec, ports=ports.choose(spec, listening))
     certificates.Issuing(spec, is_running=True).wait()
     save(spec)
-    os.kill(supervisor, signal.SIGUSR1)
+    os.kill(supervisor, signal.SIGUSR1)  # makes it reload the saved spec
     return spec
 
 

@@ -22,7 +22,11 @@ OMITTED = frozenset({"events", "podmetrics"})
 
 
 def save(pyb: "Pyb", directory: Path, error_text: str) -> str:
-    """Save the artifacts; return the report text, omitting events already in `error_text`."""
+    """Save the artifacts in `directory`, and return text for the test's failure report.
+
+    `pyb` is the test's fixture. `error_text` is the failure's own message: operator reports and
+    events that it already contains are not repeated.
+    """
     reports = []
     outputs = {}
     for number, started in enumerate(pyb.cluster.operators, 1):
@@ -32,7 +36,8 @@ def save(pyb: "Pyb", directory: Path, error_text: str) -> str:
         outputs[f"operator-{number}.log"] = started.operator.output
     reports += _exits(pyb.cluster.spec)
     try:
-        files = outputs | pyb.cluster.run(_collect(pyb._operations))
+        namespace_files = pyb.cluster.run(_collect(namespace=pyb._operations))
+        files = outputs | namespace_files
         directory.mkdir(parents=True, exist_ok=True)
         for name, text in files.items():
             (directory / name).write_text(text)

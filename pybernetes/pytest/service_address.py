@@ -28,8 +28,11 @@ async def on_host(
     real_port = moved_ports.real(cluster_ip, number) if moved_ports else number
     if real_port != number:
         return f"{cluster_ip}:{real_port}"
+    # The cluster has its own network namespace, unless creating that failed. The host then reaches
+    # a privileged port at that port plus a fixed offset.
     if run_dir and not rootless_network.failure(run_dir):
         return f"{cluster_ip}:{rootless_network.port_on_host(number)}"
+    # The proxy may have been unable to open a privileged port.
     if number < FIRST_UNPRIVILEGED_PORT and not await is_listening(cluster_ip, number):
         return _endpoint_address(endpoints, service_port.get("name"))
     return f"{cluster_ip}:{number}"

@@ -1,4 +1,8 @@
-"""Retries and error messages for the writes of an explorer scenario that was read from files."""
+"""Retries and error messages for the API writes of a scenario that was read from files.
+
+`pybernetes explore` tests an operator by running a scenario many times with injected faults. The
+`Target` is the cluster of one such run.
+"""
 
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
@@ -37,7 +41,9 @@ def attribute_errors_to(file: object, kind: str, api_version: str) -> Iterator[N
             f"{file}: no kind {kind} in {api_version}; install CRDs with --deploy, or put them in"
             " the scenario's subdirectory setup"
         ) from None
-    except Timeout as error:  # the machine is slow, so the run is repeated
+    # The machine is slow, and the file is not at fault. A ClusterError makes the explorer repeat
+    # the run.
+    except Timeout as error:
         raise ClusterError(f"{file}: the API server did not respond in time: {error}") from None
     except ApiError as error:
         raise ExploreError(f"{file}: {error.message}") from None

@@ -1,4 +1,8 @@
-"""gRPC's length-prefixed messages, sans-IO: a flag, a length, the bytes."""
+"""Parses gRPC's length-prefixed messages, without doing I/O.
+
+Each message follows a prefix of five bytes: a flag that is 1 if the message is compressed, and the
+message's length as a big-endian 32-bit integer.
+"""
 
 import zlib
 from collections.abc import Sequence
@@ -22,7 +26,7 @@ prefix = Struct(">BI").pack
 class MessageReader:
     """Splits a byte stream into messages, buffering an incomplete one."""
 
-    __slots__ = ("_bytes_max", "_chunks", "_needed", "_side", "_size", "encoding")
+    __slots__ = ("_buffered_bytes", "_bytes_max", "_chunks", "_needed", "_side", "encoding")
 
     def __init__(self, side: str, bytes_max: int, encoding: bytes = b"identity") -> None:
         """`side` is `CLIENT` or `SERVER`, for error messages."""
@@ -30,25 +34,25 @@ class MessageReader:
         self._bytes_max = bytes_max
         self.encoding = encoding
         self._chunks: list[bytes] = []
-        self._size = 0
+        self._buffered_bytes = 0
         self._needed = 0
         """How many bytes must be buffered before parsing can make progress."""
 
     @property
     def pending_bytes(self) -> int:
         """The buffered bytes of an incomplete message."""
-        return self._size
+        return self._buffered_bytes
 
     def feed(self, data: bytes) -> Sequence[bytes]:
         """Add data and return the complete messages; raise RpcStatus for invalid framing."""
         if self._chunks:
             self._chunks.append(data)
-            self._size += len(data)
-            if self._size < self._needed:
+            self._buffered_bytes += len(data)
+            if self._buffered_bytes < self._needed:
                 return ()
             data = b"".join(self._chunks)
             self._chunks.clear()
-            self._size = 0
+            self._buffered_bytes = 0
         messages: list[bytes] = []
         start = 0
         size = len(data)
@@ -67,7 +71,7 @@ class MessageReader:
             start = end
         if start < size:
             self._chunks.append(data[start:] if start else data)
-            self._size = size - start
+            self._buffered_bytes = size - start
             self._needed = needed
         return messages
 

@@ -40,7 +40,7 @@ class StateMetrics:
     async def serve(self, request: Request, reply: Reply) -> None:
         """Respond to an authorized scrape. Raises ApiError, before the response begins."""
         if self._elected is not None and not self._elected.is_leader:
-            if not self._progress.stands_by:
+            if not self._progress.stands_by:  # a replica stands by only while another one leads
                 raise Unavailable("this controller is not the leader, and knows of no other")
             await reply.respond(200, HEADERS, STANDBY)
             return
@@ -59,7 +59,7 @@ class StateMetrics:
         from .core.state_metrics.exposition import render
 
         parts: list[Iterable[bytes]] = []
-        for table in TABLES:
+        for table in TABLES:  # each defines the metrics of one kind
             cache = self._caches.find(table.kind)
             if cache is None:
                 plural = table.kind.resource.plural

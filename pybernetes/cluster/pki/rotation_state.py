@@ -1,6 +1,11 @@
-"""A machine's progress in a key rotation (pki/rotation.json), and the key files that follow it.
+"""Stores a machine's progress in a key rotation (pki/rotation.json), and writes the key files.
 
-A phase of the rotation (see `phases`) is installed in four steps:
+A rotation replaces CAs or the service account key in phases: trust the new key, sign with it, and
+drop the old one. A `State` has the phase's `serial` number, the names of the `keys` being rotated,
+and `files`: the content of each key file by name, where "" means that the file must not exist.
+`FILES` lists the file names of each key.
+
+A phase is installed in four steps:
 
 1. Save the state, with the content of its key files.
 2. Write those files.
@@ -71,14 +76,15 @@ def save(spec: ClusterSpec, state: State) -> None:
 def installed(spec: ClusterSpec) -> int:
     """Return the serial of the phase that a machine has installed. Raises ClusterError."""
     state = load(spec)
+    # A state that still has files is not installed yet, so the previous phase counts.
     return state.serial - 1 if state.files else state.serial
 
 
 @contextmanager
 def installing(spec: ClusterSpec) -> Iterator[None]:
-    """Write the saved state's files, if it has any, for a block that reissues the certificates.
+    """Write the saved state's files (step 2), and mark the phase as installed after the block.
 
-    Raises ClusterError, OSError.
+    The caller reissues the certificates in the block. Raises ClusterError, OSError.
     """
     state = load(spec)
     for name in (name for key in state.keys for name in FILES[key] if name in state.files):

@@ -33,6 +33,7 @@ def edit_pod_spec(inquiry: Inquiry, obj: Any, advice: str) -> Steps:
     The command edits the top-level workload. If that alone would not replace the broken pod, the
     command also deletes the object directly below that workload.
     """
+    # The top-level workload comes first, as in [Deployment, ReplicaSet, Pod].
     lineage = [*managers.template_owners(inquiry.snapshot, Ref.of(obj)), Ref.of(obj)]
     ref, *descendants = lineage
     workload = inquiry.snapshot.find(ref)
@@ -64,7 +65,8 @@ def _rolls_out_changes(workload: Any) -> bool:
 def recreate(obj: Any, advice: str) -> Steps:
     """Return the advice, with a command that replaces a Pod, Job or StatefulSet by an edited copy.
 
-    `sh -x` prints the name of the copy, which remains in case the API server rejects it.
+    The command saves the object to a temporary file, opens an editor, and runs `kubectl replace`.
+    The file is kept, and `sh -x` prints its name, in case the API server rejects the copy.
     """
     ref = Ref.of(obj)
     spec_patch = ""
@@ -83,6 +85,8 @@ def recreate(obj: Any, advice: str) -> Steps:
             harm += " or has in ephemeral volumes"
     elif not obj.spec.manual_selector:  # a Job
         spec_patch = _DROP_JOB_SELECTOR
+    # A client-side dry run of the patch prints the object without the fields that a new object must
+    # not have.
     if spec_patch:
         print_object = (
             f'{kubectl_command("patch", ref)} --dry-run=client -p "spec: {{{spec_patch}}}"'

@@ -2,6 +2,8 @@
 
 They report a Job that has failed, is retrying, cannot create pods, or is kept running by a sidecar.
 
+The `Inquiry` is one run of the command, and its `snapshot` holds the cluster's objects.
+
 A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. Harmless
 states are reported only if the user asked about that object (`wants_details`).
 """
@@ -71,7 +73,7 @@ def check_cron_job(inquiry: Inquiry, cron_job: CronJob) -> Iterator[Cause]:
     """Yield why a CronJob cannot create its Jobs."""
     if not cron_job.spec.suspend:
         yield from workloads.check_failed_create(
-            inquiry, cron_job, cron_job.status.last_schedule_time
+            inquiry, cron_job, last_success=cron_job.status.last_schedule_time
         )
 
 
@@ -96,6 +98,8 @@ def check_failed(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
         )
         return
     cause = pods.explain_failure(inquiry, pod)
+    # The pod's summary says "A pod of Job ...". Shorten that, because the new summary names the
+    # Job.
     detail = cause.summary.replace(inquiry.pod_title(pod), "a pod")
     summary = f"{ref.title} has failed: {detail[0].lower()}{detail[1:]}"
     yield Cause(
@@ -129,10 +133,9 @@ def _check_sidecars(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
     summary = f"{owner.title} cannot finish while container {names} keeps running."
     evidence = [f"Container {abbreviate(terminations)} has completed."]
     advice = "If it is a sidecar, move it to initContainers, with restartPolicy: Always"
-    report_after = (
-        max(clamp_time(termination.finished_at) for termination in terminations.values())
-        + SIDECAR_GRACE
-    )
+    # `clamp_time` replaces a missing or extreme time, so that the addition cannot fail.
+    last_exit = max(clamp_time(termination.finished_at) for termination in terminations.values())
+    report_after = last_exit + SIDECAR_GRACE
     next_steps = changes.edit_pod_spec(inquiry, pod, advice)
     yield Cause(
         reason="SidecarKeepsJobRunning",

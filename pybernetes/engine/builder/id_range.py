@@ -1,7 +1,8 @@
-"""Warns of owners that a build cannot keep, because its user namespace has no such IDs.
+"""Warns of file owners that an image build cannot keep, because its user namespace lacks their IDs.
 
-The namespace's last ID stands in for all higher ones, in layers as in containers. A rootless pod
-has the same rule and so does not notice, but an archive takes that ID to other machines.
+A file whose UID or GID is too high gets the namespace's last (highest) ID instead. Rootless pods
+map IDs in the same way, so they do not notice. But an image that is exported as an archive takes
+the wrong owner to other machines.
 """
 
 import os
@@ -34,7 +35,8 @@ def warn_of_lost_ids(highest: Ids, owners: OwnerKeeping, progress: Progress) -> 
 def warn_of_stand_in_ids(image: StoredImage, store: UnpackingStore, progress: Progress) -> None:
     """Warn if an image has a file with the last ID; this may be slow.
 
-    For a file of a base image, of a RUN or of a cached step, the intended ID is no longer known.
+    That ID may have replaced a higher one. For a file that comes from a base image, a RUN or a
+    cached step, there is no way to tell, because the intended ID is no longer known.
     """
     last = _last_ids(store.owners)
     if last is None:
@@ -52,6 +54,7 @@ def warn_of_stand_in_ids(image: StoredImage, store: UnpackingStore, progress: Pr
 def _last_ids(owners: OwnerKeeping) -> Ids | None:
     """Return the highest IDs that files can have; None if they can have all."""
     last = users.last_ids()
+    # If owners are only recorded, instead of being set with chown, every ID is possible.
     if owners.are_recorded or min(last) == users.ID_MAX:
         return None
     return last

@@ -64,16 +64,16 @@ def convert(volume: Path, old: Ids, new: Ids) -> None:
     """
     top = volume.parent.resolve() / volume.name  # as the mount table has it
     mount_points = {mount.path for mount in mounting.below(top)}
-    for path, subdirectories, files, directory in os.fwalk(top):
+    for path, subdirectories, files, directory_fd in os.fwalk(top):
         for names in (subdirectories, files):
             names[:] = [name for name in names if f"{path}/{name}" not in mount_points]
         for name in (".", *files, *subdirectories):  # these include symlinks to directories
             with suppress(FileNotFoundError):  # a running container has removed it
-                info = os.stat(name, dir_fd=directory, follow_symlinks=False)
+                info = os.stat(name, dir_fd=directory_fd, follow_symlinks=False)
                 if info.st_uid == old.uid:
-                    gid = new.gid if info.st_gid == old.gid else -1
-                    os.chown(name, new.uid, gid, dir_fd=directory, follow_symlinks=False)
-    if new.uid != 0:  # giving the files to root converts them to one owner
+                    gid = new.gid if info.st_gid == old.gid else -1  # -1 keeps the group
+                    os.chown(name, new.uid, gid, dir_fd=directory_fd, follow_symlinks=False)
+    if new.uid != 0:
         os.setxattr(volume, ATTRIBUTE, REAL_IDS)
-    elif has_real_ids(volume):
+    elif has_real_ids(volume):  # the files went to root, so the volume has one owner
         os.removexattr(volume, ATTRIBUTE)

@@ -1,4 +1,9 @@
-"""Reads a layer's tar archive in one pass, and hashes it. It runs on a bare interpreter."""
+"""Reads an image layer's tar archive in one pass, and hashes it.
+
+Call `open`, iterate over `members` while reading each file's `content`, and call `read_to_end`. The
+streams `blob` and `uncompressed` then have the layer's two digests. This module runs on a bare
+interpreter.
+"""
 
 import hashlib
 import tarfile
@@ -68,6 +73,7 @@ class LayerReader:
         """The layer as it arrives."""
         decompressed = decompress(cast(IO[bytes], self.blob), source.peek(MAGIC_BYTES))
         self.uncompressed = self.blob if decompressed is self.blob else HashingStream(decompressed)
+        """The tar archive. It is the same stream as `blob` if the layer is not compressed."""
 
     def open(self) -> bool:
         """Read the first header. Return False for zero bytes, which are a valid empty layer."""
@@ -91,11 +97,12 @@ class LayerReader:
                 if not member.sparse and stream.tell() < member.offset_data + member.size:
                     raise LayerError(f"{member.name}: the layer is truncated")
                 return
-        if any(stream.last_read):  # tarfile takes a bad header for the end of the archive
+        # tarfile also stops silently at a bad header. At the real end, it has read only zeros.
+        if any(stream.last_read):
             raise LayerError("the layer is truncated or damaged: invalid tar header")
 
     def content(self, member: TarInfo) -> Iterator[bytes]:
-        """Yield the data of the latest member in chunks."""
+        """Yield, in chunks, the data of the member that `members` has just yielded."""
         if member.sparse is not None:
             file = self._tar.extractfile(member)  # slower, but it fills the holes
             while file and (data := file.read(CHUNK_BYTES)):

@@ -1,7 +1,8 @@
 """Saves and loads the images of a cluster whose runtime is Docker or containerd (the "engine").
 
-The engine's own image archive becomes the part `engine-images` of the cluster's archive; see
-`parts`. An engine is shared with other programs, so only the images that objects name are saved.
+A cluster's archive consists of named byte streams, called *parts*, each stored as a series of
+compressed *frames*. The engine's own image archive becomes the part `engine-images`. An engine is
+shared with other programs, so only the images that the cluster's objects refer to are saved.
 """
 
 import re
@@ -113,24 +114,30 @@ def _stream_output(command: Sequence[str]) -> Iterator[bytes]:
 def load(spec: ClusterSpec, source: parts.Source) -> list[str]:
     """Load the images into a cluster of any runtime; return warnings. Raises ClusterError, OSError.
 
-    A tag that an engine has is never moved, since other clusters and programs use it too.
+    A tag that the engine already has keeps its current image, since other clusters and programs use
+    it too. A warning lists the tags for which the archive has a different image.
     """
     from .. import images
 
     runtime = images.runtime_of(spec)
-    present = _list_tags(spec, runtime) if runtime in ("docker", "cri") else {}
+    engine_tags = _list_tags(spec, runtime) if runtime in ("docker", "cri") else {}
     with NamedTemporaryFile(dir=spec.data_dir, prefix="images.", suffix=".partial") as file:
         with parts.decoding():
             file.writelines(source.contents(PART))
-        saved = remove_tags(file.file, present)
-        if saved.keys() - present.keys():
+        archive_tags = remove_tags(file.file, unwanted=engine_tags)
+        if archive_tags.keys() - engine_tags.keys():
             images.load_image(spec, file.name, name="")
-    differing = [name for name in saved.keys() & present.keys() if present[name] not in saved[name]]
-    if runtime == "docker" and LOADED_PART in source.places:
-        # The copy must not pull these either, although Docker had them before.
+    differing = [
+        name
+        for name in archive_tags.keys() & engine_tags.keys()
+        if engine_tags[name] not in archive_tags[name]
+    ]
+    if runtime == "docker" and LOADED_PART in source.places:  # the archive has that part
+        # Images that were loaded by hand must not be pulled. Record that also for the ones that
+        # were skipped above because Docker already had them.
         with parts.decoding():
             loaded_names = orjson.loads(b"".join(source.contents(LOADED_PART)))
-        present_names = sorted(present.keys() & loaded_names)
+        present_names = sorted(engine_tags.keys() & loaded_names)
         record_loaded(spec, [EngineImage("docker", name) for name in present_names])
     return outside.listing(DIFFERENT, sorted(differing))
 
@@ -176,7 +183,8 @@ def remove_tags(file: IO[bytes], unwanted: Collection[str]) -> dict[str, set[str
             file.seek(member.offset_data)
             edited = edits[member.name](orjson.loads(file.read(member.size)))
             file.seek(member.offset_data)
-            file.write(orjson.dumps(edited).ljust(member.size))  # it can only have shrunk
+            # The JSON can only have shrunk. Padding it with spaces keeps the tar header valid.
+            file.write(orjson.dumps(edited).ljust(member.size))
     except (tarfile.TarError, ValueError, KeyError) as error:
         raise ClusterError(f"the archive's images are damaged: {error}") from error
     file.flush()

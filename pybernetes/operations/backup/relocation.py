@@ -1,10 +1,14 @@
 """Fits the stored objects of a cluster to a copy of it, which has other addresses and paths.
 
-Pure.
+This module does no I/O.
 
 Clusters that run at the same time need different networks, so 127.96.3.4 may become 127.97.3.4. The
-functions change *records*: the store's key-value pairs, each of which holds one object. A *doubt*
-is a value that could not be moved safely, and is reported to the user instead.
+functions change *records*: the store's key-value pairs, each of which holds one object. Every
+parameter named `keys` holds such records.
+
+`Moves.apply(text, report)` returns a text with its addresses translated to the new networks. It
+calls `report` with each *doubt*: a value that it left alone because translating it is unsafe, such
+as an address in an image's tag. Doubts are shown to the user.
 """
 
 import base64
@@ -46,7 +50,7 @@ ASSIGNED: Final = (
     b"/registry/networking.k8s.io/ipaddresses/",
     b"/registry/networking.k8s.io/servicecidrs/",
 )
-"""The objects in which the cluster itself records addresses."""
+"""The key prefixes of the objects in which the cluster itself records addresses."""
 _UID: Final = re.compile(rb"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 Name = tuple[str, str]
@@ -58,7 +62,7 @@ class Changes:
     """What a copy did to the addresses in its objects."""
 
     networks: list[str]
-    """Such as `10.96.0.0/16 to 10.97.0.0/16`."""
+    """The networks that were moved, each as text such as `10.96.0.0/16 to 10.97.0.0/16`."""
     changed: list[str]
     """The objects that were changed, except those to which the cluster itself gives addresses."""
     left: list[str]
@@ -102,8 +106,9 @@ def relocate(
 
     `pod_cidr` is the range in which the new cluster's pods are.
     """
-    # An archive's spec has no data directory. The first Node reveals it, and also the network in
-    # which the pods really were.
+    # A spec from a backup archive has no data directory. The first Node reveals it: an annotation
+    # names the root of its local volumes, three levels below the data directory. That Node's
+    # podCIDR is the network in which the pods really were.
     networks = {}
     for _, node in objects(keys, NODES):
         root = node["metadata"].get("annotations", {}).get(local_volumes.ROOT)
@@ -176,11 +181,13 @@ def _title(record: KeyValue) -> str:
 
 
 def power_off(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[Name]:
-    """Record in place that no pod of the machine runs; return those to wait for.
+    """Mark this machine's pods as not ready, and release their Leases, in place.
 
     Clients would otherwise see an old Ready condition, and operators would wait for their own
-    former leader Leases to expire. The pods to wait for were Ready and need no signer, which may
-    run outside the cluster.
+    former leader Leases to expire.
+
+    Return the pods that the caller should wait for: those that were Ready. Pods that mount a pod
+    certificate are left out, because its signer may run outside the cluster.
     """
     nodes = set() if spec.runtime == "fake" else set(map(spec.node_name, spec.node_numbers))
     awaited_pods = []

@@ -36,6 +36,8 @@ def run(program: str, configure: Callable[[list[str]], C], serve: Callable[[C], 
     try:
         config = configure(warnings)
         # Listen before the slow imports: the health check then waits, instead of polling again.
+        # `activate` registers the socket under its address, where the service finds it when it
+        # starts.
         activation.activate(activation.Activation({config.listen: _listen(config.listen)}))
     except (ValueError, OSError) as error:
         _report(f"pybernetes envtest: {program}: {error}")

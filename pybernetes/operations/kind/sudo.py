@@ -27,9 +27,12 @@ def run(argv: Sequence[str]) -> int:
     """Run a kind command as root, with root's home; return its exit code. Raises ClusterError."""
     kept = ",".join(filter(_KEPT.fullmatch, os.environ))
     settings = [f"KUBECONFIG={os.pathsep.join(map(str, default_paths()))}"]
-    if libraries := os.environ.get("LD_LIBRARY_PATH"):  # Python may need it; sudo never sees it
+    # Python may need LD_LIBRARY_PATH. The loader hides it from setuid programs such as sudo, so
+    # --preserve-env cannot pass it on.
+    if libraries := os.environ.get("LD_LIBRARY_PATH"):
         settings.append(f"LD_LIBRARY_PATH={libraries}")
-    # sudo closes the descriptors of a shell's <(...), so root reads them through this process.
+    # sudo closes the descriptors of a shell's <(...), so root reads them through this process:
+    # `--config=/dev/fd/63` becomes `--config=/proc/PID/fd/63`.
     words = [re.sub(r"(^|=)/dev/fd/", rf"\1/proc/{os.getpid()}/fd/", word) for word in argv]
     sudo = ["sudo", "--non-interactive", "--set-home", f"--preserve-env={kept}", *settings]
     try:

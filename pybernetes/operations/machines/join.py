@@ -80,7 +80,8 @@ def join(spec: ClusterSpec, options: JoinOptions, explicit_fields: frozenset[str
         try:
             bundle, server_time = _download_ca(options)
         except RefusedError:
-            if options.token is not None:  # a rejoin has the CA, and waits for the server
+            # A rejoin without a token already has the CA, and its Join call waits for the server.
+            if options.token is not None:
                 raise
         if server_time and (problem := clock_problem(SystemClock().now(), server_time, target)):
             raise RefusedError(problem)
@@ -118,9 +119,11 @@ def _tls(spec: ClusterSpec, options: JoinOptions, ca: Path) -> TlsFiles | Path:
         return ca
     if options.token is None:
         return ca if spec.worker else fencing.credentials(spec)
-    node = spec.pki / "node-1.crt"
-    is_valid = not renewal.has_expired(renewal.expiry(spec)) and issuer.is_issued_by(node, ca)
-    return TlsFiles(ca, node, node.with_suffix(".key")) if is_valid else ca
+    node_certificate = spec.pki / "node-1.crt"
+    is_valid = not renewal.has_expired(renewal.expiry(spec)) and issuer.is_issued_by(
+        node_certificate, ca
+    )
+    return TlsFiles(ca, node_certificate, node_certificate.with_suffix(".key")) if is_valid else ca
 
 
 def clock_problem(now: datetime, server_time: datetime, target: str) -> str:
@@ -196,7 +199,7 @@ async def _join(
         try:
             reply = await client.call(client.stub.Join, request, options.timeout_s)
         except (Unavailable, Timeout):
-            raise
+            raise  # not a RefusedError, since the cluster may have recorded the machine
         except ApiError as error:
             raise RefusedError(f"{target}: {error.message}") from error
         if not is_new:
@@ -220,13 +223,20 @@ def _prepare_first_sync(spec: ClusterSpec, join_request: pb.JoinRequest) -> pb.S
     return pb.SyncRequest(
         secret=join_request.secret,
         report=join_request.report,
+        # The request has the worker's current files. It sends an empty one to be given that file,
+        # and a public key to be given a certificate.
         certificates={calls.CA: b"", **public_keys, plan.ROTATION: b""},
         epoch=spec.epoch,
     )
 
 
 def _leave_epoch(spec: ClusterSpec, epoch: int, target: str) -> ClusterSpec:
-    """If the cluster was restored, stop the old control plane and keep its data and keys."""
+    """If the cluster was restored, stop this machine's old control plane and set its data aside.
+
+    `epoch` is the cluster's current one. A machine is *fenced* once it has learnt of a higher epoch
+    than its own: its spec records that epoch and who reported it, and its control plane cannot
+    start.
+    """
     if epoch < max(spec.epoch, spec.fenced_epoch):
         raise RefusedError(f"{target} is from before the cluster was restored; join a current one")
     if epoch == spec.epoch or spec.worker:
@@ -256,7 +266,7 @@ def _install(
     shared = control_plane_files.Shared(settings, dict(reply.environment), dict(reply.files))
     installed = control_plane_files.install(spec, shared)
     environment = spec.environment
-    if reply.files:  # the variables come with the keys
+    if reply.files:  # only a reply with the cluster's keys has its environment variables
         environment = control_plane_files.with_variables(environment, installed.environment)
         launch_settings = launch.read(spec).settings
         launch.replace_settings(
@@ -268,7 +278,7 @@ def _install(
         first_subnet=reply.subnet,
         stores=0 if installed.etcd_servers else spec.stores,
     )
-    if _is_new(spec) and reply.transport:  # 0.4.0 sends none
+    if _is_new(spec) and reply.transport:  # a server of version 0.4.0 sends none
         spec = replace(spec, transport=reply.transport)
     if reply.store_peers:
         spec = replace(spec, store_peers=",".join(reply.store_peers))

@@ -1,5 +1,8 @@
 """Follows every change in the cluster of one explorer run, through one etcd watch of its store.
 
+The explorer (`pybernetes explore`) tests an operator: it runs a scenario many times, each time in a
+cluster of its own, and injects faults.
+
 The explorer uses the changes to tell when a step of its scenario is over, and compares the
 resulting `State` between runs. The observer also notices if the cluster stalls, as on an overloaded
 machine, so that the operator is not blamed for that.
@@ -45,7 +48,11 @@ STALL_S = 7.0
 
 
 def decode(path: bytes, value: bytes, spec: ClusterSpec) -> tuple[Key, Json] | None:
-    """Return the object in a record of the store; None if the record is never compared."""
+    """Return the object in a record of the store; None if the record is never compared.
+
+    That applies to volatile resources, such as Events, and to housekeeping: the objects that the
+    cluster's own services write even when it is idle.
+    """
     # A key is /registry/PLURAL/... in the core group, and /registry/GROUP/PLURAL/... in others.
     segments = path.decode(errors="replace").split("/")[1:]
     root, first, second = [*segments, "", "", ""][:3]
@@ -70,7 +77,11 @@ def decode(path: bytes, value: bytes, spec: ClusterSpec) -> tuple[Key, Json] | N
 
 
 class Observer:
-    """The changes since the watch began. `start` has the objects of the cluster's snapshot."""
+    """Records the changes since the watch began.
+
+    `start` has the objects of the snapshot from which the cluster was started. `ignores` has the
+    rules that exclude objects or fields from the comparison.
+    """
 
     def __init__(
         self,
@@ -86,16 +97,17 @@ class Observer:
         self.revision = 0
         """The revision up to which changes have been seen."""
         self._progress = asyncio.Event()
-        self._changed: dict[Key, Json | None] = {}
+        """Set after each watch response, to wake `catch_up`."""
+        self._written: dict[Key, Json | None] = {}
         """The objects that have been written; None for those that no longer exist."""
         self._existing = set(start)
         """The objects that existed at the end of the previous step."""
         self._deleted: set[Key] = set()
         """Those of `_existing` that have been deleted since, even if they were created again."""
         self._words: set[str] = set()
-        """The words in the names of all written objects, among which generated ones are found."""
+        """The words in the names of all written objects, used to recognise generated names."""
         self._derived: dict[Key, Json | None] = {}
-        """Like `_changed`, for the objects that built-in controllers derive from others."""
+        """Like `_written`, for the objects that built-in controllers derive from others."""
         self.changes: Counter[Key] = Counter()
         """How often each object has changed in a way that is not ignored; the caller clears it."""
         self.history: list[Change] = []
@@ -107,24 +119,27 @@ class Observer:
         self._heard_at = time.monotonic()
         self._longest_silence_s = 0.0
 
-    def _note_response(self) -> None:
+    def _end_silence(self) -> None:
         before = self._heard_at
         self._heard_at = time.monotonic()
         self._longest_silence_s = max(self._longest_silence_s, self._heard_at - before)
 
     async def ping(self) -> None:
-        """Until cancelled, make sure that only a stalled cluster is silent."""
+        """Ping the store whenever it has been silent for PING_S, until cancelled.
+
+        An idle cluster is thus not mistaken for a stalled one.
+        """
         while True:
             left_s = self._heard_at + PING_S - time.monotonic()
             if left_s > 0:
                 await asyncio.sleep(left_s)
             else:
                 await self.current_revision()
-                self._note_response()
+                self._end_silence()
 
     def check_not_stalled(self) -> None:
-        """Raise ClusterError if the machine may be to blame for what went wrong."""
-        self._note_response()
+        """Raise ClusterError if the store has ever been silent for longer than STALL_S."""
+        self._end_silence()  # so that the current silence counts too
         if self._longest_silence_s > STALL_S:
             raise ClusterError(
                 f"the cluster of a run did not respond for {self._longest_silence_s:.0f} s"
@@ -162,7 +177,7 @@ class Observer:
                     self._record_event(event)
                     self.revision = event.kv.mod_revision
                 self._progress.set()
-                self._note_response()
+                self._end_silence()
         except grpc.RpcError as error:
             raise ClusterError(f"the cluster of a run has failed: {error.details()}") from None
         finally:
@@ -186,8 +201,8 @@ class Observer:
             old = self._derived.get(key)
             self._derived[key] = obj
         else:
-            old = self._changed.get(key, self._start.get(key))
-            self._changed[key] = obj
+            old = self._written.get(key, self._start.get(key))
+            self._written[key] = obj
             if is_deleted and key in self._existing:
                 self._deleted.add(key)
         change = Change(
@@ -198,6 +213,7 @@ class Observer:
             new=obj,
             is_derived=key in self._derived,
         )
+        # A change is idle if it touches only ignored fields, or whole-second times in the status.
         if not change.is_idle(self._ignores):
             self.history.append(change)
             self.changes[key] += 1
@@ -212,19 +228,20 @@ class Observer:
 
     def state(self) -> State:
         """Return the current state."""
-        return State(dict(self._changed), frozenset(self._deleted), frozenset(self._words))
+        return State(dict(self._written), frozenset(self._deleted), frozenset(self._words))
 
     def objects(self) -> list[Json]:
         """Return all objects except volatile ones. Ignored ones are as in the snapshot."""
-        objects = {**self._start, **self._changed, **self._derived}
+        objects = {**self._start, **self._written, **self._derived}
         return [obj for obj in objects.values() if obj is not None]
 
     def end_step(self) -> None:
-        """End a step of the scenario: only the objects that exist now can count as deleted in the
-        next.
+        """End a step of the scenario.
+
+        In the next step, only the objects that exist now can count as deleted.
         """
         self._deleted.clear()
-        self._existing = {key for key, obj in {**self._start, **self._changed}.items() if obj}
+        self._existing = {key for key, obj in {**self._start, **self._written}.items() if obj}
 
 
 @asynccontextmanager

@@ -15,7 +15,9 @@ class PolicySettings:
     """The API server components that the policy plugins use."""
 
     objects: Objects
+    """The watch caches, from which the plugins read stored objects."""
     resources: ServedResources
     authorizers: Callable[[], Authorizers]
     """Returns the authorizers for CEL checks; available once the server is serving."""
     manifests: Manifests = field(default_factory=Manifests)
+    """The admission webhooks and policies that come from files instead of the API."""

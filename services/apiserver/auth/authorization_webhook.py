@@ -32,6 +32,7 @@ _LABEL_OPERATORS: Final = {
 }
 """The operators of label selectors, and their names in a SubjectAccessReview."""
 _NO_OPINION: Final = Verdict(allowed=False)
+"""Neither allowed nor denied, so the next authorizer decides."""
 
 log = get_logger("authorization")
 
@@ -69,7 +70,8 @@ class AuthorizationWebhook:
         is_allowed = status.get("allowed") is True and not is_denied
         verdict = Verdict(is_allowed, trees.text(status, "reason"), denied=is_denied)
         ttl_s = self._settings.allowed_s if verdict.allowed else self._settings.refused_s
-        if ttl_s and len(user_key) + len(access.path) + len(access.name) <= CHARACTERS_MAX:
+        key_length = len(user_key) + len(access.path) + len(access.name)
+        if ttl_s and key_length <= CHARACTERS_MAX:
             self._cache.put(key, (verdict, self._clock.monotonic_s() + ttl_s))
         return verdict
 
@@ -78,6 +80,7 @@ class AuthorizationWebhook:
         return Permissions(gap="webhook authorizer does not support user rule resolution")
 
     def _failure_verdict(self) -> Verdict:
+        """Return the verdict for a failure: a denial or no opinion, as the settings say."""
         return Verdict(allowed=False, denied=self._settings.denies_on_failure)
 
     def _matches(self, spec: Json) -> bool:
@@ -108,7 +111,7 @@ def spec_of(user: Requester, access: Access) -> Json:
     """Build the spec of a SubjectAccessReview."""
     extra = {key: list(values) for key, values in user.extra}
     subject = {"user": user.name, "groups": list(user.groups), "uid": user.uid, "extra": extra}
-    if access.path:
+    if access.path:  # only a non-resource request has a path, such as /healthz
         return {**subject, "nonResourceAttributes": {"path": access.path, "verb": access.verb}}
     attributes: Json = {
         "namespace": access.namespace,

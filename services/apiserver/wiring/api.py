@@ -1,4 +1,8 @@
-"""Builds what REST and gRPC share: authentication, authorization, admission and the verbs."""
+"""Builds what REST and gRPC share: authentication, authorization, admission and the verbs.
+
+Everything is built from a `Foundation`, which has the server's settings, clients and caches. Its
+`served` lists the served resources, and its `closing` is the exit stack that runs at shutdown.
+"""
 
 from ipaddress import ip_network
 
@@ -98,6 +102,7 @@ def build_write_path(base: Foundation, record_webhook_call: Record) -> WritePath
 
 def _enabled_plugin_names(config: Config) -> frozenset[str]:
     enabled = enabled_plugins(config.enable_admission_plugins, config.disable_admission_plugins)
+    # Leave out the plugins that the configured Kubernetes release does not have.
     enabled -= {*config.release.without("plugins")}
     if not config.addons:
         enabled -= {"VerticalPodAutoscaler"}
@@ -107,8 +112,8 @@ def _enabled_plugin_names(config: Config) -> frozenset[str]:
 def _build_admission_chain(base: Foundation, settings: Settings) -> Chain:
     validators = validating_plugins(base.caches, base.clock, settings)
     chain = Chain(mutating_plugins(base.caches, settings), validators, settings.enabled)
-    # The chain caches which plugins handle which writes. That changes with the webhook
-    # configurations, the admission policies, the CRDs and the static manifests.
+    # The chain caches which plugins handle which writes. `forget` clears that cache whenever the
+    # webhook configurations, the admission policies, the CRDs or the static manifests change.
     for resource in (MUTATING, VALIDATING, *POLICIES):
         base.caches.of(resource).listen(chain.forget)
     base.served.custom.listeners.append(lambda before, after: chain.forget())

@@ -18,6 +18,8 @@ from .upgrades import may_start_workers
 
 async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
     def create_worker(caches: Caches) -> Worker:
+        # No workers are started if the installed package has changed since this process began,
+        # because they would run other code.
         if config.workers == 1 or not may_start_workers():
             return Worker(caches)
         from .pool import FirstWorker

@@ -3,7 +3,8 @@
 The first worker starts and supervises the others, accepts all connections, and also serves its own
 share. It has three things in common with each of the other workers:
 
-- a *control* socket, for heartbeats and for the questions of `storage/coordination.py`;
+- a *control* socket, for heartbeats and for *questions*: requests that one worker sends to all,
+  such as "return your metrics" or "wait until your caches have this revision";
 - an *inbox* socket for each listening address, through which it passes accepted connections;
 - an eventfd on which the worker counts closed connections, which tells how many are still open.
 """
@@ -57,11 +58,14 @@ class _Load:
 
     def __init__(self) -> None:
         self.closed = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
-        """Counts the connections that have ended since it was last read."""
+        """An eventfd that counts the connections that have ended since it was last read."""
         self.opened = 0
+        """The connections given to the worker, minus the closed ones read from the eventfd so
+        far.
+        """
 
     def open_connections(self) -> int:
-        with suppress(BlockingIOError):
+        with suppress(BlockingIOError):  # none has been closed
             self.opened -= os.eventfd_read(self.closed)
         return self.opened
 
@@ -76,13 +80,14 @@ class _Child:
     load: _Load
     has_started: asyncio.Event
     health: Supervised
+    """Tracks the worker's heartbeats and restart backoff, across all its processes."""
     state: str = ""
     """Its last report of SERVING or NOT_SERVING."""
 
     def record_state(self, state: str) -> None:
         """Record a state that the worker reported; each report is also a heartbeat."""
         self.health.heartbeat()
-        if state != activation.ALIVE:
+        if state != activation.ALIVE:  # ALIVE is only a heartbeat
             self.state = state
         if state == activation.SERVING:
             self.health.has_served = True
@@ -119,7 +124,7 @@ class FirstWorker(CoordinatedWorker):
             tasks.create_task(self._keep_running(number), name=f"worker-{number}")
             for number in self._have_started
         ]
-        listener.distributor.set(self._distribute)
+        listener.distributor.set(self._distribute)  # listeners call it for each new connection
 
     async def others_started(self) -> None:
         for has_started in self._have_started.values():
@@ -128,6 +133,7 @@ class FirstWorker(CoordinatedWorker):
     async def stop_others(self) -> None:
         self._stopping.set()
         for child in self._children.values():
+            # SIGCONT lets a stopped process handle the SIGTERM.
             child.signal(signal.SIGTERM, signal.SIGCONT)
         await asyncio.wait(self._restart_loops)
 
@@ -136,10 +142,14 @@ class FirstWorker(CoordinatedWorker):
         return [child for child in serving if not child.health.is_unresponsive]
 
     def _distribute(self, address: str, connection: socket.socket) -> socket.socket | None:
-        """Pass a connection to the worker that has the fewest; return it if that is this one."""
+        """Give a connection to the worker that has the fewest open ones.
+
+        Return the socket to serve if that is this worker, and otherwise None.
+        """
         child = min(self._serving(), key=lambda child: child.load.open_connections(), default=None)
         if child is not None and child.load.open_connections() <= self._load.open_connections():
             try:
+                # The byte has no meaning; it only carries the descriptor.
                 socket.send_fds(child.inboxes[address], [b"c"], [connection.fileno()])
             except OSError as error:  # it has just died, or its backlog is full
                 log.debug("a worker refused a connection", why=str(error))
@@ -202,6 +212,7 @@ class FirstWorker(CoordinatedWorker):
             tasks.create_task(_copy_lines(child.process.stdout, sys.stdout))
             tasks.create_task(_copy_lines(child.process.stderr, sys.stderr))
             checking = tasks.create_task(child.kill_if_hung())
+            # Answer the worker's questions and record its states, until it closes the socket.
             await sockets.listen(child.control, self._gather_answers, child.record_state)
             code = await child.process.wait()
             checking.cancel()
@@ -253,7 +264,10 @@ class FirstWorker(CoordinatedWorker):
 
 
 async def _copy_lines(source: asyncio.StreamReader | None, target: TextIO) -> None:
-    """Copy whole lines, so that the output of workers is not mixed, and one process rotates it."""
+    """Copy a worker's output in whole lines, so that the lines of workers are not mixed up.
+
+    This also leaves only one process that writes and rotates the log.
+    """
     pending = bytearray()
     while source is not None and (chunk := await source.read(CHUNK_BYTES)):
         lines, newline, rest = chunk.rpartition(b"\n")

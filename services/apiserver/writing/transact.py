@@ -11,6 +11,9 @@ from the store before either is reported. Kubernetes: `GuaranteedUpdate`.
 A transaction's *guards* are the revisions that its keys must still have; 0 means that a key must
 not exist. The same transaction claims a Service's IPs and node ports, and updates the usage of
 ResourceQuotas (the *charge*).
+
+A *tree* is an object as parsed JSON. Its *value* is the bytes in the store, which lack the
+resourceVersion, and `raw` is the bytes for clients, which include it.
 """
 
 import asyncio
@@ -146,8 +149,9 @@ class Transactor:
                 if review is not None:
                     await review()
                 unchanged = state.entry if isinstance(decision, Leave) else None
+                # Even an unchanged object is rewritten if its encryption key is outdated.
                 if unchanged is not None and await self._etcd.is_stale(state.key):
-                    decision = Store(unchanged.tree())  # re-encrypt with the newest key
+                    decision = Store(unchanged.tree())
                 transaction = self._build_transaction(state, decision, dry_run)
                 if charge is not None:
                     _add_charge(transaction, charge)
@@ -164,16 +168,17 @@ class Transactor:
                 return Outcome(state.entry.raw)
             if dry_run:
                 return _outcome(state, decision, transaction, revision=0)
-            transaction.lease = await self._leases.of(resource)
+            transaction.lease = await self._leases.of(resource)  # Events expire; others get 0
             try:
                 reply = await self._etcd.commit(transaction)
             except LeaseLostError:
-                self._leases.forget()
+                self._leases.forget()  # the next attempt gets a new lease
                 continue
             if revision := _committed_revision(state, transaction, reply):
                 self._caches.lag.record_write(revision, now_s=now())
                 if charge is not None:
                     charge.report_commit(revision)
+                # If the object configures the API server, wait until all its processes have it.
                 await self._worker.committed(resource.group, revision)
                 return _outcome(state, decision, transaction, revision)
             assert isinstance(reply, Refused)
@@ -333,12 +338,12 @@ def _earlier_commit_revision(state: _Observed, transaction: Transaction, respons
     record = response.current.get(state.key)
     if state.entry is not None:
         if record is not None and record.revision == state.entry.revision:
-            return 0
+            return 0  # the object is unchanged, so another guard has failed
         raise Timeout("the store timed out; the change may or may not have been applied")
     if record is None or state.key not in transaction.puts:
         return 0
     if record.fault or decoding_fault(record.key, record.value, ""):
-        return 0
+        return 0  # the stored object is unreadable, so it is not the one that we sent
     attempted = orjson.loads(transaction.puts[state.key])
     stored = orjson.loads(record.value)
     is_ours = trees.text(attempted, "metadata.uid") == trees.text(stored, "metadata.uid")

@@ -21,7 +21,7 @@ from ..boundaries import contain_errors, raise_as
 from ..runtime.protocol import ExecSession, StartError
 
 DETACHED_MAX = 32
-"""The limit on detached commands in one container. Differs: one more kills the oldest."""
+"""The limit on detached commands in a container. Unlike in Kubernetes, more kill the oldest."""
 DISCARDED_BYTES_PER_S = 1 << 20
 """The rate at which unread output is discarded, so that `yes` cannot keep the agent busy."""
 CANNOT_EXECUTE = 126
@@ -47,9 +47,15 @@ class Sessions:
         starting: Awaitable[ExecSession],
         requests: AsyncIterator[pb.ExecInput],
     ) -> AsyncGenerator[pb.ExecOutput, None]:
-        """Yield `started`, relay input and output, then yield the exit code."""
+        """Yield `started`, relay input and output, then yield the exit code.
+
+        `start` is the client's first message, and `requests` has the later ones. Awaiting
+        `starting` opens the session in the runtime.
+        """
         try:
-            raise_start_error = raise_as(partial(StartError, ""))  # for any other kind of error
+            # A StartError passes through. Any other error is logged, and becomes a StartError
+            # with an empty reason.
+            raise_start_error = raise_as(partial(StartError, ""))
             with contain_errors("session", raise_start_error, passing=(StartError,)):
                 session = _Session(await starting, start)
         except StartError as error:
@@ -92,26 +98,27 @@ class _Session:
     """A runtime's session, and the client that may leave it."""
 
     def __init__(self, session: ExecSession, start: pb.ExecStart) -> None:
-        self._session = session
+        self._runtime_session = session
         self._is_exec = bool(start.command)
         # As in Kubernetes, a terminal gets no EOF: a shell could run a half-typed line.
         self._needs_eof = start.stdin and not start.tty
         self._outputs: asyncio.Queue[pb.ExecOutput | Exception | None] = asyncio.Queue(1)
         self._is_detached = asyncio.Event()
         self.has_ended = False
+        """Whether the output has ended, because the command exited or reading it stopped."""
 
     async def run(self) -> None:
         """Read the output until the command exits, and close the session once the client left."""
         errors: list[str] = []
         try:
-            with contain_errors("session", errors.append):
+            with contain_errors("session", on_error=errors.append):  # logs and suppresses errors
                 await self._relay()
             if errors and not self._is_detached.is_set():
                 await self._outputs.put(Internal(errors[0]))
                 await self._is_detached.wait()
         finally:
             with contain_errors("closing a session"):
-                await self._session.close()
+                await self._runtime_session.close()
 
     async def read(self) -> pb.ExecOutput | None:
         """Return the next output; None after the exit code, or when the client asks to detach."""
@@ -126,12 +133,12 @@ class _Session:
             with suppress(ConnectionError):
                 match message.WhichOneof("input"):
                     case "stdin":
-                        await self._session.write(message.stdin)
+                        await self._runtime_session.write(message.stdin)
                     case "stdin_closed":
-                        await self._session.close_stdin()
+                        await self._runtime_session.close_stdin()
                         self._needs_eof = False
                     case "resize":
-                        self._session.resize(message.resize.width, message.resize.height)
+                        self._runtime_session.resize(message.resize.width, message.resize.height)
                     case "detach":
                         await self._outputs.put(None)
                         return
@@ -150,11 +157,11 @@ class _Session:
             if not self._is_exec:
                 reading.cancel()
             elif self._needs_eof and not self.has_ended:
-                await self._session.close_stdin()
+                await self._runtime_session.close_stdin()
 
     async def _read_output(self) -> None:
         try:
-            async with aclosing(self._session.output()) as outputs:
+            async with aclosing(self._runtime_session.output()) as outputs:
                 async for stream, data in outputs:
                     if self._is_detached.is_set():
                         await asyncio.sleep(len(data) / DISCARDED_BYTES_PER_S)
@@ -162,7 +169,7 @@ class _Session:
                         await self._outputs.put(pb.ExecOutput(stderr=data))
                     else:
                         await self._outputs.put(pb.ExecOutput(stdout=data))
-            code = await self._session.wait()
+            code = await self._runtime_session.wait()
         finally:
             self.has_ended = True
         for output in (pb.ExecOutput(exit=pb.ExecExit(code=code)), None):

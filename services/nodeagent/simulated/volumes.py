@@ -28,6 +28,8 @@ class Volumes:
         self._queue: WorkQueue[str] = WorkQueue(moved=client.progress.moved)
         self._cache = informers.of(PersistentVolume, label_selector=local_volumes.NODE)
         self._cache.add_handler(self._on_volume_event)
+        # Clients that wait for an idle cluster ask `progress`, which calls `left`. The queue wakes
+        # them through `moved` when it has finished some work.
         client.progress.add(self)
 
     def left(self) -> Iterator[str]:
@@ -39,6 +41,7 @@ class Volumes:
         await work(self._queue, self._sync)
 
     def _on_volume_event(self, old: PersistentVolume | None, new: PersistentVolume | None) -> None:
+        # `source_of` names the PV that must still be copied into this one, and is otherwise empty.
         if new is not None and (awaits_cleanup(new) or source_of(new)):
             self._queue.add(new.metadata.name)
 
@@ -47,7 +50,8 @@ class Volumes:
         if volume is None:
             return
         node_name = volume.metadata.labels[local_volumes.NODE]
-        is_on_simulated_node = self._nodes.block(node_name) is not None
+        address_block = self._nodes.block(node_name)  # only the nodes simulated here have one
+        is_on_simulated_node = address_block is not None
         if not is_on_simulated_node:
             return
         if awaits_cleanup(volume):

@@ -51,29 +51,35 @@ class PodCertificates:
         self._node_name = node_name
         self._on_change = on_change
         self._states: dict[str, dict[SourceId, State]] = {}
+        """Each projection's issued certificate and pending request.
+
+        The keys are the pod's UID, and then the volume's name with the index of the source in it.
+        """
 
     async def of(self, pod: Pod) -> Mapping[SourceId, Credentials | str]:
         """Create the requests that are due; return each projection's content, or its error."""
         contents: dict[SourceId, Credentials | str] = {}
-        for id, projection in projections(pod):
+        for source_id, projection in projections(pod):
             if (source := projection.pod_certificate) is None:
                 continue
             states = self._states.setdefault(pod.metadata.uid, {})
-            state = self._update_state(pod, states.get(id, State()))
-            states[id] = state
-            contents[id] = state.content
+            state = self._update_state(pod, states.get(source_id, State()))
+            states[source_id] = state
+            contents[source_id] = state.content
             if not state.needs_request(self._clock.now()):
                 continue
             try:
-                states[id] = replace(state, pending=await self._request(pod, source))
+                states[source_id] = replace(state, pending=await self._request(pod, source))
             except ApiError as error:
                 log.warning("certificate not requested", pod=pod.metadata.name, why=error.message)
                 if state.issued is None:
-                    contents[id] = f"while creating initial PodCertificateRequest: {error.message}"
+                    contents[source_id] = (
+                        f"while creating initial PodCertificateRequest: {error.message}"
+                    )
         return contents
 
     def forget(self, uid: str) -> None:
-        """Drop the keys of a removed pod."""
+        """Drop the certificates and private keys of a removed pod."""
         self._states.pop(uid, None)
 
     @cached_property
@@ -88,18 +94,20 @@ class PodCertificates:
     ) -> None:
         """Wake the pod of a request that its signer has answered.
 
-        A deletion wakes no pod: the next request might be deleted too, without end.
+        A deleted request wakes no pod. The pod would create another at once, and if that were
+        deleted too, this would become a busy loop.
         """
         if new is not None and new.status.conditions:
             self._on_change(new.spec.pod_uid)
 
     def _update_state(self, pod: Pod, state: State) -> State:
+        """Return the state after the signer's response, if any, and record warnings as Events."""
         request = self._cache.get(
             pod.metadata.namespace, state.pending.name if state.pending else ""
         )
         state, refusals = apply_response(state, request, self._cache.revision)
-        state, delays = check_deadlines(state, self._clock.now())
-        for reason, message in (*refusals, *delays):
+        state, deadline_warnings = check_deadlines(state, self._clock.now())
+        for reason, message in (*refusals, *deadline_warnings):
             self._recorder.event(pod, "Warning", reason, message)
         return state
 

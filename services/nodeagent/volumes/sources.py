@@ -24,8 +24,8 @@ class _Watch:
     informer: Informer[Any]
     pods: set[str] = field(default_factory=set)
     """UIDs of the pods that reference the object."""
-    constant: ConfigMap | Secret | None = None
-    """The cached object, if it is immutable."""
+    immutable_object: ConfigMap | Secret | None = None
+    """The object, if it is immutable. The informer has then been stopped."""
 
 
 class Sources:
@@ -43,7 +43,7 @@ class Sources:
             watch = self._watches.get(key)
             # A new pod reads an immutable object again, since it may have been deleted and
             # recreated.
-            if watch is None or (watch.constant is not None and uid not in watch.pods):
+            if watch is None or (watch.immutable_object is not None and uid not in watch.pods):
                 watch = self._start_watch(key, watch.pods if watch else set())
             watch.pods.add(uid)
 
@@ -52,8 +52,8 @@ class Sources:
         watch = self._watches.get((kind, namespace, name))
         if watch is None or not watch.informer.synced.is_set():
             return False, None
-        constant = watch.constant
-        source = constant if isinstance(constant, kind) else watch.informer.get(namespace, name)
+        immutable = watch.immutable_object
+        source = immutable if isinstance(immutable, kind) else watch.informer.get(namespace, name)
         return True, source
 
     def forget(self, uid: str) -> None:
@@ -78,8 +78,8 @@ class Sources:
         watch = self._watches.get(key)
         if watch is None:
             return
-        if new is not None and new.immutable and watch.constant is None:
-            watch.constant = new
+        if new is not None and new.immutable and watch.immutable_object is None:
+            watch.immutable_object = new
             self._informers.drop(watch.informer)
         for uid in sorted(watch.pods):
             self.on_change(uid)

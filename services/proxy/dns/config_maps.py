@@ -30,7 +30,11 @@ log = get_logger("dns")
 
 
 class DnsConfig:
-    """Applies each ConfigMap's last valid content to the zone and the forwarder."""
+    """Applies each ConfigMap's last valid content to the zone and the forwarder.
+
+    The zone answers queries for the cluster's names, and the forwarder sends other queries to
+    upstream servers.
+    """
 
     def __init__(
         self,
@@ -63,7 +67,7 @@ class DnsConfig:
         for name, informer in self._maps.items():
             await informer.synced.wait()
             if not informer.list():  # it may have been deleted while the proxy was down
-                self._on_change(name, None, None)
+                self._on_change(name, old=None, new=None)
         while True:
             await self._changed.wait()
             self._changed.clear()
@@ -93,11 +97,12 @@ class DnsConfig:
         if name in self._blocks:
             self._blocks[name], warnings = coredns.parse(data)
             self._forwarding[name] = forwarding_of(self._blocks[name], self._own_server)
-        else:
+        else:  # kube-dns, which has its own format
             self._forwarding[name] = stub_domains.parse(
                 data, self._cluster_domain, self._own_server
             )
         blocks = [block for map_blocks in self._blocks.values() for block in map_blocks]
+        # The zone gets a function that looks up the custom names that the blocks define.
         self._zone.update_rules(CustomNames(blocks).target_of if blocks else None)
         self._forwarder.forwarding = {
             domain: servers
@@ -113,6 +118,7 @@ class DnsConfig:
                 if self._changed.is_set():
                     return  # `run` starts over with the new settings
                 if await self._forwarder.detects_loop(domain, (address, port)):
+                    # `domain` is in DNS wire format. The root domain has no labels.
                     names = ".".join(wire.labels_of(domain)) or "external names"
                     text = f"{address} port {port} forwards queries for {names} back to cluster DNS"
                     self._warn(subject, "DNSForwardingLoop", text)

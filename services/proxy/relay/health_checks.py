@@ -27,9 +27,14 @@ class HealthChecks:
         self._loop = asyncio.get_running_loop()
         self._listeners: dict[socket.socket, Callable[[], Route]] = {}
         self._clients: dict[socket.socket, asyncio.TimerHandle] = {}
+        """The open connections, oldest first, each with the timer that closes it."""
 
     def open(self, sock: socket.socket, route: Callable[[], Route]) -> None:
-        """Serve a listening, non-blocking socket, and take ownership of it."""
+        """Serve a listening, non-blocking socket, and take ownership of it.
+
+        `route` is called for each connection. Its result has the Service's `namespace/name`, and
+        the current number of the Service's endpoints on this node.
+        """
         self._listeners[sock] = route
         self._resume(sock)
 
@@ -78,7 +83,7 @@ class HealthChecks:
                 head, body = _response(route)
                 client.send(head if request.startswith(b"HEAD ") else head + body)
             elif received and len(request) < REQUEST_BYTES_MAX:
-                return
+                return  # wait for the rest of the head
         self._close_client(client)
 
     def _close_client(self, client: socket.socket) -> None:

@@ -30,7 +30,7 @@ CHUNK_BYTES = 64 << 10
 """Size of one stream message; small enough for every client."""
 
 BLOCK_BYTES = 512
-"""etcdctl infers from the file size whether a file ends with a checksum."""
+"""etcdctl expects a checksum if a file's size is a multiple of this, plus DIGEST_BYTES."""
 
 RESTORED_INDEX = FIRST_INDEX + 1
 RESTORED_TERM = 1
@@ -63,7 +63,7 @@ async def chunks(path: Path) -> AsyncIterator[tuple[bytes, int]]:
     file = path.open("rb")  # the open file stays intact if a newer snapshot replaces it
     try:
         size = os.fstat(file.fileno()).st_size
-        padding = -size % BLOCK_BYTES
+        padding = -size % BLOCK_BYTES  # up to the next multiple
         remaining = size + padding
         while remaining:
             chunk = await run(None, _read_chunk, file, min(CHUNK_BYTES, remaining))
@@ -76,6 +76,7 @@ async def chunks(path: Path) -> AsyncIterator[tuple[bytes, int]]:
 
 
 def _read_chunk(file: BufferedReader, size: int) -> bytes:
+    """Read `size` bytes. Beyond the end of the file they are zeros, which are the padding."""
     return file.read(size).ljust(size, b"\0")
 
 
@@ -159,10 +160,16 @@ async def write_member(state: State, options: Restore, token: str) -> int:
     remove_tree(scratch)  # left by an interrupted restore
     disk = SystemDisk()
     with locked_directory(scratch) as directory:
-        owner = Owner(FORMAT, f"{cluster:x}", member_name(local_member.id), options.name)
+        owner = Owner(  # the content of member.json
+            format=FORMAT,
+            cluster=f"{cluster:x}",
+            id=member_name(local_member.id),
+            name=options.name,
+        )
         files = SnapshotFiles(disk, directory / "snapshots")
         # Alarms are dropped: they refer to members of the old cluster.
         initial_state = State(state.mvcc, state.leases, auth=state.auth, members=Members(members))
+        # An urgent snapshot is written without throttling.
         await files.write(initial_state, RESTORED_INDEX, RESTORED_TERM, is_urgent=lambda: True)
         write_owner(disk, directory, owner)
     scratch.rename(target)

@@ -1,13 +1,15 @@
 """The replicated state of the store (our etcd): what each command does to keys and leases.
 
-No I/O.
+This module does no I/O. `mvcc` is the multi-version key space: the keys and their history.
 
 `apply` never raises for a bad request: the error is returned as the result, the same on every
 member. All checks run before the first write. `mvcc.begin` starts the next revision, so a command
 calls it once, and only if it writes.
 
 Each type of command has a handler in `_HANDLERS`. While an alarm is active or authentication is
-enabled, the handlers are wrapped in checks; otherwise those cost nothing.
+enabled, the handlers are wrapped in checks; otherwise those cost nothing. The command `As` wraps
+another command with the user who sent it. With authentication enabled, a command without that
+wrapper runs as the anonymous user.
 
 A transaction's *path* lists whether its comparisons hold, followed by the same for each nested
 transaction that runs. `[True, False]` takes the success branch, and the failure branch of the one
@@ -138,7 +140,7 @@ class State:
         self.alarms = alarms or Alarms()
         self.auth = auth or Auth()
         self.members = members or Members()
-        self.ranges = self.txns = 0  # counted since this instance was created
+        self.ranges = self.txns = 0  # how many Range and Txn requests this instance has run
         self._rebuild_handlers()
 
     def apply(self, command: Command, now_ms: int) -> Applied:
@@ -146,8 +148,8 @@ class State:
         handler = self._handlers[type(command)]
         try:
             result = handler(self, command, now_ms)
-        except StoreError as refusal:
-            return Applied(self.mvcc.revision, refusal)
+        except StoreError as error:
+            return Applied(self.mvcc.revision, error)
         return Applied(self.mvcc.revision, result)
 
     # Reading.
@@ -156,7 +158,7 @@ class State:
         """Read a range; also called outside `apply`, on any up-to-date member."""
         self.ranges += 1
         mvcc = self.mvcc
-        mvcc.check(request.revision)
+        mvcc.check(request.revision)  # raises if the revision is compacted or in the future
         live = mvcc.live_records(request.key, request.end, request.revision)
         count = mvcc.count(request.key, request.end, request.revision)
         if request.count_only or not count:
@@ -177,6 +179,7 @@ class State:
     # Commands.
 
     def _put(self, request: Put, now_ms: int) -> PutResult:
+        # Only these options can make a Put fail.
         if request.lease or request.ignore_value or request.ignore_lease:
             self._check(request)
         self.mvcc.begin()
@@ -223,8 +226,10 @@ class State:
 
     def _rebuild_handlers(self) -> None:
         """Rebuild the handler table for the current alarms and auth setting."""
-        # The handlers for a command that has passed `_apply_as_user`.
-        self._authorized_handlers = _handlers(self.alarms.severity)
+        # `apply` dispatches through `_handlers`. With authentication enabled, all of those lead to
+        # `_apply_as_user`, which checks permissions and then dispatches through
+        # `_authorized_handlers`.
+        self._authorized_handlers = _handlers_for_alarms(self.alarms.severity)
         self._handlers = self._authorized_handlers
         if self.auth.is_enabled:
             self._handlers = {kind: _anonymous_handler(kind) for kind in self._authorized_handlers}
@@ -289,7 +294,7 @@ class State:
     def _do_delete(self, request: DeleteRange, records: list[KeyValue]) -> DeleteResult:
         for record in records:
             self.mvcc.delete(record.key)
-            self.leases.attach(record.key, 0)
+            self.leases.attach(record.key, 0)  # lease ID 0 detaches the key
         return DeleteResult(len(records), records if request.prev_kv else [])
 
     def _do_txn(self, request: Txn, path: Iterator[bool]) -> TxnResult:
@@ -334,6 +339,7 @@ class State:
             record = self.mvcc.get(comparison.key)
             if record is not None:
                 return compare(comparison, record)
+        # No key exists in the range.
         if comparison.target is CompareTarget.VALUE:
             return False  # as etcd: there is no value to compare with
         return compare(comparison, None)
@@ -397,11 +403,11 @@ _HANDLERS: dict[type, Handler] = {
     Alarm: State._alarm,
     Authenticate: State._authenticate,
     As: State._apply_as_user,
-    **dict.fromkeys(ADMIN, State._change_auth),
+    **dict.fromkeys(ADMIN, State._change_auth),  # every type of `AuthCommand`
 }
 
 
-def _handlers(severity: Severity) -> dict[type, Handler]:
+def _handlers_for_alarms(severity: Severity) -> dict[type, Handler]:
     """Return the handler for each command type, with alarm checks if alarms are active."""
     if severity is Severity.NORMAL:
         return _HANDLERS

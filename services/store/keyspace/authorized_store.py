@@ -1,4 +1,8 @@
-"""The store with one caller's permissions enforced, once etcd authentication is enabled."""
+"""The store with one caller's permissions enforced, once etcd authentication is enabled.
+
+`node` is this member's Raft node, and `machine.state` its copy of the replicated state.
+`node.read_barrier()` waits until that copy has every write that was committed before the call.
+"""
 
 import asyncio
 import random
@@ -81,6 +85,7 @@ class Tokens:
         """Delete expired tokens."""
         tokens = self.auth.tokens
         now_s = self._now_s()
+        # A token that this member has not seen before starts with a full TTL.
         deadlines = {token: self._deadlines.get(token, now_s + self._ttl_s) for token in tokens}
         self._deadlines = {
             token: deadline_s for token, deadline_s in deadlines.items() if deadline_s > now_s
@@ -121,6 +126,7 @@ class AuthorizedStore(Store):
         if not is_serializable:
             await self.node.read_barrier()
         self.check(request)
+        # Any barrier that is needed has been passed above, so the store can read locally.
         return await self._store.range(request, is_serializable=True)
 
     async def read_txn(self, txn: Txn) -> tuple[Result, int]:

@@ -154,7 +154,11 @@ class SystemFile:
     """A `File` backed by a file descriptor."""
 
     def __init__(self, path: Path, flags: int, space: Space | None = None) -> None:
-        """Open a file. When the disk is full, it may take over what `space` has kept in reserve."""
+        """Open a file.
+
+        `space` is a reserve of disk space. When the disk is full, the reserve is released step by
+        step, and the failed call is retried.
+        """
         self._space = space or Space()
         self._fd = self._retry_if_full(
             os.open, path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | flags, 0o600
@@ -301,12 +305,12 @@ class SystemDisk:
         return SystemFile(path, os.O_TRUNC)
 
     def extend(self, path: Path, size: int) -> SystemFile:
-        file = SystemFile(path, 0, self._space)
+        file = SystemFile(path, flags=0, space=self._space)
         file.cut(size)
         return file
 
     def sync(self, path: Path) -> None:
-        with path.open("rb", 0) as file:
+        with path.open("rb", buffering=0) as file:
             sync(file.fileno())
 
     def replace(self, path: Path, final: Path) -> None:
@@ -339,7 +343,7 @@ class NoFsyncDisk(SystemDisk):
         return NoFsyncFile(path, os.O_TRUNC)
 
     def extend(self, path: Path, size: int) -> NoFsyncFile:
-        file = NoFsyncFile(path, 0, self._space)
+        file = NoFsyncFile(path, flags=0, space=self._space)
         file.cut(size)
         return file
 

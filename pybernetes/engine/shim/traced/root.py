@@ -55,7 +55,7 @@ NAME_BYTES_MAX = 256
 DIRECTORY_PATH_BYTES_MAX = PATH_BYTES_MAX - 2 * NAME_BYTES_MAX
 """A longer path of the host leaves too little room for the names that a call appends."""
 SEARCHABLE_BY_ALL = S_IXGRP | S_IXOTH
-"""With these bits in its real mode, a directory admits everyone: `ownership_records.real_mode`."""
+"""If a directory's mode on the host has these bits, every container user may search it."""
 MAGIC_LINK = re.compile(rb"/proc/\w+(?:/task/\d+)?/(?:cwd|exe|root|(?P<descriptor>fd/\d+|ns/\w+))")
 
 
@@ -77,9 +77,7 @@ class Root:
         self.overlapping_mounts: set[bytes] = set()
         """The mount points with files that another mount shows too."""
         self._targets_by_source = {b"": b""}
-        """The reverse of `mounts`, for a file of which it is unknown through which mount it was
-        opened.
-        """
+        """The reverse of `mounts`. It is used when the mount that a file came from is unknown."""
         self._read_only_by_path: dict[bytes, bool] = {}
         self.add_mount(b"", self.scratch + b"/root" if has_image else b"")
 
@@ -107,8 +105,9 @@ class Root:
     def require_writable_mount(self, file: ResolvedFile, thread: Thread) -> None:
         """Raise OSError if a file is on a read-only mount."""
         path = file.path
+        # For a descriptor, check its file's path. A deleted file has no links, and is exempt.
         if file.is_descriptor and file.status.st_nlink and obeys_read_only_mount(file.status):
-            path = self.read_link(path, thread)  # a deleted file has no path, and is exempt
+            path = self.read_link(path, thread)
         if self.is_read_only(path):
             raise failure(errno.EROFS)
 
@@ -150,8 +149,9 @@ class Root:
         opened_through = thread.paths.opened_through
         if descriptor in opened_through:
             return self.in_container(host_path, [opened_through[descriptor]])
-        # `dup` is not traced, but most likely it copied the latest descriptor. The root mount is
-        # no candidate, because without an image it has all of the host's files.
+        # The descriptor may come from `dup`, which is not traced. It most likely copies a recently
+        # opened one, so try the latest mounts first. The root mount (b"") is left out, because
+        # without an image it has all of the host's files.
         latest_mounts = filter(None, reversed(opened_through.values()))
         return self.in_container(host_path, latest_mounts)
 
@@ -212,7 +212,7 @@ class Root:
             try:
                 status = os.lstat(host_path)
             except FileNotFoundError:
-                if not any(names_left):
+                if not any(names_left):  # only the last name is missing
                     return ResolvedFile(path, host_path, None)
                 if needs_parents:
                     raise
@@ -245,7 +245,8 @@ class Root:
             return b"%d" % thread.pid
         if name == b"thread-self":
             return b"%d/task/%d" % (thread.pid, thread.tid)
-        # These two files name the parent, so PID 1 would seem to be its own ancestor.
+        # /proc/1 means the container's first process, except for `stat` and `status`. These name
+        # the parent process, so PID 1 would seem to be its own ancestor.
         if name == b"1" and names_left not in ([b"stat"], [b"status"]):
             return b"%d" % self.container_pid
         return name

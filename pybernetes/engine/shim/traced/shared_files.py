@@ -3,8 +3,12 @@
 The tracer emulates a container with ptrace where the host forbids namespaces. Without overlayfs, it
 makes the private copy itself, before a system call can change such a file.
 
-The file `shared` in the scratch directory lists their inode numbers, once for each name in the
-image. The numbers stay valid because the layers are locked while the container exists.
+The file `shared` in the container's scratch directory lists the inode numbers of the shared files,
+once for each name in the image. The numbers stay valid because the layers are locked while the
+container exists.
+
+A process that opened a file before it was copied still has the original open. The descriptor's link
+in /proc then points to the old path followed by " (deleted)", which is `DELETED_SUFFIX`.
 """
 
 import errno
@@ -66,7 +70,9 @@ class SharedFiles:
     def is_shared(self, file: ResolvedFile) -> bool:
         """Return whether a file is a layer's. Raises OSError if it does not exist."""
         status = file.status
-        if status.st_nlink <= 1 and not file.is_descriptor:  # a descriptor may outlast the link
+        # A file with a single link is private, unless it is reached through /proc/PID/fd: a
+        # descriptor still refers to the layer's file after the container's link has been removed.
+        if status.st_nlink <= 1 and not file.is_descriptor:
             return False
         return self.count_names(status) > 0
 
@@ -86,14 +92,15 @@ class SharedFiles:
         real_path = os.path.realpath(file.host_path)
         host_path = real_path.removesuffix(DELETED_SUFFIX)
         with open(self._list_path) as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)  # each command that enters has a tracer of its own
+            # Each command that enters the container has its own tracer, which may be copying too.
+            fcntl.flock(lock, fcntl.LOCK_EX)
             status = os.lstat(host_path)
-            # A descriptor whose file has lost its name stands for the copy that took the name,
-            # but not for an unrelated file.
-            has_lost_name = host_path != real_path
-            if has_lost_name and status.st_ino not in self._was_original_open:
+            # If a descriptor's file has been unlinked, another file has its path now. That file
+            # is used instead only if it is a copy that this tracer made.
+            was_unlinked = host_path != real_path
+            if was_unlinked and status.st_ino not in self._was_original_open:
                 raise failure(errno.ESTALE)
-            if self.count_names(status):
+            if self.count_names(status):  # it has not been copied yet
                 self._replace_with_copy(host_path)
         return ResolvedFile(file.path, host_path, os.lstat(host_path))
 

@@ -1,5 +1,10 @@
 """Validation of updates of a pod's status, some of whose changes are irreversible.
 
+Each validator yields one `Cause` for each field error. The `trees` functions read JSON at a dotted
+path, and return an empty value if it is missing: `members` reads an object, `items` a list, `text`
+a string and `count` an integer. `indexed` pairs each item of a list with its field path, such as
+`status.conditions[0]`; its optional third argument is a prefix for that path.
+
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidatePodStatusUpdate).
 """
 
@@ -35,25 +40,28 @@ def validate_pod_status(new: Json, old: Json) -> Causes:
     """Validate a pod status update."""
     yield from validate_annotation_update(trees.annotations_of(new), trees.annotations_of(old))
     status = trees.members(new, "status")
-    before = trees.members(old, "status")
+    old_status = trees.members(old, "status")
     for path, condition in trees.indexed(status, "conditions", "status."):
         type_ = condition.get("type") or ""
         if type_ not in _BUILT_IN_CONDITIONS:
             yield from checks.named(f"{path}.Type", type_, names.qualified_name)
     nominated = status.get("nominatedNodeName")
-    if nominated and nominated != before.get("nominatedNodeName"):
+    if nominated and nominated != old_status.get("nominatedNodeName"):
         yield from checks.named("status.nominatedNodeName", nominated, names.dns1123_subdomain)
         if trees.text(old, "spec.nodeName"):
             text = "may not be set on pods that are already bound to a node"
             yield checks.forbidden("status.nominatedNodeName", text)
-    yield from checks.immutable("status.qosClass", status.get("qosClass"), before.get("qosClass"))
+    yield from checks.immutable(
+        "status.qosClass", status.get("qosClass"), old_status.get("qosClass")
+    )
     spec = trees.members(old, "spec")
     for status_list, list_name in _STATUS_LISTS.items():
-        finished = _finished_containers(trees.items(before, status_list), spec, list_name)
+        finished = _finished_containers(trees.items(old_status, status_list), spec, list_name)
         if finished:
             yield from _validate_stay_terminated(status, status_list, finished)
     for key in ("podIPs", "hostIPs"):
         yield from _validate_addresses(status, key)
+    # Errors that the stored pod already has are not reported, so that it stays writable.
     yield from checks.newly_invalid(_validate_status, new, old)
 
 
@@ -85,11 +93,11 @@ def _validate_status(pod: Json) -> Causes:
     spec = trees.members(pod, "spec")
     if (claim := status.get("extendedResourceClaimStatus")) is not None:
         yield from _validate_extended_claim(claim, spec)
-    for statuses, list_name in _STATUS_LISTS.items():
-        for path, container in trees.indexed(status, statuses, "status."):
-            yield from validate_reported_user(trees.members(container, "user.linux"), path)
-            if container.get("allocatedResourcesStatus"):
-                yield from _validate_device_health(container, path, spec, list_name)
+    for status_list, list_name in _STATUS_LISTS.items():
+        for path, container_status in trees.indexed(status, status_list, "status."):
+            yield from validate_reported_user(trees.members(container_status, "user.linux"), path)
+            if container_status.get("allocatedResourcesStatus"):
+                yield from _validate_device_health(container_status, path, spec, list_name)
 
 
 def _validate_extended_claim(claim: Json, spec: Json) -> Causes:
@@ -146,6 +154,7 @@ def _requested_resources(container: Json) -> list[str]:
     """Return a container's requests and claims, named as in allocatedResourcesStatus."""
     requested = list(trees.members(container, "resources.requests"))
     for claim in trees.items(container, "resources.claims"):
+        # The name is `claim:CLAIM/REQUEST`, or only `claim:CLAIM` if no request is named.
         requested.append(f"claim:{claim['name']}/{claim.get('request', '')}".removesuffix("/"))
     return requested
 
@@ -211,11 +220,13 @@ def _validate_stay_terminated(status: Json, status_list: str, finished: set[Any]
 
 
 def _validate_addresses(status: Json, key: str) -> Causes:
+    """Validate `podIPs` or `hostIPs`: one address, or one IPv4 and one IPv6 address."""
     addresses = trees.items(status, key)
     for index, entry in enumerate(addresses):
         yield from ips.address(f"status.{key}[{index}]", entry.get("ip") or "")
     if len(addresses) > 1 and not ips.are_dual(entry.get("ip") or "" for entry in addresses):
-        if not all(ips.family(entry.get("ip") or "") for entry in addresses):
+        has_invalid_ip = not all(ips.family(entry.get("ip") or "") for entry in addresses)
+        if has_invalid_ip:
             text = "Internal error: failed to check for dual stack with error:invalid IP address"
             yield Cause(f"status.{key}", "InternalError", text)
         text = "may specify no more than one IP for each IP family"

@@ -38,6 +38,8 @@ class RuntimeClasses(Strategy):
             yield from validate_toleration(toleration, path)
         seen: list[Json] = []
         for index, toleration in enumerate(tolerations):
+            # tolerationSeconds does not count when looking for duplicates. Kubernetes' error
+            # message does show it, and uses Go's field names.
             value = checks.with_go_names(
                 toleration, Key="key", Operator="operator", Value="value", Effect="effect"
             )

@@ -1,4 +1,11 @@
-"""v1 Service. Source: Kubernetes pkg/registry/core/service and pkg/apis/core/validation."""
+"""The defaults, update rules and `kubectl get` columns of v1 Service.
+
+The `trees` functions read JSON at a dotted path, and return an empty value if it is missing:
+`members` reads an object, `items` a list and `count` an integer. `ensure` creates a missing object.
+`keep(new, old, key)` copies a field from `old` to `new`, or removes it if `old` lacks it.
+
+Source: Kubernetes pkg/registry/core/service and pkg/apis/core/validation.
+"""
 
 from collections.abc import Iterator
 
@@ -34,10 +41,10 @@ def needs_cluster_ip(service: Json) -> bool:
 
 def needs_node_ports(service: Json) -> bool:
     """Return whether each port needs a node port."""
-    kind = type_of(service)
-    if kind == "LoadBalancer":
+    service_type = type_of(service)
+    if service_type == "LoadBalancer":
         return trees.at(service, "spec.allocateLoadBalancerNodePorts") is not False
-    return kind == "NodePort"
+    return service_type == "NodePort"
 
 
 def set_cluster_ip(service: Json, *addresses: str) -> None:
@@ -65,13 +72,13 @@ def health_port(service: Json | None) -> int:
 
 def external_ip(service: Json) -> str:
     """Return the EXTERNAL-IP column of `kubectl get services`."""
-    kind = type_of(service)
+    service_type = type_of(service)
     external_ips = trees.items(service, "spec.externalIPs")
-    if kind in ("ClusterIP", "NodePort"):
+    if service_type in ("ClusterIP", "NodePort"):
         return ",".join(external_ips) or cols.NONE
-    if kind == "ExternalName":
+    if service_type == "ExternalName":
         return trees.text(service, "spec.externalName")
-    if kind == "LoadBalancer":
+    if service_type == "LoadBalancer":
         ingress = trees.items(service, "status.loadBalancer.ingress")
         ingress_addresses = {entry.get("ip") or entry.get("hostname") or "" for entry in ingress}
         return ",".join([*sorted(ingress_addresses - {""}), *external_ips]) or "<pending>"
@@ -93,10 +100,10 @@ def _cluster_ip_cell(service: Json) -> str:
 
 
 class Services(Strategy):
-    """v1 Service."""
+    """The hooks that the API server calls when a Service is created or updated."""
 
-    skips_schema_validation = True
-    update_errors_first = True
+    skips_schema_validation = True  # `validate` covers the structure too
+    update_errors_first = True  # the errors of `validate_update` precede those of `validate`
     has_status = True
     creates_on_update = True
     name_rule = staticmethod(names.dns1123_label)
@@ -119,7 +126,7 @@ class Services(Strategy):
     def default(self, obj: Json) -> None:
         """Default target ports, session affinity and the type-dependent fields."""
         spec = trees.ensure(obj, "spec")
-        kind = type_of(obj)
+        service_type = type_of(obj)
         for port in trees.items(spec, "ports"):
             if port.get("targetPort") in (None, "", 0) and port.get("port"):
                 port["targetPort"] = port["port"]
@@ -130,9 +137,9 @@ class Services(Strategy):
             spec.pop("sessionAffinityConfig", None)
         if is_externally_accessible(obj):
             spec.setdefault("externalTrafficPolicy", "Cluster")
-        if kind != "ExternalName":
+        if service_type != "ExternalName":
             spec.setdefault("internalTrafficPolicy", "Cluster")
-        if kind == "LoadBalancer":
+        if service_type == "LoadBalancer":
             spec.setdefault("allocateLoadBalancerNodePorts", True)
             for entry in trees.items(obj, "status.loadBalancer.ingress"):
                 if entry.get("ip"):
@@ -145,7 +152,7 @@ class Services(Strategy):
         if spec.get("clusterIP") and not spec.get("clusterIPs"):
             spec["clusterIPs"] = [spec["clusterIP"]]
         _drop_internal_policy(obj)
-        _default_families(obj, {}, ctx)
+        _default_families(obj, old={}, ctx=ctx)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Keep allocated values that the update omits; drop fields that the new type lacks."""
@@ -213,7 +220,7 @@ def _drop_disabled_fields(new: Json, old: Json) -> None:
 
 
 def _drop_internal_policy(service: Json) -> None:
-    """Drop the internalTrafficPolicy of an ExternalName Service.
+    """Drop the internalTrafficPolicy of an ExternalName Service, unless its value is invalid.
 
     Differs: Kubernetes stores the field, and hides it on reads.
     """
@@ -228,6 +235,7 @@ def _sync_cluster_ips(spec: Json, old_spec: Json) -> None:
         if not spec.get("clusterIPs"):
             keep(spec, old_spec, "clusterIPs")
     elif trees.items(spec, "clusterIPs") == trees.items(old_spec, "clusterIPs"):
+        # The client has changed only clusterIP, so clusterIPs follows it.
         spec.pop("clusterIPs", None)
         if spec.get("clusterIP"):
             spec["clusterIPs"] = [spec["clusterIP"]]

@@ -38,7 +38,7 @@ class Buckets:
     """Larger values fall into the last bucket."""
 
     def index(self, value: float) -> int:
-        """Return the number of the bucket that holds a value."""
+        """Return the number of the bucket that holds a value; the inverse of `start`."""
         value = min(value, self.max_value)
         if value < self.first:
             return 0
@@ -46,6 +46,7 @@ class Buckets:
 
     def start(self, index: int) -> float:
         """Return the smallest value in a bucket."""
+        # This is the sum of the earlier buckets' widths: first, first * GROWTH, and so on.
         return self.first * float(GROWTH**index - 1) / (GROWTH - 1)
 
 
@@ -76,7 +77,7 @@ class Histogram:
             cumulative += self.weights[index]
             if cumulative >= threshold:
                 break
-        return self.buckets.start(index + 1)
+        return self.buckets.start(index + 1)  # the end of the bucket that reached the threshold
 
     def _with_weight(self, value: float, sampled_at: datetime, weight: float) -> "Histogram":
         histogram = self
@@ -91,7 +92,7 @@ class Histogram:
 
     def _rebased(self, sampled_at: datetime) -> "Histogram":
         """Return the same histogram with its reference time shifted towards `sampled_at`."""
-        days = math.floor((sampled_at - self.since) / HALF_LIFE)
-        scaled = {index: weight * 2.0**-days for index, weight in self.weights.items()}
+        half_lives = math.floor((sampled_at - self.since) / HALF_LIFE)
+        scaled = {index: weight * 2.0**-half_lives for index, weight in self.weights.items()}
         weights = {index: weight for index, weight in scaled.items() if weight >= WEIGHT_MIN}
-        return replace(self, weights=weights, since=self.since + days * HALF_LIFE)
+        return replace(self, weights=weights, since=self.since + half_lives * HALF_LIFE)

@@ -1,5 +1,7 @@
 """The Endpoints reconciler: the legacy, single-object form of EndpointSlices.
 
+`reconcile` does no I/O: it yields the actions `Create`, `Patch` and `Delete` for its caller to run.
+
 Source: Kubernetes pkg/controller/endpoint/endpoints_controller.go.
 """
 
@@ -77,16 +79,19 @@ def _write_endpoints(
     subsets, is_truncated = _truncate(_group_into_subsets(_backends(service, candidates)))
     old = existing or Endpoints()
     patch: Json = {}
-    annotations: Json = {}
+    annotations: Json = {}  # a value of None removes the annotation
     # The stored subsets may have the same content in another order or grouping.
     is_same = subsets == old.subsets or subsets == _group_into_subsets(_backends_in(old.subsets))
     if existing is None or not is_same:
         patch["subsets"] = [tree_of(subset) for subset in subsets]
+        # The trigger time is the earliest readiness change that this write reflects, or None.
         transitions = membership.transition_times(service, candidates)
-        since = membership.trigger_time(_readiness(old.subsets), _readiness(subsets), transitions)
+        trigger_time = membership.trigger_time(
+            _readiness(old.subsets), _readiness(subsets), transitions
+        )
         if existing is None and (created := service.metadata.creation_timestamp):
-            since = timestamps.format(created)
-        annotations[well_known.LAST_CHANGE_TRIGGER_TIME] = since
+            trigger_time = timestamps.format(created)
+        annotations[well_known.LAST_CHANGE_TRIGGER_TIME] = trigger_time
     annotations[OVER_CAPACITY] = "truncated" if is_truncated else None
     changes = {
         "labels": labels_patch(old.metadata.labels, _labels(service)),
@@ -105,6 +110,7 @@ def _write_endpoints(
 
 
 def _backends(service: Service, candidates: tuple[Pod, ...]) -> Iterator[Backend]:
+    """Yield a backend for each of the Service's pods, with its IP of the primary family."""
     publish_not_ready = service.spec.publish_not_ready_addresses
     family = membership.families(service)[0]
     for pod in membership.members(service, candidates):
@@ -134,11 +140,13 @@ def _group_into_subsets(backends: Iterable[Backend]) -> tuple[EndpointSubset, ..
 
     Kubernetes: `RepackSubsets`.
     """
+    # First list the addresses of each port. A key is a tuple of one port, or empty for no port.
     addresses_by_port: dict[Ports, list[tuple[EndpointAddress, bool]]] = {}
     for address, is_ready, ports in sorted(backends, key=_by_ip_and_uid):
         keys: list[Ports] = [(port,) for port in ports]
         for key in keys or [()]:  # a headless Service may have no ports
             addresses_by_port.setdefault(key, []).append((address, is_ready))
+    # Then merge the ports that have the same list of addresses.
     ports_by_addresses: dict[tuple[tuple[EndpointAddress, bool], ...], list[Port]] = {}
     for key, addresses in sorted(addresses_by_port.items()):
         ports_by_addresses.setdefault(tuple(addresses), []).extend(key)

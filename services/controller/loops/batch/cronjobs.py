@@ -18,17 +18,19 @@ def cronjobs(context: ControllerContext, _: Config) -> Loop:
     cronjobs = context.caches.of(CronJob)
     jobs = context.caches.of(Job)
     clock = context.clock
-    jobs.add_index("controller", controller_keys)
-    schedule_changed_at: dict[str, datetime] = {}
+    jobs.add_index("controller", controller_keys)  # lets `controlled` find a CronJob's Jobs
+    schedule_changed_at: dict[str, datetime] = {}  # by the CronJob's UID
 
     async def observe(key: Key) -> cronjob.Observed | None:
+        """Gather the input of `cronjob.reconcile` from the caches; None if the CronJob is gone."""
         owner = cronjobs.get(*key)
         if owner is None:
             return None
         now = clock.now()
         since = schedule_changed_at.get(owner.metadata.uid)
         owned = controlled(jobs, owner)
-        existing_job = jobs.get(owner.metadata.namespace, cronjob.due_name(owner, now, since))
+        due_job_name = cronjob.due_name(owner, now, since)  # "" if no run is due
+        existing_job = jobs.get(owner.metadata.namespace, due_job_name)
         return cronjob.Observed(
             cronjob=owner,
             jobs=tuple(owned),

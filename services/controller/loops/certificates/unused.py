@@ -1,4 +1,9 @@
-"""The legacy ServiceAccount token cleaner controller."""
+"""The legacy ServiceAccount token cleaner controller.
+
+Event handlers queue the namespace and name of a token Secret. For each queued key, the controller
+calls `observe` to gather facts from the informer caches. It passes them to
+`unused_tokens.reconcile`, which decides what to do with the Secret.
+"""
 
 import msgspec
 
@@ -31,7 +36,7 @@ def unused_token_cleaner(context: ControllerContext, _: Config) -> Loop:
             return None
         config_map = tracking.get("kube-system", TRACKING)
         since = unused_tokens.parse_day(config_map.data.get("since")) if config_map else None
-        is_referenced = is_named(secret)
+        is_referenced = is_listed_by_account(secret)
         mounted = is_referenced and is_mounted(secret)
         return unused_tokens.Observed(
             secret=secret,
@@ -41,7 +46,7 @@ def unused_token_cleaner(context: ControllerContext, _: Config) -> Loop:
             now=context.clock.now(),
         )
 
-    def is_named(secret: Secret) -> bool:
+    def is_listed_by_account(secret: Secret) -> bool:
         """Whether the Secret's ServiceAccount lists it in `secrets`.
 
         Kubernetes: `hasSecretReference`.

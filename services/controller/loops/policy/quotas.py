@@ -2,6 +2,11 @@
 
 The API server "charges" a quota when it admits an object: it raises `status.used`. The controller
 recounts from its caches, so it must wait until they have every object that was charged.
+
+`Charges` remembers the store revision of each quota's last charge, and `Usages` watches the counted
+resources. For each queued quota, the controller calls `observe`, and passes the result to
+`resourcequota.reconcile`. If `observe` raises Conflict, the quota is retried. After several
+retries, the controller asks for a watch bookmark, which advances the caches' revisions.
 """
 
 from collections.abc import Iterator
@@ -50,6 +55,7 @@ def resource_quotas(context: ControllerContext, _: Config) -> Loop:
         by_kind = {
             kind: [*usages.of(cache, namespace, spec, now)] for kind, cache in synced.items()
         }
+        # A terminating pod stops counting after its grace period, and no event announces that.
         recheck_at = usages.next_expiry(namespace, now) if quota.PODS in synced else None
         return resourcequota.Observed(obj, by_kind, recheck_at)
 
@@ -69,9 +75,9 @@ def resource_quotas(context: ControllerContext, _: Config) -> Loop:
             )
 
     def initial_keys() -> Iterator[Key]:
-        """As a new leader, treat all quotas as just charged: the last one's caches may be newer."""
+        """Yield every quota's key for a new leader, and treat the quota as just charged."""
         for obj in quotas.list():
-            charges.change(None, obj)
+            charges.change(None, obj)  # the previous leader's caches may have been newer
             yield key_of(obj)
 
     controller = context.controller(

@@ -37,9 +37,10 @@ class PodNamespaces:
         self._network_lock = asyncio.Lock()
 
     async def create(self, files: PodFiles, pod: SandboxConfig) -> dict[str, object]:
-        """Create a pod's namespaces anew; return their entries of its `SandboxRecord`.
+        """Create a pod's namespaces, replacing any old ones. Raises StartError.
 
-        Raises StartError.
+        Return the fields that describe them in the pod's saved `SandboxRecord`, such as `{"netns":
+        PATH, "ipcns": PATH, "shm": PATH}`.
         """
         entries: dict[str, object] = {"netns": None}
         if self._may_mount:
@@ -52,7 +53,7 @@ class PodNamespaces:
                     rootless.add_pod, self._holder, self._config, files, pod.ip
                 )
             if self._may_mount and not pod.host_ipc:
-                await in_thread(create_shared, files)
+                await in_thread(create_shared, files)  # the IPC namespace and /dev/shm
                 entries |= {"ipcns": str(files.ipcns), "shm": str(files.shm)}
             if pod.sysctls:
                 await in_thread(set_sysctls, files, pod.sysctls)
@@ -60,6 +61,8 @@ class PodNamespaces:
             text = f"Failed to create pod sandbox: {error.strerror}"
             raise StartError("FailedCreatePodSandBox", text) from error
         if pod.share_processes and self._may_mount and not pod.host_pid:
+            # A pause process holds the shared PID namespace. `finish` defers cancellation until the
+            # call has completed.
             entries["pause"] = await finish(self._engine.pause(files.path))
         return entries
 
@@ -70,7 +73,7 @@ class PodNamespaces:
         async with self._network_lock:
             await in_thread(network.remove_namespace, files.netns, interface)
         if not pod.host_users:
-            root_uid = first_user(pod.ip)
+            root_uid = first_user(pod.ip)  # the host UID of the pod's root, derived from its IP
             try:
                 await finish(self._engine.make_users(files.path, root_uid))
             except engine_spec.StartError as error:
@@ -78,7 +81,8 @@ class PodNamespaces:
                 raise StartError("FailedCreatePodSandBox", text) from error
             entries |= {"userns": str(files.userns), "first_user": root_uid}
         if not pod.host_network:
-            # Together with a user namespace, the engine has created the network namespace.
+            # If the pod has a user namespace, `make_users` has already created its network
+            # namespace, which only needs to be connected.
             connect = network.create_namespace if pod.host_users else network.join_namespace
             async with self._network_lock:
                 await in_thread(
@@ -107,5 +111,5 @@ class PodNamespaces:
         if self._may_mount:
             await in_thread(remove_shared, files)
         if pause_pids := files.pause_pids():
-            shim_pid, _ = pause_pids
-            await terminate(shim_pid, 0)
+            shim_pid, _ = pause_pids  # the shim is the process that supervises the pause process
+            await terminate(shim_pid, grace_s=0)

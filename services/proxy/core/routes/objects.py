@@ -20,7 +20,7 @@ ROUTE_KINDS: Final = ("HTTPRoute", "GRPCRoute", "TLSRoute")
 class Object(msgspec.Struct, frozen=True):
     """An object of a Gateway API kind.
 
-    The code that watches it subclasses this per served version.
+    The watching code creates a subclass for each served version, which sets `resource`.
     """
 
     resource: ClassVar[Resource]

@@ -106,7 +106,11 @@ class Route:
 
 
 def compile_route(route: Object, cluster: Cluster) -> Route:
-    """Return a route's rules. Requests that match an invalid rule get 500, not another rule."""
+    """Compile a route.
+
+    An invalid rule keeps its valid matches and responds with 500, so that its requests do not fall
+    through to another rule.
+    """
     meta = route.metadata
     base = Route(
         kind=route.kind, age=age(meta), generation=meta.generation, parents=tuple(_parents(route))
@@ -164,7 +168,11 @@ class _RuleCompiler:
         self._regex_count = 0
 
     def add_matches(self, rule: Json, matches: list[tuple[Rank, Match]]) -> None:
-        """Append all valid matches of a rule, then raise Invalid if any was invalid."""
+        """Append a rule's valid matches to `matches`, then raise Invalid if any was invalid.
+
+        The caller passes the list because it needs the valid matches even after an error. A rule
+        without matches gets one that accepts every request.
+        """
         errors: list[Invalid] = []
         for tree in parse(rule.get("matches") or [{}], list[object]):
             try:
@@ -225,7 +233,7 @@ class _RuleCompiler:
             fraction = mirror.fraction.numerator / max(mirror.fraction.denominator, 1)
         else:
             fraction = mirror.percent / 100
-        if target.service is None:
+        if target.service is None:  # the mirror's backend does not resolve
             return rule
         return replace(rule, mirrors=(*rule.mirrors, (target, fraction)))
 
@@ -248,6 +256,7 @@ class _RuleCompiler:
         try:
             if (ref.group, ref.kind) != ("", "Service"):
                 raise Invalid(f"backend {ref.kind} {ref.name} is not a Service", "InvalidKind")
+            # A Service in another namespace needs a ReferenceGrant.
             require_grant(self._cluster, self._route, "Service", namespace, ref.name)
             port = service_port(self._cluster, namespace, ref.name, ref.port)
         except Invalid as error:
@@ -313,6 +322,7 @@ def _header_changes(spec: HeaderModifier) -> HeaderChanges:
 
 
 def _checked_headers(headers: Iterable[Header]) -> Headers:
+    """Return validated (lowercase name, value) pairs. A repeated name keeps its first value."""
     first_values: dict[str, str] = {}
     for header in headers:
         if _CONTROL_CHARACTER.search(header.value):

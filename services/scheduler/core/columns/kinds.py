@@ -42,11 +42,12 @@ class _Results:
 
 
 class GroupedForm:
-    """The vectorised form of any `ByKind` plugin."""
+    """Runs a plugin that has `pod_key` and `node_key` (a `ByKind`) for all nodes at once."""
 
     def __init__(self, plugin: ByKind) -> None:
         self._plugin: Any = plugin  # a Filter, a Score, or both
         self._with_pods = bool(plugin.wakes_on & _POD_CHANGES)
+        """Whether a node's key may depend on its pods, and must be recomputed when they change."""
         self._filter_results: OrderedDict[Hashable, _Results] = OrderedDict()
         self._score_results: OrderedDict[Hashable, _Results] = OrderedDict()
 
@@ -56,16 +57,17 @@ class GroupedForm:
         Always returns True, which tells the caller that it need not call the filter for each node.
         """
         pod_key = self._plugin.pod_key(pod)
-        if pod_key is not None:
+        if pod_key is not None:  # None means that the filter does not tell the nodes apart
+            groups, results = self._results(pod_key, table, self._filter_results)
 
-            def evaluate(node: NodeInfo) -> int:
+            def reason_index(node: NodeInfo) -> int:
                 if (rejection := self._plugin.filter(pod, node)) is None:
                     return 0
                 results.reasons.append(rejection)
                 return len(results.reasons) - 1
 
-            groups, results = self._results(pod_key, table, self._filter_results)
-            filtered.reject_each(_evaluate(groups, results, table, evaluate), results.reasons)
+            reason_indexes = _values_by_node(groups, results, table, reason_index)
+            filtered.reject_each(reason_indexes, results.reasons)
         return True
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
@@ -74,7 +76,9 @@ class GroupedForm:
         If all get the same score, return that number instead of an array.
         """
         groups, results = self._results(self._plugin.pod_key(pod), table, self._score_results)
-        raw = _evaluate(groups, results, table, lambda node: self._plugin.score(pod, node))[rows]
+        raw = _values_by_node(groups, results, table, lambda node: self._plugin.score(pod, node))[
+            rows
+        ]
         if (raw == raw[0]).all():
             return self._normalise([int(raw[0])])[0]
         distinct, positions = np.unique(raw, return_inverse=True)
@@ -90,6 +94,8 @@ class GroupedForm:
         self, pod_key: Hashable, table: Table, cache: OrderedDict[Hashable, _Results]
     ) -> tuple[Ints, _Results]:
         """Return each node's group, and the cached results for a pod key."""
+        # The table numbers the distinct node keys, and caches that column under `self`. When it
+        # renumbers them, it returns a new `Codes` object, which makes the cached results invalid.
         groups, codes = table.coded(self, self._plugin.node_key, with_pods=self._with_pods)
         results = cache.get(pod_key)
         if results is None or results.codes is not codes:
@@ -104,7 +110,7 @@ class GroupedForm:
         return groups, results
 
 
-def _evaluate(
+def _values_by_node(
     groups: Ints, results: _Results, table: Table, evaluate: Callable[[NodeInfo], int]
 ) -> Ints:
     """Return the result for each node. A group without one is evaluated on its first node."""

@@ -55,7 +55,7 @@ class NodeAffinityForm:
         """Return the normalised weights of the preferred terms that each node matches."""
         affinities = [rules for rules in (self._added, affinity_of(pod.pod)) if rules is not None]
         if not affinities:
-            return 0
+            return 0  # a single number is the score of every node
         total = np.zeros(len(rows), np.int64)
         for affinity in affinities:
             for preferred in affinity.preferred_during_scheduling_ignored_during_execution:
@@ -98,9 +98,9 @@ def match_term(term: NodeSelectorTerm, table: Table) -> Flags:
     for requirement in term.match_expressions:
         mask &= _match_requirement(requirement, requirement.key, table)
     for requirement in term.match_fields:
-        mask &= _match_requirement(
-            requirement, NODE if requirement.key == "metadata.name" else _NO_FIELD, table
-        )
+        # `NODE` is a pseudo label whose value is the node's name.
+        key = NODE if requirement.key == "metadata.name" else _NO_FIELD
+        mask &= _match_requirement(requirement, key, table)
     return mask
 
 
@@ -116,7 +116,7 @@ def _match_requirement(requirement: NodeSelectorRequirement, key: str, table: Ta
         case "Exists" | "DoesNotExist":
             has_label: Flags = value_codes > 0
             return has_label if requirement.operator == "Exists" else ~has_label
-    # Gt and Lt are left.
+    # The operator is Gt or Lt. Evaluate it for each code, then look up each node's code.
     term = NodeSelectorTerm(match_expressions=(requirement,))
     is_match = np.zeros(len(codes), np.bool_)
     for label_value, code in codes.items():

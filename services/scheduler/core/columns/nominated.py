@@ -16,11 +16,15 @@ from .table import Ints, Table
 
 
 def reserved_amounts(pod: PodInfo, table: Table, nominations: Nominations) -> Callable[[str], Ints]:
-    """Return a function from a resource to each node's amount nominated ahead of the pod."""
+    """Return a function that tells how much of a resource, such as "cpu", is reserved on each node.
+
+    Only nominated pods that are ahead of `pod` count. The function's array is indexed by the nodes'
+    rows in `table`.
+    """
     nominees = [
         (row, nominee)
-        for name in nominations.ahead_of(pod)
-        if (row := table.row(name)) >= 0
+        for node_name in nominations.ahead_of(pod)
+        if (row := table.row(node_name)) >= 0  # -1 if the table has no such node
         for nominee in nominations.pods_ahead(pod, table.nodes[row])
     ]
 

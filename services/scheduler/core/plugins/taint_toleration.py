@@ -16,6 +16,7 @@ class TaintToleration:
 
     name = "TaintToleration"
     wakes_on = frozenset({Change.NODE_ADDED, Change.NODE_TAINTS})
+    """The cluster changes after which a pod that this plugin rejected is tried again."""
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         """Reject a node with a taint that forbids the pod. Kubernetes: `TaintToleration.Filter`."""
@@ -23,7 +24,7 @@ class TaintToleration:
             forbids = taint.effect in ("NoSchedule", "NoExecute")
             if forbids and not tolerates(pod.pod.spec.tolerations, taint):
                 reason = "node(s) had untolerated taint(s)"
-                return Rejection(self.name, (reason,), is_final=True)
+                return Rejection(self.name, (reason,), is_final=True)  # preemption cannot help
         return None
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:

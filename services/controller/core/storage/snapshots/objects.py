@@ -1,4 +1,8 @@
-"""Typed views of snapshot.storage.k8s.io/v1, with only the fields that the controller reads."""
+"""Typed views of snapshot.storage.k8s.io/v1, with only the fields that the controller reads.
+
+A "content" is a VolumeSnapshotContent. It shares the structs `Source`, `Spec` and `Status` with
+VolumeSnapshot, and each kind leaves the other's fields at their defaults.
+"""
 
 from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar, Final
@@ -85,7 +89,7 @@ class VolumeSnapshotContent(Struct, frozen=True):
 
     @property
     def handle(self) -> str:
-        """The name of the PV with its data, which may not exist yet."""
+        """The name of the PersistentVolume that holds the snapshot's data; it may not exist yet."""
         recorded = self.spec.source.snapshot_handle or self.status.snapshot_handle
         return recorded or f"snapshot-{self.metadata.uid}"
 
@@ -108,7 +112,7 @@ class VolumeSnapshotClass(Struct, frozen=True, rename="camel"):
 
 
 def new(kind: type[Object], name: str, **members: Any) -> Json:
-    """Return the tree of a new cluster-scoped object."""
+    """Return the JSON of a new cluster-scoped object, with `members` as top-level fields."""
     header = {"apiVersion": kind.resource.api_version, "kind": kind.resource.kind}
     return {**header, "metadata": {"name": name}, **members}
 
