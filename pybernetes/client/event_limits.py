@@ -12,7 +12,7 @@ from typing import Final
 from pybernetes.primitives.dataclass import dataclass
 
 MESSAGES_MAX: Final = 10
-"""After this many different messages with one reason, further events are aggregated into one."""
+"""Aggregation starts with this many different messages for one object, event type and reason."""
 AGGREGATION_INTERVAL: Final = timedelta(minutes=10)
 BURST: Final = 25
 """The number of events that one object can have in a burst."""
@@ -37,7 +37,11 @@ class EventAggregator:
         self._entries: OrderedDict[Hashable, _Messages] = OrderedDict()
 
     def should_aggregate(self, key: Hashable, message: str, now: datetime) -> bool:
-        """Record an event, and return whether to aggregate it with the others of its key."""
+        """Record an event, and return whether to aggregate it with the others of its key.
+
+        `key` identifies a group of similar events: their object, type and reason.
+        """
+        # Popping and reinserting makes the key the most recently used.
         messages = self._entries.pop(key, None)
         if messages is None or now - messages.last > AGGREGATION_INTERVAL:
             messages = _Messages(now)
@@ -45,6 +49,7 @@ class EventAggregator:
         if len(self._entries) > OBJECTS_MAX:
             self._entries.popitem(last=False)
         messages.last = now
+        # The first MESSAGES_MAX - 1 different messages, and their repeats, stay separate events.
         if message in messages.texts or len(messages.texts) < MESSAGES_MAX - 1:
             messages.texts.add(message)
             return False

@@ -1,7 +1,9 @@
 """Reads the server address and the credentials from a kubeconfig file.
 
-An entry is the content of one named cluster, user or context. The helpers take the kubeconfig's
-`path` for their error messages, and to resolve relative file names.
+A "tree" is a whole parsed kubeconfig. Its lists hold named items, such as
+`{"name": "admin", "user": {...}}`. An "entry" is the inner mapping of such an item: one cluster,
+user or context. The helpers take the kubeconfig's `path` for their error messages, and to resolve
+relative file names.
 
 Source: https://kubernetes.io/docs/concepts/configuration/organize-cluster-access-kubeconfig/.
 """
@@ -29,7 +31,7 @@ DEFAULT_PATH = ".kube/config"
 
 
 PROXY = "proxy"
-"""The name of the proxy's context in a new node's kubeconfig."""
+"""The name of the context for the service proxy (our kube-proxy) in a new node's kubeconfig."""
 NODE_SETTINGS = "pybernetes.io/node"
 """An extension of a cluster entry that holds the flags of the cluster's node agents."""
 
@@ -99,9 +101,11 @@ def load(
     certificates are written under `scratch`, readable only by this user; the caller removes it.
     A client certificate takes precedence over a token, as it does in the API server.
 
-    Exec plugins, impersonation, proxies and a path in the server's URL are not supported. Unless
-    `strict`, they are ignored for a user with a client certificate and for an http server, as in
-    earlier releases.
+    Exec plugins, impersonation, proxies and a path in the server's URL are not supported, and are
+    normally errors. For compatibility, they are ignored if the user has a client certificate or the
+    server uses plain http. `strict` rejects them in those cases too, and also rejects credentials
+    for an http server.
+
     Raises KubeconfigError.
     """
     path, *others = [path] if path else _existing_files(default_paths())
@@ -139,6 +143,7 @@ def load(
 def _reject_unsupported(
     path: Path, context_entry: Mapping[str, Any], entries: Mapping[str, Mapping[str, Any]]
 ) -> None:
+    """Raise KubeconfigError for an unsupported key. `entries` has the "cluster" and the "user"."""
     for kind, entry in entries.items():
         for key in _UNSUPPORTED[kind]:
             if entry.get(key):
@@ -200,13 +205,20 @@ def replace_certificate(path: Path, user: str, cert: bytes, key: bytes, ca: byte
 
 
 def cluster_and_user(path: Path) -> tuple[Mapping[str, Any], ...]:
-    """Return the entries of the current context; the user is optional. Raises KubeconfigError."""
+    """Return the cluster entry and the user entry of the current context.
+
+    The user entry is empty if the context names no user. Raises KubeconfigError.
+    """
     _, cluster, user = _resolve_context(path, _read_tree(path), context="", needs_user=False)
     return cluster, user
 
 
 def content(path: Path, entry: Mapping[str, Any], key: str) -> bytes:
-    """Return an entry's inline data or its file, such as `client-key`. Raises KubeconfigError."""
+    """Return the bytes of a setting such as `client-key`; empty if the entry does not have it.
+
+    They come from `client-key-data`, or else from the file that `client-key` names. Raises
+    KubeconfigError.
+    """
     try:
         if inline := entry.get(f"{key}-data"):
             return base64.b64decode(str(inline), validate=True)
@@ -253,8 +265,10 @@ def _read_merged(paths: Sequence[Path]) -> Mapping[str, Any]:
             for named in tree.get(f"{kind}s") or ():
                 entry = named.get(kind) if isinstance(named, Mapping) else None
                 if isinstance(entry, dict):
-                    for key in filter(entry.get, _FILE_NAME_KEYS):
-                        entry[key] = path.parent.absolute() / str(entry[key])
+                    for key in _FILE_NAME_KEYS:
+                        if entry.get(key):
+                            entry[key] = path.parent.absolute() / str(entry[key])
+                # Duplicate names stay in the list; `_find_entry` takes the first.
                 merged[f"{kind}s"].append(named)
     return merged
 

@@ -32,11 +32,12 @@ class Launch:
     """The content of launch.json."""
 
     code: str = ""
-    """The result of `code_version.running`; empty for releases that kept no record."""
+    """The version of the code that started the cluster; empty if that release kept no record."""
     settings: dict[str, str] = field(default_factory=dict)
     owner: int | None = None
     """The pid of the process whose exit stops the cluster, if there is one."""
     owner_start_time: str | None = None
+    """When the owner started, to tell it from a later process with the same pid."""
 
     @property
     def living_owner(self) -> int | None:
@@ -58,7 +59,10 @@ def environment_of(pid: int) -> dict[str, str]:
 
 
 def overridden(spec: ClusterSpec, environ: Mapping[str, str]) -> list[str]:
-    """Return the variables that have no effect, because the cluster sets their flags."""
+    """Return the variables that have no effect, because a service's command line overrides them.
+
+    Every flag has a variable: `--data-dir` corresponds to the service's prefix plus `DATA_DIR`.
+    """
     fixed = {
         variable_of(environment_prefix(process.program), flag.partition("=")[0])
         for process in processes(spec)
@@ -71,15 +75,17 @@ def record(spec: ClusterSpec, owner: int | None) -> None:
     """Record that this process starts the cluster. Raises OSError."""
     started = None if owner is None else start_time(owner)
     launch = Launch(code_version.running(), settings_of(os.environ), owner, started)
-    if launch != read(spec):  # so that a supervisor can be replaced on a full disk
+    # Skip a needless write, so that a supervisor can be replaced even on a full disk.
+    if launch != read(spec):
         _write(spec, launch)
 
 
 def hand_over(spec: ClusterSpec, supervisor: int) -> dict[str, str]:
     """Record the settings for a running supervisor's successor; return them. Raises OSError.
 
-    Releases that kept no record have them in the supervisor's environment only. Its process title
-    may have overwritten the first variables there.
+    `supervisor` is a pid. If an old release started it, there is no record, and the settings are
+    read from the supervisor's environment. The first variables may be missing there, because
+    setting a process title overwrites them.
     """
     launch = read(spec)
     if not exists(spec):
@@ -103,7 +109,8 @@ def read(spec: ClusterSpec) -> Launch:
     """Return the record; an empty one if there is none. Raises ClusterError."""
     try:
         content = orjson.loads((spec.run / FILE).read_bytes())
-        settings = settings_of(dict(content["settings"]))  # 0.4.0 also recorded the transport
+        # Filter again, because release 0.4.0 also recorded TRANSPORT_VARIABLE.
+        settings = settings_of(dict(content["settings"]))
         return Launch(content["code"], settings, content["owner"], content["owner_start_time"])
     except FileNotFoundError:
         return Launch()
@@ -133,7 +140,11 @@ def forget(spec: ClusterSpec) -> None:
 
 
 def refuse_other_settings(spec: ClusterSpec, environ: Mapping[str, str]) -> None:
-    """Raise ClusterError for a variable that differs from that of the running services."""
+    """Raise ClusterError if `environ` asks for a setting that the running services do not have.
+
+    The RPC transport, which the spec stores, is compared too. If `launch.code` is empty, the
+    running settings are not known for sure, and nothing is refused.
+    """
     launch = read(spec)
     transport = environ.get(TRANSPORT_VARIABLE) or spec.transport
     running = {**launch.settings, TRANSPORT_VARIABLE: spec.transport}

@@ -29,8 +29,9 @@ class Listeners:
     def of(self, process: Process) -> dict[str, socket.socket]:
         """Return a service's sockets by `host:port`, opening any that are missing.
 
-        Excludes the non-loopback addresses of node agents, which create their networks.
-        Raises ClusterError if a port is in use.
+        Except for the API server, only loopback addresses are opened. A node agent's other
+        addresses are on a network that the agent itself has yet to create. Raises ClusterError if a
+        port is in use.
         """
         sockets = self._open.setdefault(process.name, {})
         for flag in process.flags:
@@ -52,6 +53,7 @@ class Listeners:
 
 
 def _listen(name: str, address: str, *, freebind: bool) -> socket.socket:
+    """Open a listening socket. With `freebind`, the address need not exist on this host yet."""
     host, _, port = address.rpartition(":")
     listener = socket.socket()
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

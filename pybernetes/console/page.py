@@ -3,6 +3,9 @@
 The page opens numbered channels on that socket. Each is a call, with one result, or a view, which
 yields a new value after every change; `channels.py` lists them.
 
+A request is `{"id": 1, "open": NAME, "params": {...}}` or `{"close": 1}`. Each reply has the
+channel's `id`, and one of `data`, `done` and `error`.
+
 A view's generator is advanced only after its last value has been sent and a pause has passed. That
 coalesces changes, and a slow page holds up only its own views.
 """
@@ -80,6 +83,7 @@ class Page:
         return ""
 
     async def _report_connection(self) -> None:
+        """Keep the page informed of whether the console is connected to the API server."""
         async with aclosing(self._cluster.connection.states()) as states:
             async for connected, message in states:
                 await self._send({"connected": connected, "message": message})
@@ -113,11 +117,13 @@ class Page:
             start_cpu_s = time.process_time()
             async for value in values:
                 encoded = msgspec.json.encode(value)
+                # Skip a repeated value, unless the view yields increments, each of which counts.
                 if view.is_incremental or encoded != sent:
                     sent = encoded
                     await self._send({"id": id, "data": msgspec.Raw(encoded)})
                 used_cpu_s = time.process_time() - start_cpu_s
-                due_s = start_s + used_cpu_s / CPU_SHARE  # by then, the average is CPU_SHARE
+                # With a share of 0.25, a round that used 0.1 s of CPU should last 0.4 s in all.
+                due_s = start_s + used_cpu_s / CPU_SHARE
                 pause_s = min(max(due_s - time.monotonic(), PAUSE_MIN_S), PAUSE_MAX_S)
                 await asyncio.sleep(pause_s)
                 start_s = time.monotonic()

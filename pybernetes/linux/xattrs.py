@@ -9,7 +9,7 @@ CAPABILITY = "security.capability"
 TRUSTED_OVERLAY = "trusted.overlay."
 """The prefix of the attributes that root's overlayfs reads."""
 USER_OVERLAY = "user.overlay."
-"""The prefix that a rootless overlayfs and the tracer read."""
+"""The prefix that a rootless overlayfs reads, as does our ptrace-based container runtime."""
 OVERLAY_XATTRS = (TRUSTED_OVERLAY, USER_OVERLAY)
 ACCESS_ACL = "system.posix_acl_access"
 DEFAULT_ACL = "system.posix_acl_default"

@@ -23,7 +23,8 @@ _INTEGER: Final = re.compile(r"[+-]?[0-9]{1,18}")
 def merge(target: Any, patch: Any) -> Any:
     """Return `target` after a merge patch: null removes, objects merge, all else replaces.
 
-    Unlike the RFC, objects in lists lose their nulls, too, unless the list replaces an object.
+    Unlike in the RFC, null members are also dropped from the objects in a list of the patch:
+    `[{"a": null}]` becomes `[{}]`. Only a list that replaces an object is taken unchanged.
     """
     if isinstance(patch, list) and not isinstance(target, Mapping):
         return [None if item is None else merge(None, item) for item in patch]
@@ -88,6 +89,7 @@ def not_applicable() -> Invalid:
 
 
 def _encode(value: Any) -> bytes:
+    """Serialize a value with sorted keys, in order to measure or compare it."""
     try:
         return orjson.dumps(value, option=orjson.OPT_SORT_KEYS)
     except orjson.JSONEncodeError:
@@ -115,7 +117,10 @@ def _apply(target: Any, operation: Mapping[str, Any]) -> Any:
 
 
 def _pointer(operation: Mapping[str, Any], member: str) -> list[str]:
-    """Split a JSON pointer into segments, ignoring any text before the first slash."""
+    """Split the JSON pointer in an operation's "path" or "from": "/a/b~1c" gives ["a", "b/c"].
+
+    Any text before the first slash is ignored.
+    """
     pointer = operation.get(member) or ""
     if not isinstance(pointer, str):
         raise BadRequest(f"a JSON patch operation needs {member!r}, a JSON pointer")
@@ -147,6 +152,7 @@ def _edit(node: Any, path: Sequence[str], op: str, value: Any) -> Any:
         index = _index(key, len(node))
         items[index] = _edit(node[index], rest, op, value)
     elif op == "add":
+        # "-" means the end. A list of n items has n + 1 places at which to insert.
         items.insert(len(node) if key == "-" else _index(key, len(node) + 1), value)
     elif op == "remove":
         del items[_index(key, len(node))]

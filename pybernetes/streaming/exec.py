@@ -37,6 +37,7 @@ class Session:
         self._start = start
         self._protocols = protocols
         self._idle = Idle()
+        """The idle timeout: `limited` raises Disconnected if `touch` is not called for too long."""
 
     async def run(self, agent: "pb_grpc.NodeAgentAsyncStub", opening: Opening) -> None:
         """Start the session at the agent, then upgrade the client.
@@ -55,6 +56,8 @@ class Session:
 
     async def _upgrade_and_relay(self, call: Any, opening: Opening) -> None:
         """Upgrade the client's connection and relay both ways."""
+        # Keep this task from being cancelled when the client disconnects, so that the rest of the
+        # client's input is still forwarded.
         opening.reply.keep_handler()
         if opening.upgrade == "websocket":
             socket = opening.websocket(
@@ -84,7 +87,8 @@ class Session:
                 inputs.cancel()
         except ExceptionGroup as group:
             error = _primary_error(group)
-            if isinstance(error, MessageTooBig):  # the official clients ignore the close code
+            if isinstance(error, MessageTooBig):
+                # Report it as a failed command: the official clients ignore WebSocket close codes.
                 status = channels.exit_status(self._start.command, code=1, error=str(error))
             elif isinstance(error, grpc.aio.AioRpcError):
                 status = to_api_error(error).to_status()
@@ -137,7 +141,7 @@ async def start_session(agent: "pb_grpc.NodeAgentAsyncStub", start: pb.ExecStart
     """Start a session at a node agent and return its call. Raises ApiError, AioRpcError."""
     is_exec = bool(start.command)
     method = agent.Exec if is_exec else agent.Attach
-    call: Any = method(timeout=CALL_S)
+    call: Any = method(timeout=CALL_S)  # in effect no deadline: the session cancels the call
     has_started = False
     try:
         await call.write(pb.ExecInput(start=start))
@@ -163,7 +167,10 @@ async def send_input(call: Any, message: pb.ExecInput) -> None:
 
 
 def _primary_error(group: ExceptionGroup) -> Exception:
-    """Return the first RPC or disconnect error in a group, or else the group."""
+    """Return the first RPC or disconnect error in a group, or else the group itself.
+
+    MessageTooBig is a subclass of Disconnected.
+    """
     for error in group.exceptions:
         if isinstance(error, grpc.aio.AioRpcError | Disconnected):
             return error

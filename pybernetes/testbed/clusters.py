@@ -13,9 +13,11 @@ reset its objects for the next user, instead of starting another cluster.
 
 The pool has a fork server, which imports the services once and forks a worker for each socket that
 it is sent. A worker hosts one in-process cluster after another, and exchanges pickles with the
-pool. When the sockets close, as they do when the parent is killed, the workers stop their clusters
-and the server removes their files. Clusters with fake pods leave nothing else, so their workers are
-killed instead. On macOS, where forks are not safe, each worker starts afresh.
+pool. On macOS, where forks are not safe, each worker starts afresh.
+
+When the sockets close, as they do when the pool's process is killed, the workers stop their
+clusters and the fork server removes their files. Fake pods run no processes, so if the pool has had
+only those, it has its workers killed rather than waiting for an orderly stop.
 
 Fake pods skip the delays of their probes here, so they are Ready once the cluster has settled.
 Their hostPath volumes are not created on the host, which would need root and outlast the cluster.
@@ -51,7 +53,7 @@ START_S = 120.0
 STOP_S = 60.0
 LENGTH_BYTES = 4
 WORKER = "worker"
-"""The argument that makes the fork server's program one worker instead."""
+"""With this argument, the program `cluster_worker` is a single worker, not a fork server."""
 FORK = b"f"
 """Asks the fork server for a worker that serves the attached socket."""
 KILL = b"k"
@@ -75,7 +77,8 @@ class Channel:
     """One end of the connection between the pool and a worker, which carries pickles.
 
     The pool sends a snapshot or settings, and the worker responds with the spec of a cluster that
-    has started from them. When the pool has finished with that cluster, both send None.
+    has started from them. When the pool has finished with that cluster, it sends None, and the
+    worker confirms with None. In place of either response, the worker may send a ClusterError.
     """
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -183,6 +186,8 @@ class ClusterPool:
         worker = self._idle.pop() if self._idle else await self._new_worker()
         spec = await _request(worker, origin, START_S)
         try:
+            # The worker has either rewound its last cluster, which keeps its data directory, or
+            # started another. In the second case, close our connections to the last one.
             old_directory = self._directories.get(worker)
             self._directories[worker] = spec.data_dir
             was_rewound = old_directory == spec.data_dir
@@ -214,6 +219,7 @@ class ClusterPool:
             ours = await self._spawn(WORKER)
         else:
             ours, theirs = socket.socketpair()
+            # If the fork server is gone, the first request to this worker fails and reports that.
             with theirs, suppress(ConnectionError):  # the first request reports it
                 socket.send_fds(self._fork_server, [FORK], [theirs.fileno()])
         reader, writer = await asyncio.open_connection(sock=ours)

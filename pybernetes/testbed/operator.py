@@ -55,12 +55,18 @@ SAMPLE_S = 0.025
 SAMPLES = 12
 """A quiet time has about this many samples, unless it is very short or long."""
 BUSY_TICKS = 4
-"""This much CPU time, in hundredths of a second, per QUIET_S is work, not a runtime's upkeep."""
+"""An operator that uses this much CPU time per QUIET_S, in hundredths of a second, is working.
+
+Less than that is taken for the background activity of its language runtime.
+"""
 CONNECT_S = 60.0
 STOP_S = 5.0
 """The time between SIGTERM and SIGKILL."""
 LAST_ROUND_S = 5.0
-"""The least time for the cluster to settle, so that it is not blamed for a busy operator."""
+"""The minimum timeout that `settle` gives the cluster in each round.
+
+Otherwise a busy operator could use up the time, and the error would blame the cluster.
+"""
 OUTPUT_BYTES_MAX = 1 << 20
 LINES_SHOWN = 40
 LINE_CHARS_MAX = 500
@@ -78,11 +84,13 @@ class OperatorExited(OperatorError):
 
 
 class Operator:
-    """Runs a command with the KUBECONFIG of a proxy. Leaving `async with` kills it.
+    """Runs an operator's command with the KUBECONFIG of a fault proxy.
 
-    `env` is added to this process's environment. As in a pod, `$(NAME)` in it or in the command is
-    replaced by that variable. A fault that kills the operator leaves it down. `ports` are those of
-    its webhooks.
+    Leaving `async with` kills the operator. If a fault kills it, it is not restarted.
+
+    The operator gets this process's environment plus `env`. As in a pod, `$(NAME)` in a value of
+    `env` or in the command is replaced by that variable. `ports` are the ports on which the
+    operator serves webhooks. A `sandbox` gives it mount and network namespaces of its own.
     """
 
     def __init__(
@@ -106,7 +114,7 @@ class Operator:
         self.webhooks: Redirection | None = None
         """The webhooks that have been redirected to the operator, if any."""
         self.notes: Sequence[str] = ()
-        """Further lines for its report."""
+        """Further lines for `report`, which the caller may set."""
         self._sandbox = sandbox
         self._ports = ports
         self._env = {"PYTHONUNBUFFERED": "1", **os.environ, "KUBECONFIG": str(proxy.kubeconfig)}
@@ -120,6 +128,7 @@ class Operator:
         self._should_run = False
         self._started_at = 0.0
         self._is_starting = False
+        """True from `start` until `_wait_for_first_watch` has finished for that process."""
         self._output = bytearray()
         proxy.on_kill = self._kill
 
@@ -165,6 +174,8 @@ class Operator:
         self._started_at = time.monotonic()
         self._is_starting = True
         try:
+            # The reaper is a wrapper script that starts the command, in the sandbox if there is
+            # one.
             with self._sandbox.reaper() if self._sandbox else nullcontext(ON_THE_HOST) as reaper:
                 process = Process(self.command, self._env, self._cwd, self._append_output, reaper)
             self._process = process
@@ -175,7 +186,7 @@ class Operator:
             raise OperatorError(f"cannot run {shlex.join(self.command)}: {error}") from None
         try:
             async with asyncio.timeout(timeout_s):
-                await first_of(self._wait_until_ready(closed_ports), process.ended(None))
+                await first_of(self._wait_until_ready(closed_ports), process.ended(timeout_s=None))
         except TimeoutError:
             problem = "made no request (it must use the kubeconfig that $KUBECONFIG names)"
             if self.proxy.is_connected.is_set() and closed_ports:
@@ -197,7 +208,7 @@ class Operator:
             if await is_open(ports[0]):
                 del ports[0]
             else:
-                await asyncio.sleep(SAMPLE_S)  # there is no event
+                await asyncio.sleep(SAMPLE_S)  # poll, since nothing signals that a port has opened
 
     async def release_leadership(self, admin: Connection) -> None:
         """Free the leader election Leases and kopf peerings that it has written.
@@ -206,7 +217,10 @@ class Operator:
         """
         log = self.proxy.log
         env = self._env
+        # These are the names by which the operator may identify itself as a Lease's holder.
         names = (socket.gethostname(), env.get("HOSTNAME", ""), env.get("POD_NAME", ""))
+        # A claim is a logged write that would block others after the operator's end. Those with
+        # `is_heartbeat` are writes to Leases and peerings.
         claims = [claim for claim in log.claims.values() if claim.is_heartbeat]
         for claim in claims:
             with suppress(errors.NotFound, LookupError):
@@ -220,6 +234,10 @@ class Operator:
                 await admin.client.patch_raw(resource, claim.name, patch, claim.namespace)
 
     def _kill(self) -> None:
+        """Send SIGKILL without waiting.
+
+        The proxy calls this for a fault that kills the operator.
+        """
         self._should_run = False
         if self._process is not None:
             self._process.kill()
@@ -251,7 +269,7 @@ class Operator:
     async def ended(self) -> None:
         """Wait until its latest process, if there is one, has ended."""
         if self._process is not None:
-            await self._process.ended(None)
+            await self._process.ended(timeout_s=None)
 
     def check(self) -> None:
         """Raise OperatorExited if it has exited by itself."""
@@ -271,6 +289,7 @@ class Operator:
         slept_s = 0.0
         ticks_before = None
         busy_ticks = BUSY_TICKS * max(1, self.quiet_s / QUIET_S)
+        # Aim at SAMPLES samples per quiet time, at intervals between SAMPLE_S and QUIET_S.
         sample_s = min(max(SAMPLE_S, self.quiet_s / SAMPLES), QUIET_S)
         while slept_s < self.quiet_s:
             has_work, ticks = await self._sample(sample_s)
@@ -396,7 +415,7 @@ async def settle(
     if not operators:
         return await settle_cluster(timeout_s)
     deadline = time.monotonic() + timeout_s
-    busy = operators
+    busy = operators  # whom a timeout blames: the operator that was awaited last, or else all
     while (left_s := deadline - time.monotonic()) > 0:
         totals = [operator.proxy.log.total for operator in operators]
         least_s = min(timeout_s, LAST_ROUND_S)
@@ -418,7 +437,10 @@ async def settle(
 
 
 def _has_worked(operator: Operator, total_before: int) -> bool:
-    """Return whether the log has grown beyond `total_before`, other than by leader election."""
+    """Return whether the operator has made a request, other than for leader election.
+
+    Only the requests after the first `total_before` count.
+    """
     log = operator.proxy.log
     latest = islice(reversed(log.requests), max(0, log.total - total_before))
     return not all(request.is_heartbeat for request in latest)

@@ -34,7 +34,7 @@ class Operation(Generic[Q, A]):
 
     request: Q
     answer: A | None
-    """None if no response was received."""
+    """The response; None if none was received."""
 
     invoked: float
     returned: float = inf
@@ -91,7 +91,10 @@ def check(
 def partition(
     operations: Iterable[Operation[Q, A]], keys: Callable[[Q], Iterable[Hashable]]
 ) -> list[list[Operation[Q, A]]]:
-    """Split a history into histories of objects that no operation connects."""
+    """Split a history into independent histories, which share no object.
+
+    `keys` returns the keys of the objects that a request uses.
+    """
     # A union-find structure joins the keys that one operation uses.
     parent: dict[Hashable, Hashable] = {}
 
@@ -115,13 +118,16 @@ def partition(
 
 @dataclass(slots=True)
 class _Frame(Generic[S]):
-    """A search configuration and its remaining choices."""
+    """One point of the search: the operations linearized so far, and the state after them."""
 
     base: int
     """All operations before this index are linearized."""
 
     mask: int
-    """A bitmask of the linearized operations from `base` on."""
+    """Which later operations are linearized: bit i stands for the operation `base + i`.
+
+    For example, base 3 and mask 0b010 mean the operations 0, 1, 2 and 4.
+    """
 
     state: S
     choices: list[tuple[int, S]]
@@ -175,18 +181,23 @@ class _Search(Generic[S, Q, A]):
         return all(
             self._operations[index].returned == inf
             for index in range(frame.base, len(self._operations))
-            if not frame.mask >> (index - frame.base) & 1
+            if not (frame.mask >> (index - frame.base)) & 1  # not linearized yet
         )
 
     def _frame(self, base: int, mask: int, state: S) -> _Frame[S]:
-        """Find the next choices: operations invoked before any pending operation returned."""
+        """Build a frame with its choices for the next operation.
+
+        An operation is "enabled", and may come next, unless another operation that is not
+        linearized yet returned before it was invoked.
+        """
         enabled: list[int] = []
         first_return = inf
         for index in range(base, len(self._operations)):
             operation = self._operations[index]
             if operation.invoked > first_return:
                 break
-            if not mask >> (index - base) & 1:
+            is_linearized = (mask >> (index - base)) & 1
+            if not is_linearized:
                 enabled.append(index)
                 first_return = min(first_return, operation.returned)
         enabled = [index for index in enabled if self._operations[index].invoked <= first_return]
@@ -211,13 +222,14 @@ class _Search(Generic[S, Q, A]):
 def _mark_done(base: int, mask: int, index: int) -> tuple[int, int]:
     """Return the `base` and `mask` of a frame after one more operation is linearized."""
     mask |= 1 << (index - base)
+    # Advance `base` to the first operation that is not linearized.
     while mask & 1:
         mask >>= 1
         base += 1
     return base, mask
 
 
-# A register: the value of one key.
+# The rest of this file is a ready-made `Model` of a register: the value of one key.
 
 
 @dataclass(frozen=True, slots=True)

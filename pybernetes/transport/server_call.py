@@ -1,8 +1,14 @@
 """One gRPC call on the server: from the stream's bytes to the handler, and back.
 
 A method with a single request starts when that request is complete. One with a stream of requests
-starts at once. The base class, `Context`, is what the handler sees; its `_end` sends the status,
-and `_finish` cleans up.
+starts at once. The "handler" is the service's function for the method, `method.behaviour`.
+
+The base class, `Context`, is what the handler sees. It holds the status to send (`_code`,
+`_details`, and the metadata `_trailing`), and `_has_responded`, which is true once the response
+headers are sent. Its `_end` sends the status and then calls `_finish`, which only cleans up.
+
+On the wire, each message follows a prefix: one byte that is 0 if the message is uncompressed, and
+four bytes of length. `prefix(0, length)` builds it.
 
 The HTTP/2 connection calls `data_received`, `end_received`, `writable` and `closed`. A single
 request is collected in `_request`, with a `_reader` if it arrives in pieces or compressed. A
@@ -38,7 +44,7 @@ class Owner(Protocol):
 
 
 class ServerCall(Context):
-    """A stream's handler: reads requests, runs the method, ends the call."""
+    """Receives the events of one HTTP/2 stream: reads requests, runs the handler, ends the call."""
 
     _reader: MessageReader | None = None
     _request: bytes | None = None
@@ -48,7 +54,7 @@ class ServerCall(Context):
     def __init__(self, stream: ServerStream, method: Method, owner: Owner) -> None:
         self._stream = stream
         self._method = method
-        method.started += 1
+        method.started += 1  # for metrics, like `method.ended` below
         self._send_max = owner.send_max
         self._owner = owner
         self._loop = stream.connection.loop
@@ -96,7 +102,7 @@ class ServerCall(Context):
         if self._reader is None:
             encoding = self._stream.fields.get(b"grpc-encoding", b"identity")
             self._reader = MessageReader("SERVER", self._owner.receive_max, encoding)
-        self._stream.consumed(len(data))
+        self._stream.consumed(len(data))  # reopens the flow-control window
         for message in self._reader.feed(data):
             if self._request is not None:
                 raise RpcStatus(grpc.StatusCode.INTERNAL, "Too many requests in one call")
@@ -168,7 +174,7 @@ class ServerCall(Context):
             response = self._method.behaviour(request, self)
             if hasattr(response, "__await__"):
                 response = await response
-            self._finish_unary(response)
+            self._end_with_response(response)
         except asyncio.CancelledError:
             self._on_cancelled()
         except Exception as error:
@@ -207,6 +213,8 @@ class ServerCall(Context):
         stream = self._stream
         if self._is_finished or not stream.is_writable or not stream.is_open:
             return False
+        # A broadcast passes the same bytes object to many calls. The first call stores the framed
+        # message in `owner.shared`, and the others send that without framing it again.
         owner = self._owner
         last_message, last_frame = owner.shared
         if message is last_message and self._has_responded:
@@ -222,7 +230,7 @@ class ServerCall(Context):
 
     # --- completion ---
 
-    def _finish_unary(self, response: Any) -> None:
+    def _end_with_response(self, response: Any) -> None:
         """End a unary call with its response, in one write if it is small."""
         if self._is_finished:
             return
@@ -253,6 +261,7 @@ class ServerCall(Context):
             self._details = error.details
         else:
             code, details, trailing = self._owner.failure(error, self._method.name)
+            # For an unexpected exception, keep a status code that the handler has set.
             if code is grpc.StatusCode.UNKNOWN and self._code is not None:
                 code = self._code
             self._code = code

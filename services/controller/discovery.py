@@ -27,6 +27,7 @@ class DiscoveredResources:
         self._informer_for = informer_for
         self._resources: Mapping[GroupResource, ApiResource] = {}
         self._versions: Mapping[tuple[str, str], Resource] = {}
+        """Every served version of every resource, by (apiVersion, kind)."""
         self._is_stale = True
         self._refresh_lock = asyncio.Lock()
         self._is_watching_crds = False
@@ -41,6 +42,7 @@ class DiscoveredResources:
 
         Raises the server's ApiError.
         """
+        # `_is_stale` is already False while a refresh is in flight, so check the lock too.
         if self._is_stale or self._refresh_lock.locked():
             async with self._refresh_lock:  # callers wait for a discovery that is in flight
                 if self._is_stale:
@@ -73,7 +75,7 @@ class DiscoveredResources:
         self._resources = resources = {
             (entry.resource.group, entry.resource.plural): entry
             for entry in preferred(response)
-            if "/" not in entry.resource.plural
+            if "/" not in entry.resource.plural  # skips subresources, such as pods/status
         }
         self._versions = {
             (entry.resource.api_version, entry.resource.kind): entry.resource for entry in response

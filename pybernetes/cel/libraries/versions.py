@@ -106,7 +106,10 @@ def _number(text: str, name: str) -> int:
 
 
 def _prerelease_key(text: str) -> tuple[bool, int, str]:
-    """Return the sort key of a pre-release identifier: numeric ones sort first."""
+    """Return the sort key of a pre-release identifier: (is not numeric, number, text).
+
+    So numeric identifiers sort first, by value, and the others after them, by text.
+    """
     if not text:
         raise ValueError("Prerelease is empty")
     if text.isascii() and text.isdigit():
@@ -130,8 +133,11 @@ def _normalize(text: str) -> str:
     return ".".join(parts + ["0"] * (3 - len(parts)))
 
 
-def _method(name: str, result: CelType, function: Callable[..., Any], *more: CelType) -> Overload:
-    return Overload(name, (SEMVER, *more), result, function, member=True)
+def _method(
+    name: str, result: CelType, function: Callable[..., Any], *parameter_types: CelType
+) -> Overload:
+    """Declare a CEL method of a Semver. `parameter_types` do not include that receiver."""
+    return Overload(name, (SEMVER, *parameter_types), result, function, member=True)
 
 
 def _parsing_overloads(

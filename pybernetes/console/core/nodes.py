@@ -36,12 +36,16 @@ class Nodes:
 
     def __init__(self) -> None:
         self.states: Counter[State] = Counter()
+        """How many nodes are in each state."""
         self._nodes: dict[str, tuple[State, int, int]] = {}
         """Each node's state and allocatable CPU and memory."""
         self._totals: dict[str, _PodTotals] = {}
         """The totals by node name. Pods may arrive before their node."""
         self._rows: dict[str, Row] = {}
+        """The cached rows by node name. A change drops a row, and `rows` builds it again."""
         self._order: list[str] | None = None
+        """The sorted node names; None if they must be sorted again."""
+        # The argument and the result of the last computation in `_requests`.
         self._last_spec = PodSpec()
         self._last_requests = 0, 0
 
@@ -95,7 +99,7 @@ class Nodes:
         return row
 
     def _requests(self, spec: PodSpec) -> tuple[int, int]:
-        """Return a pod's CPU and memory requests.
+        """Return a pod's requests of CPU in millicores and of memory in bytes.
 
         The last result is cached, since consecutive pods usually share their containers.
         """

@@ -40,9 +40,9 @@ def kind_of(resource: Resource) -> type[Any]:
     """
     return types.new_class(
         resource.kind,
-        (GatewayObject,),
-        {"frozen": True},
-        lambda body: body.update(resource=resource),
+        bases=(GatewayObject,),
+        kwds={"frozen": True},
+        exec_body=lambda body: body.update(resource=resource),
     )
 
 

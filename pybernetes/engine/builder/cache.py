@@ -1,12 +1,14 @@
 """The build cache, in `builds/` of a layer store.
 
-- `steps/KEY.json`: a `CachedStep`; the file's mtime is the time of its last use
-- `images/`, `names/`: base images, as in a cluster's `Store`
-- `mounts/`: cache mounts (`cache_mounts.py`)
+- `steps/KEY.json`: the record of a `CachedStep`; the file's mtime is the time of its last use
+- `images/`, `names/`: the records of base images, which an image `Store` manages
+- `mounts/`: the directories of `RUN --mount=type=cache`
 
-A step is a Dockerfile instruction that produces a layer. Its record only names that layer, and does
-not protect it: the store removes the least recently used layers, as it does those of deleted
-clusters. A record without its layer is simply a cache miss, so no crash can damage the cache.
+The layer store holds the unpacked image layers that clusters and builds share.
+
+A step is a Dockerfile instruction that produces a layer. A step's record names that layer, but does
+not keep the layer store from evicting it when it is among the least recently used. A record without
+its layer is simply a cache miss, so no crash can damage the cache.
 """
 
 import hashlib
@@ -67,7 +69,8 @@ def cache_key(*parts: object) -> str:
 def layer_kind(store: UnpackingStore) -> str:
     """Return the part of a cache key that says how the store's layers keep the owners of files.
 
-    A layer's name reflects that, so the name for an empty chain of layers is used.
+    A layer's name is made of its OCI chain ID and of markers for the way owners are kept. With an
+    empty chain ID, only those markers remain.
     """
     return store.layer_name(chain="")
 
@@ -90,7 +93,11 @@ class BuildCache:
         self.mounts.path.mkdir(exist_ok=True)
 
     def find_step(self, key: str, locks: ExitStack) -> CachedStep | None:
-        """Return a step whose layer is intact, and lock that layer; this may be slow."""
+        """Return the cached step for a key; None if there is none, or its layer is gone or damaged.
+
+        The layer stays locked against removal until the caller closes `locks`. Verifying the layer
+        may be slow.
+        """
         path = self._step_path(key)
         record = read_record(path)
         if not record:
@@ -102,8 +109,9 @@ class BuildCache:
         locks.callback(os.close, lock)
         with suppress(FileNotFoundError):  # another build has just trimmed the records
             os.utime(path)
-        self.layers.use(step.layer)
-        return step if self.layers.check(step.layer, lock) else None
+        self.layers.use(step.layer)  # updates the layer's time of last use
+        is_intact = self.layers.check(step.layer, lock)
+        return step if is_intact else None
 
     def add_step(self, key: str, step: CachedStep) -> None:
         with self.layers.exclusive():

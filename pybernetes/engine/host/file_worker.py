@@ -69,6 +69,7 @@ def _require_space(source: Path, directory: Path) -> None:
 
 
 def _with_top_name(items: Iterable[TreeItem], name: str) -> Iterator[TreeItem]:
+    """Rename the top directory in a stream of file headers and contents."""
     for item in items:
         if isinstance(item, FileHeader) and item.depth == 0:
             item.name = os.fsencode(name)
@@ -89,7 +90,7 @@ def _exit_with_agent() -> None:
 
 
 def main(*arguments: str) -> None:
-    """Run a command; exit with the cause of a failure."""
+    """Run the command in `arguments`. On failure, print the cause and exit with status 1."""
     if IS_LINUX:
         gain_access_to_container_files()
     threading.Thread(target=_exit_with_agent, daemon=True).start()
@@ -100,10 +101,13 @@ def main(*arguments: str) -> None:
             case ("copy-for", source, target, uid, gid):
                 copy_for(Path(source), Path(target), Ids(int(uid), int(gid)))
             case ("convert", path, old_uid, old_gid, new_uid, new_gid):
+                # Give the files of one user and group to another.
                 old = Ids(int(old_uid), int(old_gid))
                 new = Ids(int(new_uid), int(new_gid))
                 volume_owners.convert(Path(path), old, new)
             case ("realize", path, uid, gid):
+                # Make the owners that are recorded in xattrs the files' real owners. `uid` and
+                # `gid` are the highest usable IDs, and replace any higher ones.
                 recorded_volumes.realize(Path(path), Ids(int(uid), int(gid)))
             case ("remove", path):
                 remove_tree(path)

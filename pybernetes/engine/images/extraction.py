@@ -3,8 +3,9 @@
 For containers that run without namespaces, under ptrace, owners are "recorded": they are stored in
 extended attributes, not set with chown.
 
-A *whiteout* is a member that hides files of the lower layers. An *implied* directory is one that
-occurs in a member's path, but has no member of its own.
+A *whiteout* is a member that hides files of the lower layers, and an *opaque* directory hides all
+that they have in it. An *implied* directory is one that occurs in a member's path, but has no
+member of its own.
 
 A member's path may try to escape through `..` or through a symlink that an earlier member has
 created. So its directories are resolved inside the layer, and its last name is never followed. A
@@ -40,8 +41,7 @@ class Extractor:
     def __init__(
         self, reader: LayerReader, *, root: str, last_ids: users.Ids, bytes_max: int
     ) -> None:
-        """Prepare to extract into the directory `root`, which is "" if the process is chrooted to
-        it.
+        """Prepare to extract into the directory `root`; "" if the process is chrooted there.
 
         `last_ids` are the highest UID and GID available; a file with a higher one gets these
         instead.
@@ -51,8 +51,9 @@ class Extractor:
         self._last_ids = last_ids
         self._bytes_left = bytes_max
         self._is_for_overlay = capabilities.has(capabilities.SYS_ADMIN)
+        """Whether the layer is meant for overlayfs, which takes CAP_SYS_ADMIN to mount."""
         self._is_machine_root = self._is_for_overlay and last_ids.uid == users.ID_MAX
-        """False for the root of a user namespace or of an unprivileged container."""
+        """Whether we are the host's real root, not that of a user namespace or a container."""
         self._records_owners = False
         self._whiteouts = Whiteouts(
             is_for_overlay=self._is_for_overlay, is_machine_root=self._is_machine_root
@@ -64,7 +65,8 @@ class Extractor:
 
     def extract(self, *, records_owners: bool) -> list[str]:
         """Extract all members, and return the implied directories. Raises LayerError."""
-        if records_owners:  # the first record shows whether the file system can have any
+        if records_owners:
+            # Try it on the root: `write` returns False if the file system cannot store records.
             self._records_owners = ownership_records.write(self._root or "/", IMPLIED_DIRECTORY)
         for member in self._reader.members():
             try:
@@ -79,7 +81,8 @@ class Extractor:
     def _extract_member(self, member: TarInfo) -> None:
         directory, name = self._locate(member.name)
         if not name:
-            # As in containerd, the root is skipped. With mode 0555, only root could rename it.
+            # As in containerd, a member for the layer's top directory is skipped. If it set the
+            # mode 0555, only the root user could rename that directory afterwards.
             return
         if name == OPAQUE_MARKER:
             self._whiteouts.make_opaque(directory or "/")
@@ -182,7 +185,10 @@ class Extractor:
     # --- metadata -----------------------------------------------------------------------------
 
     def _set_metadata(self, member: TarInfo, path: str) -> None:
-        """Set owner, mode, xattrs and mtime, in that order: each may reset the later ones."""
+        """Set owner, mode, xattrs and mtime.
+
+        The order matters: chown clears setuid bits, for one.
+        """
         if self._records_owners:
             mode = stat.S_IFMT(os.lstat(path).st_mode) | (member.mode & PERMISSION_BITS)
             ownership_records.write(path, Ownership(member.uid, member.gid, mode))
@@ -217,11 +223,12 @@ class Extractor:
 
     def _set_xattr(self, path: str, name: str, value: str) -> None:
         if name.startswith(OVERLAY_XATTRS):
-            return
+            return  # an image must not give instructions to overlayfs
         if self._records_owners:
             if name.startswith(ownership_records.PREFIX):
                 return  # a layer must not bring records of its own
             if name.startswith("security."):
+                # Setting these takes privileges, so they are recorded under our prefix.
                 name = ownership_records.PREFIX + name
         try:
             os.setxattr(path, name, value.encode(ENCODING, ENCODING_ERRORS), follow_symlinks=False)

@@ -1,7 +1,8 @@
-"""Ends the processes that outlive a container's first one, where no PID namespace does that.
+"""Ends the processes that outlive a container's main process, where no PID namespace does that.
 
-This runs in the shim, the parent process of a container. It adopts its descendants that lose their
-parents, so it also finds those that have left their process group. gVisor lacks that adoption.
+This runs in the shim, the parent process of a container. The shim is a subreaper: its orphaned
+descendants become its children. So it finds even the processes that have left the container's
+process group, except under gVisor, which lacks that adoption.
 """
 
 import os
@@ -12,13 +13,17 @@ from contextlib import suppress
 
 POLL_S = 0.01
 POLLS_MAX = 200
-"""The wait for killed processes has a limit, since one that has become another user may survive."""
+"""Limits the wait for killed processes: a process that has switched users may be unkillable."""
 
 
 def reap(*, except_pid: int = 0) -> bool:
-    """Reap the children that have exited; return whether any child is left."""
+    """Reap the children that have exited; return whether any child is left.
+
+    The child `except_pid` is left for the caller, who needs its exit status. Reaping stops there.
+    """
     while True:
         try:
+            # WNOWAIT only looks at an exited child, without reaping it.
             exited = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
         except ChildProcessError:
             return False
@@ -29,7 +34,10 @@ def reap(*, except_pid: int = 0) -> bool:
 
 
 def kill(*, process_group: int, cgroups: Sequence[str]) -> None:
-    """Kill a process group, this process's children, and the members of a container's cgroups."""
+    """Kill a process group, this process's children, and the members of a container's cgroups.
+
+    `cgroups` are the paths of the container's `cgroup.procs` files.
+    """
     _kill(-process_group)
     _kill_children()
     if cgroups:

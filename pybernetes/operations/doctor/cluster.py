@@ -42,6 +42,7 @@ def checks(
     `outside` is a host and port that a pod should reach. `host_fix` is the advice for a firewall or
     route that blocks pods; empty if none does.
     """
+    # The supervisor is the process that runs the cluster's services.
     supervisor = cluster_status["supervisor"]
     if problem := status.PROBLEMS.get(supervisor["state"]):
         severity = WARNING if supervisor["state"] == "outdated" else ERROR
@@ -60,6 +61,7 @@ def checks(
     elif not spec.nodes or spec.runtime == "fake":
         yield Check("pod", WARNING, "not tested: no node runs containers")
     else:
+        # Rewrite `kubectl` in each suggested fix, so that it reaches this cluster when pasted.
         kubectl = pasting.kubectl_for(spec)
         for check in _check_from_pod(spec, {"egress": outside} if outside else {}, host_fix):
             yield check._replace(fix=pasting.with_kubectl(check.fix, kubectl))
@@ -67,7 +69,7 @@ def checks(
 
 def _stop_command(spec: ClusterSpec, pid: int | None) -> str:
     """Return the command with which the user can end an unresponsive supervisor."""
-    is_in_docker = str(spec.data_dir) == DATA
+    is_in_docker = str(spec.data_dir) == DATA  # the data directory of a cluster that runs in Docker
     if is_in_docker:  # the container's PIDs mean nothing in the user's shell
         return "pybernetes down"
     return f"sudo kill -9 {pid}" if pasting.is_sudo() else f"kill -9 {pid}"
@@ -83,12 +85,13 @@ def _check_from_pod(
     try:
         errors = asyncio.run(run_probes(spec, extra_targets, has_dns=has_dns))
     except PodError as error:
-        yield Check("pod", ERROR, *error.args)
+        yield Check("pod", ERROR, *error.args)  # the arguments are the message and the fix
         return
     except (ApiError, KubeconfigError, ClusterError) as error:
         yield Check("pod", ERROR, f"cannot run a pod: {error}", SHOW_STATUS)
         return
     yield Check("pod", OK, "pods start")
+    # There is an error text for each attempted action; it is empty if the action succeeded.
     for name, text in errors.items():
         if not text:
             yield Check(name, OK, f"a pod can {ACTIONS[name]}")
@@ -98,4 +101,5 @@ def _check_from_pod(
             fix = "check that this machine reaches the address, without an HTTP proxy"
         yield Check(name, ERROR, f"a pod cannot {ACTIONS[name]}: {text}", fix)
     if not has_dns:
+        # USE_FULL advises restarting the cluster with `--full`.
         yield Check("dns", WARNING, NO_DNS, "" if spec.has_rootless_network else USE_FULL)

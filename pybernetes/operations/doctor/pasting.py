@@ -15,9 +15,14 @@ from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.machinery.host_restrictions import FULL_PATH
 
 _PYBERNETES: Final = re.compile(r"(^|`|[:;&] |--scope )pybernetes(?= [a-z])")
-"""The word pybernetes at the start of a command. The group is the text before it."""
+"""The word pybernetes at the start of a command. The group is the text before it.
+
+A command starts the advice, or follows a backtick, `: `, `; `, `&& ` or systemd-run's `--scope `.
+"""
 _COMMAND: Final = re.compile(r"(?:^|(?<=: ))(?:kubectl|sh -exc|echo) .*")
-"""An advised command that may call kubectl, up to the end of the line."""
+"""A command that may call kubectl: from the start of the advice, or from `: `, to the line's
+end.
+"""
 _KUBECTL: Final = re.compile(
     r"(?<=^sh -exc )'(?P<script>[^']*)'$"  # a script, which has commands of its own
     r"|'[^']*'"  # other quoted text, matched only so that it is skipped
@@ -29,7 +34,8 @@ _KUBECTL: Final = re.compile(
 
 def with_program(advice: str) -> str:
     """Return advice that runs `pybernetes` as the user has: with sudo, or by its path."""
-    # It must be this installation: an AppArmor profile for it would not cover another on the PATH.
+    # `path` is this installation's `pybernetes` command. The advice must run that one, because an
+    # AppArmor profile for it would not cover another installation on the PATH.
     path = own_process.script()
     if not path:
         return advice
@@ -39,7 +45,8 @@ def with_program(advice: str) -> str:
     advice = _PYBERNETES.sub(
         lambda match: match[1] + shlex.join(_with_sudo_if_needed(path)), advice
     )
-    return advice.replace(FULL_PATH, shlex.quote(path))  # a placeholder in some advice
+    # FULL_PATH is the text `"$(command -v pybernetes)"`, which some advice contains.
+    return advice.replace(FULL_PATH, shlex.quote(path))
 
 
 def with_kubectl(advice: str, kubectl: Sequence[str]) -> str:
@@ -49,18 +56,25 @@ def with_kubectl(advice: str, kubectl: Sequence[str]) -> str:
     pods`.
     """
 
-    def extend(match: re.Match[str]) -> str:
-        if match["script"]:
-            return shlex.quote(_KUBECTL.sub(extend, match["script"]))
-        return shlex.join(kubectl) if match[0] == "kubectl" else match[0]
+    def rewrite_command(command: str) -> str:
+        return _KUBECTL.sub(rewrite_part, command)
 
-    return _COMMAND.sub(lambda match: _KUBECTL.sub(extend, match[0]), advice)
+    def rewrite_part(match: re.Match[str]) -> str:
+        if match["script"]:
+            return shlex.quote(rewrite_command(match["script"]))
+        if match[0] == "kubectl":
+            return shlex.join(kubectl)
+        return match[0]  # quoted text stays as it is
+
+    return _COMMAND.sub(lambda match: rewrite_command(match[0]), advice)
 
 
 def kubectl_for(spec: ClusterSpec) -> list[str]:
     """Return the words that run kubectl on a local cluster, whatever its current context."""
-    from pybernetes.cluster import current  # `doctor` must start even if the client cannot
+    # Imported lazily, because `doctor` must start even if the API client cannot be imported.
+    from pybernetes.cluster import current
 
+    # Plain `kubectl` will do if the user's kubeconfig already selects this cluster.
     selected = None if is_sudo() else current.of_kubeconfig()
     if selected and selected.data_dir == spec.data_dir:
         return ["kubectl"]

@@ -28,12 +28,19 @@ PROBE_TIMEOUT_S: Final = 1.0
 
 
 async def announce(spec: ClusterSpec, *, has_stopped: bool) -> None:
-    """Notify the cluster that this machine is leaving. Raises ApiError, OSError."""
-    # After a restore or recovery elsewhere, `fenced_by` is the server that has taken over.
+    """Notify the cluster that this machine is leaving. Raises ApiError, OSError.
+
+    The cluster cordons the machine's Nodes and removes its member of the replicated store. With
+    `has_stopped`, it also deletes those Nodes and their pods, and revokes the machine's secret.
+    """
+    # A server is the address of the gRPC service `Machines` on a control-plane machine. If the
+    # cluster was restored or recovered elsewhere, `fenced_by` is the server that has taken over.
     servers = [spec.fenced_by] if spec.fenced_by else local.read_servers(local.servers_file(spec))
+    # A control-plane machine cannot remove itself, so it skips its own server. A worker has none.
     others = [server for server in servers if spec.worker or server != local.own_server(spec)]
     request = pb.LeaveRequest(secret=local.secret(spec), has_stopped=has_stopped)
-    # Without other servers, follow the file of servers, which may yet gain a new machine.
+    # If no other server is known, the target is the file that lists the servers, so that a retry
+    # can reach a machine that is added meanwhile.
     target = ",".join(others) or calls.all_servers(spec)
     async with calls.connect(target, spec.pki / calls.CA) as client:
         try:
@@ -44,8 +51,12 @@ async def announce(spec: ClusterSpec, *, has_stopped: bool) -> None:
 
 
 def delete_credentials(spec: ClusterSpec) -> None:
-    """Delete a stopped machine's keys and data, except images, volumes, logs and replaced.*."""
+    """Delete a stopped machine's keys and cluster data, and mark the machine as removed.
+
+    Images, volumes and logs stay, as does the data that a restore has set aside in `replaced.*`.
+    """
     (spec.data_dir / local.REMOVED).touch()
+    # These directories hold the keys, the store's data, and copies of configuration files.
     for name in (spec.pki.name, "store-1", COPIES):
         remove_tree(spec.data_dir / name)
     for file in (
@@ -53,11 +64,11 @@ def delete_credentials(spec: ClusterSpec) -> None:
         spec.api_servers_file,
         local.servers_file(spec),
         spec.data_dir / local.ROSTER,
-        spec.data_dir / CREDENTIALS,
+        spec.data_dir / CREDENTIALS,  # the AWS credentials for backups
     ):
         file.unlink(missing_ok=True)
-    save(replace(spec, environment={}))
-    (spec.data_dir / local.JOINING).unlink(missing_ok=True)
+    save(replace(spec, environment={}))  # drops the services' saved environment variables
+    (spec.data_dir / local.JOINING).unlink(missing_ok=True)  # the marker of an incomplete join
 
 
 async def remove(spec: ClusterSpec, name: str, *, force: bool) -> None:
@@ -65,7 +76,7 @@ async def remove(spec: ClusterSpec, name: str, *, force: bool) -> None:
     if name == spec.machine:
         raise ClusterError(f"{name} is this machine; run `pybernetes leave`")
     async with connect(spec.kubeconfig) as client, store_members.connect(spec) as store:
-        machines = core.present(await roster.read(client))
+        machines = core.present(await roster.read(client))  # those not yet removed, by ID
         ids = {machine.name: id for id, machine in machines.items()}
         if name not in ids:
             raise ClusterError(f"there is no machine {name!r}; the cluster has {', '.join(ids)}")

@@ -3,8 +3,11 @@
 `begin` takes the machine out of service while it may still run. `complete` deletes what is left
 once its pods have stopped. Both steps can be repeated, and raise ApiError.
 
-The roster is the cluster's list of machines. A machine's `peer` is the address of its member of the
-store (etcd), and is empty if it has none.
+The roster is the cluster's list of machines. `roster.change` writes the changes that a function
+computes from the current roster, and returns the machines by ID.
+
+The store is our replicated equivalent of etcd; `store` is None if the cluster uses an external
+etcd. A machine's `peer` is the address of its store member, or empty if it has none.
 """
 
 from collections.abc import Sequence
@@ -26,8 +29,8 @@ from .store_members import StoreMembers
 async def begin(client: ObjectsClient, store: StoreMembers | None, id: str) -> core.Machine:
     """Remove a machine's store member and cordon its Nodes. Return the machine's record.
 
-    A live member must still run: with two members, the removal needs its vote. If the store
-    refuses, the machine stays in service.
+    Do not stop the member first: in a store of two members, the removal needs the votes of both. If
+    the store refuses, the machine stays in service.
     """
     machines = await roster.change(client, lambda current: core.begin_leaving(current, id))
     machine = machines[id]
@@ -45,6 +48,7 @@ async def begin(client: ObjectsClient, store: StoreMembers | None, id: str) -> c
 
 
 async def _quorum_error(machines: core.Machines) -> Conflict:
+    """Return the error for a refused removal, naming the machines whose members are unreachable."""
     silent = await peers.silent({server.peer: server.name for server in core.servers(machines)})
     names = peers.describe(silent) or "another control-plane machine"
     return Conflict(
@@ -62,10 +66,13 @@ async def complete(client: ObjectsClient, store: StoreMembers | None, id: str) -
     if machine.state != core.REMOVED:
         await revoke(client, id, machine.node_names)
         now = timestamps.format(SystemClock().now())
+        # This replaces the machine's record with a tombstone in the state REMOVED.
         await roster.change(client, lambda current: core.forget(current, id, now))
 
 
 async def revoke(client: ObjectsClient, id: str, nodes: Sequence[str]) -> None:
-    """Delete some of a machine's Nodes with their pods, and its proxy's access."""
+    """Delete the given Nodes with their pods, and the RBAC binding of the machine's service
+    proxy.
+    """
     await delete_nodes(client, nodes)
     await client.delete_collection(ClusterRoleBinding, label_selector=f"{PROXY_LABEL}={id}")

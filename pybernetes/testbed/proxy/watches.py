@@ -5,6 +5,9 @@ test sets. A fault's `hits` count how often it has taken effect.
 
 One task reads the API server's events into a queue. Another sends each to the operator when it is
 due, which is at once unless a fault holds it back.
+
+A "streaming list" is a watch that starts with one event for each existing object. A test can wait
+until the operator is idle, and `Activity.busy` marks the work that such a test must wait for.
 """
 
 import asyncio
@@ -56,6 +59,8 @@ class WatchRelay:
         self._events: deque[_QueuedEvent] = deque()
         self._held_bytes = 0
         self._has_upstream_ended = False
+        # A watch with `allows_stale` is a streaming list. Under a "stale_list" fault, its objects
+        # are passed to `run` as `initial` instead, and the API server sends only changes.
         self._is_listing = request.allows_stale and request.fault != "stale_list"
         """Whether the events are still those of a streaming list, which no watch fault delays."""
         self._ending_fault: SetFault | None = None
@@ -88,9 +93,10 @@ class WatchRelay:
                     await send(messages.expired_event(is_protobuf=self._is_protobuf))
 
     def _on_faults_changed(self) -> None:
-        """Wake the sender, and look for a fault that ends this watch.
+        """Wake `_deliver`, and look for a fault that ends this watch.
 
-        Such a fault ends the watches that are open when it is set; if there is none, the next one.
+        Such a fault ends all matching watches that are open when it is set. If none is open, it
+        ends only the next watch that opens.
         """
         for fault in self._faults.selecting(self._request, "end_watch", "expire_watch"):
             is_used_up = fault.hits and fault in self._earlier_faults
@@ -117,12 +123,14 @@ class WatchRelay:
 
     def _enqueue(self, event: bytes) -> None:
         kind, revision = messages.read_event(event, is_protobuf=self._is_protobuf)
+        # The log keeps the newest resourceVersion that the proxy has seen.
         self._log.note_revision(self._request, revision)
         is_work = kind != "BOOKMARK" and not self._request.is_heartbeat
         arrived_at = None if self._is_listing else time.monotonic()
         if kind == "BOOKMARK":  # the first one ends the initial events
             self._is_listing = False
         elif arrived_at:
+            # Only count the hits here; `_deliver` applies the delay.
             for fault in self._faults.selecting(self._request, "delay_watch"):
                 self._faults.hit(fault)
         self._events.append(_QueuedEvent(arrived_at, event, is_work))
@@ -138,8 +146,8 @@ class WatchRelay:
             arrived_at, event, is_work = self._events[0]
             due_at = self._faults.event_time(self._request, arrived_at) if arrived_at else 0
             wait_s = due_at - time.monotonic()
-            # An infinite wait lasts until the fault is removed, and must not keep a test from
-            # settling.
+            # The wait is infinite while a fault holds the event until that fault is removed. This
+            # does not count as busy, or a test that waits for an idle operator would hang.
             with self._activity.busy(counts=is_work and wait_s < math.inf):
                 if wait_s <= 0:
                     self._events.popleft()

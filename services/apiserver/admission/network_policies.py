@@ -32,7 +32,9 @@ class NetworkPolicyEnforcement:
 
     async def validate(self, attributes: Attributes) -> None:
         """Warn once for each cause. Simulated nodes have no traffic, and do not count."""
-        # A node's state is ENFORCED, the reason why it does not enforce policies, or None.
+        # A node's state is the value of its annotation: ENFORCED, or the reason why the node does
+        # not enforce policies. It is None without the annotation. The cache holds objects in
+        # segments, and the empty key prefix selects them all.
         states = [
             trees.members(node.tree(), "metadata.annotations").get(policy_table.ANNOTATION)
             for segment in self._caches.of(NODES).segments("")
@@ -48,4 +50,4 @@ class NetworkPolicyEnforcement:
             warn(f"NetworkPolicies are not enforced{scope}: {cause}")
 
     def cache_key(self, attributes: Attributes) -> None:
-        """Not cacheable: the nodes' enforcement status may change."""
+        """Return None, so that the result is never cached: the nodes' annotations may change."""

@@ -1,6 +1,7 @@
-"""The DRA drivers that are registered on this node, and the gRPC calls to them.
+"""The Dynamic Resource Allocation (DRA) drivers on this node, and the gRPC calls to them.
 
-`node/plugins.py` discovers the drivers' sockets, and calls `Drivers.connect` and `Drivers.changed`.
+`node/plugins.py` discovers the drivers' sockets, and calls `Drivers.connect` for each. It then
+passes all connected drivers to `Drivers.changed`, which registers them.
 
 Source: kubelet, pkg/kubelet/cm/dra/plugin.
 """
@@ -36,7 +37,7 @@ class Driver:
     def __init__(self, name: str, endpoint: str, package: str) -> None:
         self.name = name
         self._package = package
-        self.channel = dial(f"unix:{endpoint}", None)
+        self.channel = dial(f"unix:{endpoint}", tls=None)
 
     async def close(self) -> None:
         await self.channel.close()
@@ -44,37 +45,37 @@ class Driver:
     async def prepare(self, claim: pb.Claim) -> Sequence[pb.Device]:
         """Call NodePrepareResources for a claim."""
         request = pb.NodePrepareResourcesRequest(claims=[claim])
-        name = "NodePrepareResources"
-        response = await self._call(name, request, pb.NodePrepareResourcesResponse)
-        self._check(name, claim, response.claims)
+        method = "NodePrepareResources"
+        response = await self._call(method, request, pb.NodePrepareResourcesResponse)
+        self._check(method, claim, response.claims)
         return response.claims[claim.uid].devices
 
     async def unprepare(self, claim: pb.Claim) -> None:
         """Call NodeUnprepareResources for a claim."""
         request = pb.NodeUnprepareResourcesRequest(claims=[claim])
-        name = "NodeUnprepareResources"
-        response = await self._call(name, request, pb.NodeUnprepareResourcesResponse)
-        self._check(name, claim, response.claims)
+        method = "NodeUnprepareResources"
+        response = await self._call(method, request, pb.NodeUnprepareResourcesResponse)
+        self._check(method, claim, response.claims)
 
-    async def _call(self, name: str, request: Message, kind: type[Response]) -> Response:
+    async def _call(self, method: str, request: Message, response_type: type[Response]) -> Response:
         call: Any = self.channel.unary_unary(
-            f"/{self._package}.DRAPlugin/{name}",
+            f"/{self._package}.DRAPlugin/{method}",
             request_serializer=type(request).SerializeToString,
-            response_deserializer=kind.FromString,
+            response_deserializer=response_type.FromString,
         )
         try:
             response: Response = await call(request, timeout=CALL_TIMEOUT_S)
         except grpc.aio.AioRpcError as error:
-            raise ConfigError(f"{name}: {format_rpc_error(error)}") from error
+            raise ConfigError(f"{method}: {format_rpc_error(error)}") from error
         return response
 
     @staticmethod
-    def _check(name: str, claim: pb.Claim, results: Any) -> None:
+    def _check(method: str, claim: pb.Claim, results: Any) -> None:
         """Raise ConfigError unless a call's results report success for the ResourceClaim."""
         if claim.uid not in results:
-            raise ConfigError(f"{name} skipped 1 ResourceClaims")
+            raise ConfigError(f"{method} skipped 1 ResourceClaims")
         if message := results[claim.uid].error:
-            raise ConfigError(f"{name} failed for ResourceClaim {claim.name}: {message}")
+            raise ConfigError(f"{method} failed for ResourceClaim {claim.name}: {message}")
 
 
 class Drivers:
@@ -91,7 +92,11 @@ class Drivers:
         return {driver.name for driver in self._drivers}
 
     def get(self, name: str) -> Driver:
-        """Return a driver by its name; during an update, the newest. Raises ConfigError if none."""
+        """Return a driver by its name. Raises ConfigError if none is registered.
+
+        While a driver is being upgraded, two instances may share the name; the newer one is
+        returned.
+        """
         driver = next((other for other in reversed(self._drivers) if other.name == name), None)
         if driver is None:
             raise ConfigError(f"DRA driver {name} is not registered")

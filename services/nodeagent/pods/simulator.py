@@ -57,17 +57,22 @@ class Simulator:
         pods.add_handler(self._restore)
 
     async def steer(self, inputs: Inputs) -> tuple[Inputs, Outlook]:
-        """Make the containers exit whose time has come, and apply the pod's simulated behaviour.
+        """Apply the pod's simulated behaviour, and end the containers that are due to exit.
 
-        Returns the new inputs for `decide`, and an `Outlook` that says when the pod changes next.
+        `inputs` has the pod, its observed containers and the time, from which the pod worker
+        decides what to do. Returns the adjusted inputs, and an `Outlook` that says when the pod
+        changes next.
         """
         pod = inputs.pod
         uid = inputs.pod.metadata.uid
+        # Only a live pod from the API server waits for the rules to be up to date.
         if not (is_static(pod) or is_terminal(pod) or pod.metadata.deletion_timestamp):
             await self._config_maps.synced.wait()
-            if inputs.observed == Observed():  # the pod is new
+            if inputs.observed == Observed():  # the runtime has nothing of this pod yet
                 await self._catch_up(pod.metadata.namespace)
         behaviour = self._behaviour_of(pod)
+        # A run is one attempt of one container. Its `Program` says what it prints, and how long it
+        # takes to stop.
         for run in inputs.observed.running():
             logs = behaviour.of(run.name, run.attempt).logs
             output = logs.rstrip("\n").encode() + b"\n" if logs else b""
@@ -82,11 +87,17 @@ class Simulator:
     def _behaviour_of(self, pod: Pod) -> Behaviour:
         rules = self._rules.get(pod.metadata.namespace, ())
         if isinstance(rules, str):
+            # The rules are invalid, so the containers cannot start, with the error as their
+            # message.
             return Behaviour(fails=(INVALID, rules))
         return behaviour_of(pod, rules, default_lasts_s(pod))
 
     async def _catch_up(self, namespace: str) -> None:
-        """Wait for the current rules: a new pod may arrive before a rule that preceded it."""
+        """Wait until the informer has the namespace's current rules.
+
+        Pods and ConfigMaps come through separate watches, so a pod can arrive before a rule that
+        was written earlier.
+        """
         cache = self._config_maps
         while True:
             revision = cache.revision
@@ -97,6 +108,7 @@ class Simulator:
                 stored = None
             if _version(stored) == _version(cached):
                 return
+            # Wait until the informer has advanced, and then compare again.
             await self._client.progress.reach(cache, revision + 1)
 
     def _on_rules(self, old: ConfigMap | None, new: ConfigMap | None) -> None:
@@ -111,7 +123,7 @@ class Simulator:
             self._rules[namespace] = f"ConfigMap {CONFIG_MAP}: {error}"
             log.warning("invalid rules for pods", namespace=namespace, why=str(error))
         for pod in self._pods.list(namespace):
-            self._runtime.notify(pod.metadata.uid)
+            self._runtime.notify(pod.metadata.uid)  # makes the pod's worker sync it again
 
     def _restore(self, _old: Pod | None, pod: Pod | None) -> None:
         """Recreate the containers of the previous agent process from their pod's status."""
@@ -120,6 +132,7 @@ class Simulator:
             return
         uid = pod.metadata.uid
         ip = pod.status.pod_ip
+        # Restore only a pod whose IP still belongs to this node.
         if ip and pod.spec.host_network and ip == self._config.node_ip:
             self._runtime.restore(pod.metadata, observed_of(pod))
         elif ip and ip_address(ip) in ip_network(self._config.pod_cidr):

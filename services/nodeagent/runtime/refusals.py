@@ -40,14 +40,17 @@ def refuse_apparmor(config: ContainerConfig) -> None:
 
 
 def seccomp_path(node: Config, profile: str) -> Path | None:
-    """Return the path of a Localhost seccomp profile; None for the built-in types."""
+    """Return the path of a Localhost seccomp profile; None for the built-in types.
+
+    `profile` is either the name of a built-in type, or a path below the node's seccomp directory.
+    """
     if profile in (UNCONFINED, RUNTIME_DEFAULT):
         return None
     return node.data_dir.absolute() / "seccomp" / profile
 
 
 def seccomp_text(node: Config, profile: str) -> str:
-    """Read a Localhost seccomp profile. Raises StartError."""
+    """Read a Localhost seccomp profile; "" for the built-in types. Raises StartError."""
     path = seccomp_path(node, profile)
     try:
         return path.read_text() if path else ""

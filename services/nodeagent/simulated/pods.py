@@ -108,7 +108,7 @@ class TrackedPod:
         self.offset = offset
         """The offset of the pod's IP in its node's block; None if it has no address there."""
         self.revision = 0
-        """The resourceVersion of the last write; older events are ignored."""
+        """The newest resourceVersion that we wrote or found right. Events up to it are ignored."""
         self.usage = NO_USAGE
         self.changes_at: datetime | None = None
         """The time of the next scheduled transition."""
@@ -133,7 +133,10 @@ class Pods:
         self._clock = clock
         self._tracked: dict[str, TrackedPod] = {}
         self.pods_per_load: Counter[int | None] = Counter()
-        """How many pods share the load of each rule, by its index."""
+        """By a rule's index, how many pods share the CPU load that the rule prescribes.
+
+        The key None stands for the pods without such a load.
+        """
         self._pending: dict[str, Pod] = {}
         """The latest version of each pod that is waiting in the queue."""
         self._queue: WorkQueue[str] = WorkQueue(rng=rng, moved=self._on_queue_progress)
@@ -144,6 +147,8 @@ class Pods:
         """Nodes whose pods must be relisted."""
         self._missed: set[str] = set()
         """Nodes whose pods were skipped because the node was unknown or unreachable."""
+        # `client.progress` tracks whether this service still has work. It asks `left`, and the
+        # queues call `moved` to tell it when they advance.
         client.progress.add(self)
 
     @property
@@ -175,17 +180,18 @@ class Pods:
             tracked.revision = 0  # so that an unchanged pod is evaluated again
         await self._feed.list_all()
 
-    # --- feed handler ---
+    # --- called by the Feed ---
 
     def on_pod(self, pod: Pod) -> None:
         """Track a new or changed pod, and queue it unless its status is already right."""
         uid = pod.metadata.uid
         block = self._nodes.block(pod.spec.node_name)
-        if block is None:
+        if block is None:  # this process does not simulate the node, or not yet
             self._missed.add(pod.spec.node_name)
             return
         tracked = self._tracked.get(uid)
         if tracked is None:
+            # A pod that is already running, as after a restart of this process, keeps its IP.
             address = "" if is_terminal(pod.status) else pod.status.pod_ip
             offset = block.reserve(address) if address else None
             tracked = self._tracked[uid] = TrackedPod(pod, offset)
@@ -233,7 +239,7 @@ class Pods:
         if tracked is None or (pod and int(pod.metadata.resource_version) <= tracked.revision):
             return
         if not self._nodes.is_reachable(tracked.node):
-            tracked.revision = 0
+            tracked.revision = 0  # so that the pod is evaluated again when its node is relisted
             self._missed.add(tracked.node)
             return
         if pod is None:  # a scheduled transition is due
@@ -246,6 +252,8 @@ class Pods:
         behaviour = behaviour_of(pod, self.rules)
         state = advance(pod, behaviour, self._assign_ips(pod, tracked), now)
         self._set_usage(tracked, usage_of(state.status, behaviour))
+        # `is_removed` means that a terminating pod has stopped. Unless a finalizer keeps the pod,
+        # it vanishes below, so its last status is not worth a write.
         if not state.is_removed or pod.metadata.finalizers:  # otherwise the pod is deleted at once
             await self._write_status(pod, tracked, state)
         if is_terminal(state.status):
@@ -255,7 +263,8 @@ class Pods:
                 await self._client.delete(
                     Pod, tracked.name, tracked.namespace, uid=uid, grace_period_s=0
                 )
-        elif state.changes_at not in (None, tracked.changes_at):  # a transition without a timer
+        elif state.changes_at not in (None, tracked.changes_at):
+            # There is a next transition, and no timer has been set for it yet.
             self._delayed.add(uid, (state.changes_at - now).total_seconds())
         tracked.changes_at = state.changes_at
 

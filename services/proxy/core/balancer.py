@@ -39,7 +39,11 @@ class Load:
 
 
 class Balancer:
-    """The load balancer of one frontend. Session affinity survives `swap`."""
+    """The load balancer of one frontend: an address and port at which a Service is reached.
+
+    Its `Route` lists the backends. `Outliers` tracks the backends whose connections have failed,
+    and ejects them for a while.
+    """
 
     def __init__(self, route: Route, load: Load, outliers: Outliers, rng: random.Random) -> None:
         self._load = load
@@ -51,9 +55,13 @@ class Balancer:
         self.swap(route)
 
     def swap(self, route: Route) -> None:
-        """Replace the route."""
+        """Replace the route.
+
+        Clients keep their backends if the new route has session affinity too.
+        """
         self._backends = route.backends
-        self._by_client = route.clients
+        self._client_rules = route.clients
+        """Narrows the backends by a client's address; None if every client gets all of them."""
         self._front = route.front
         self._affinity_s = route.affinity_s
         if not route.affinity_s:
@@ -69,8 +77,8 @@ class Balancer:
         Ejected outliers are chosen only if no other backend is left.
         """
         backends = self._backends
-        if self._by_client is not None:
-            backends = self._by_client.backends(client_ip, self._front)
+        if self._client_rules is not None:
+            backends = self._client_rules.backends(client_ip, self._front)
         candidates = self._candidates(backends, now_s, tried)
         if not candidates:
             return None
@@ -87,7 +95,7 @@ class Balancer:
     def _candidates(
         self, backends: Sequence[Backend], now_s: float, tried: Collection[Backend]
     ) -> Sequence[Backend]:
-        if not tried and not self._outliers:
+        if not tried and not self._outliers:  # a first attempt, and no backend is failing
             return backends
         untried = [backend for backend in backends if backend not in tried]
         healthy = [backend for backend in untried if not self._outliers.is_ejected(backend, now_s)]
@@ -99,6 +107,7 @@ class Balancer:
         if count == 1:
             return candidates[0]
         first_index = int(self._rng.random() * count)
+        # Draw among the other count - 1 indexes, skipping over the first.
         second_index = int(self._rng.random() * (count - 1))
         if second_index >= first_index:
             second_index += 1

@@ -6,7 +6,11 @@ from . import wire
 
 Server = tuple[str, int]
 Forwarding = Mapping[bytes, tuple[Server, ...]]
-"""DNS servers by wire-format domain. The ROOT entry holds the upstream servers."""
+"""DNS servers, as (address, port), by the domain that they answer for.
+
+Names are in DNS wire format, in which each label follows its length. The entry for ROOT, the domain
+that contains every name, holds the default upstream servers.
+"""
 
 ROOT = b"\0"
 DNS_PORT = 53

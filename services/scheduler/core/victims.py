@@ -30,6 +30,8 @@ _POD_CHANGES = frozenset({Change.POD_ADDED, Change.POD_CHANGED, Change.POD_REMOV
 
 @dataclass(frozen=True, slots=True)
 class _Filter:
+    """A filter plugin, and what preemption needs to know about it."""
+
     plugin: Filter
     excesses: Callable[[PodInfo, NodeInfo, Sequence[PodInfo]], Iterable[Excess]] | None
     """The plugin's `excesses` method, if it has one."""
@@ -47,9 +49,14 @@ class Victims:
         self._cluster = cluster
         self._nominations = nominations
         self._filters = [
-            _Filter(plugin, getattr(plugin, "excesses", None), bool(plugin.wakes_on & _POD_CHANGES))
+            _Filter(
+                plugin,
+                excesses=getattr(plugin, "excesses", None),
+                # `wakes_on` has the kinds of cluster changes that can lift the plugin's rejection.
+                depends_on_pods=bool(plugin.wakes_on & _POD_CHANGES),
+            )
             for plugin in profile.filters
-            if concerns(plugin, pod)
+            if concerns(plugin, pod)  # skips the plugins that cannot reject this pod anywhere
         ]
         simulated = (
             entry for entry in self._filters if entry.depends_on_pods and entry.excesses is None
@@ -85,10 +92,11 @@ class Victims:
         Kubernetes: `SelectVictimsOnNode`.
         """
         if not self.is_slow:
-            return _reprieve(lower, excesses, lambda other: True)
+            return _reprieve(lower, excesses, can_stay=lambda other: True)
         with self._cluster.without_pods(lower, node.name):
 
             def can_stay(other: PodInfo) -> bool:
+                """Put a pod back, and leave it on the node if the preemptor still fits."""
                 self._cluster.put(other, node.name)
                 if self._nominations.rejection(self._pod, node, self._simulated) is None:
                     return True
@@ -104,6 +112,7 @@ class Victims:
             plugin = entry.plugin
             if entry.excesses is not None:
                 excesses = list(entry.excesses(self._pod, node, lower))
+                # An excess is unresolvable if all lower pods together hold less than must be freed.
                 if unresolvable := [
                     excess for excess in excesses if sum(map(excess.held, lower)) < excess.amount
                 ]:
@@ -148,6 +157,7 @@ def _reprieve(
     victims = []
     for pod in pods:
         amounts = [excess.held(pod) for excess in excesses]
+        # The pod must fit into the slack of every excess, and then uses up its share of each.
         if all(map(operator.le, amounts, slacks)) and can_stay(pod):
             slacks = [*map(operator.sub, slacks, amounts)]
         else:

@@ -1,7 +1,9 @@
-"""The commands of the state machine, and their encoding for replication.
+"""The commands of the store's replicated state machine, and their encoding for the Raft log.
 
-The first byte of an encoded command is the version of the format: members of another version
-are refused before they can misread anything.
+The store is this project's etcd, and most commands and fields mirror etcd's gRPC requests.
+
+The first byte of an encoded command is the version of the format, so that a member rejects a
+command of another version instead of misreading it.
 """
 
 from enum import IntEnum
@@ -345,7 +347,10 @@ Plain = (
 
 
 class As(_Command, frozen=True, tag=13):
-    """A command run as an authenticated user, with the auth revision that it was checked at."""
+    """Wraps a command so that it runs as an authenticated user.
+
+    `auth_revision` is the version of the users and roles at the time when the user was checked.
+    """
 
     user: str
     auth_revision: int

@@ -78,6 +78,8 @@ class Store:
         self.space = space or Space()
         self.proposals_failed = 0
         self._proposed_bytes = 0  # the size of the writes in flight
+        # The Raft node sees commands only as bytes, so it asks these hooks about membership
+        # changes.
         node.queue.validate_change = self._validate_change
         node.queue.is_self_removal = self._is_self_removal
         self._directory = directory
@@ -90,12 +92,15 @@ class Store:
         Raises a StoreError if the command is rejected.
         """
         inner = command.command if isinstance(command, As) else command
+        # A learner (a member without a vote) may only publish its own name and URLs.
         if not self.node.engine.is_voter and not isinstance(inner, MemberPublish):
             self.reject_if_learner()
         encoded = encode(command)
         size = len(encoded)
         if size > self.limits.request_bytes:
             raise RequestTooLarge
+        # A command `grows` if it can add data. Others, such as deletions, are allowed over the
+        # quota and on a full disk, as long as the Raft log has room for them.
         exceeds_quota = self.machine.state.mvcc.size_bytes + size > self._stored_bytes_max
         if exceeds_quota and grows(command):
             await self._raise_no_space()
@@ -152,7 +157,11 @@ class Store:
         raise NoSpace
 
     async def range(self, request: Range, *, is_serializable: bool) -> tuple[RangeResult, int]:
-        """Read a range; linearizable unless `is_serializable`."""
+        """Read a range without checking permissions; return the result and the current revision.
+
+        The read is linearizable unless `is_serializable`: `read_barrier` waits until this member
+        has applied all that was committed before the call.
+        """
         if not is_serializable:
             self.reject_if_learner()
             await self.node.read_barrier()
@@ -184,7 +193,9 @@ class Store:
         )
 
     def header_field(self, revision: int) -> bytes:
-        """Return the response header, encoded as field 1."""
+        """Return the response header as protobuf field 1, for a response that is encoded by
+        hand.
+        """
         return self._headers.field(revision, self.node.engine.term)
 
     def leader_id(self) -> int:
@@ -193,7 +204,7 @@ class Store:
         return int(leader, 16) if leader else 0  # a Raft name is the ID in hex
 
     def disk_bytes(self) -> int:
-        """Return the size of the member's files on disk."""
+        """Return the size of the member's files, without the file that only reserves disk space."""
         files = (path for path in self._directory.rglob("*") if path.name != RESERVE_FILE)
         return sum(path.stat().st_size for path in files if path.is_file())
 

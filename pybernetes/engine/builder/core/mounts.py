@@ -45,7 +45,7 @@ class RunMount:
     id: str
     """The name of the cache or of the secret."""
     origin: str
-    """The stage or image that a bind mount shows; empty for the context."""
+    """The option `from`: the stage or image to mount. Empty means the build context."""
     source: str
     """The path in the origin."""
     variable: str
@@ -82,7 +82,10 @@ def parse_options(text: str) -> dict[str, str]:
 
 
 def parse_mount(options: Mapping[str, str], working_dir: str) -> RunMount:
-    """Parse the options of a mount, whose variables are substituted. Raises ValueError."""
+    """Build a mount from the result of `parse_options`. Raises ValueError.
+
+    The caller has already substituted the variables in the values.
+    """
     options = dict(options)
     mount_type = options.pop("type", "bind").lower()
     if mount_type not in OPTIONS_BY_TYPE:
@@ -97,7 +100,8 @@ def parse_mount(options: Mapping[str, str], working_dir: str) -> RunMount:
     default_mode = SECRET_MODE if mount_type == "secret" else CACHE_MODE
     origin = options.get("from", "")
     return RunMount(
-        # Differs: a cache with `from` is a writable copy, which starts anew with each step.
+        # Unlike in Docker, a cache with `from` becomes a writable bind mount, whose changes do not
+        # outlast the step.
         type="bind" if origin else mount_type,
         target=_absolute_target(target, working_dir),
         id=mount_id,
@@ -135,7 +139,7 @@ def _absolute_target(target: str, working_dir: str) -> str:
     if not target:
         return ""
     path = clean_path(posixpath.join(working_dir, target))
-    if not path:
+    if not path:  # `clean_path` returns "" for the root
         raise ValueError("the target of --mount cannot be /")
     return path
 

@@ -3,9 +3,15 @@
 The functions below convert objects between that version and the storage version. They raise
 `Unconverted` if a conversion webhook must be called first; the caller then calls it and retries.
 
-`definition.objects` does the work. Its `restore` prunes and defaults an object by the current
-schema, and `is_renamed` says that two versions differ in nothing but `apiVersion`. An object that
-was written after the revision `definition.changed_at` conforms to the current schema already.
+A `Definition` is a parsed CRD. Its helper `definition.objects` has these methods:
+
+- `converted` returns an object in another version.
+- `restore` prunes and defaults an object in place, by the current schema.
+- `is_renamed` says whether two versions differ in nothing but `apiVersion`.
+- `handling` returns the compiled schema of a version.
+
+`definition.changed_at` is the store revision at which the CRD last changed. An object that was
+written after it conforms to the current schema already.
 """
 
 from collections.abc import Iterator
@@ -39,9 +45,12 @@ class CustomResource(ResourceType):
     storage: Resource
     """The resource in the storage version."""
     head: bytes
-    """The JSON prefix that every object has before its metadata."""
+    """The start of an object's JSON in this version: `{"kind":"Cat","apiVersion":"a.io/v1",`."""
     form: str
-    """Cache key for an object's JSON in this version, at the CRD's current revision."""
+    """The key under which `Entry.form` caches an object's JSON in this version.
+
+    It includes the CRD's revision, so that a change of the CRD invalidates the cached JSON.
+    """
 
 
 def served_by(definition: Definition) -> Iterator[CustomResource]:
@@ -141,9 +150,10 @@ def json_of(entry: Entry, served: CustomResource) -> bytes:
     """
     raw = entry.raw
     if entry.revision > served.definition.changed_at:
-        if raw.startswith(served.head):
+        if raw.startswith(served.head):  # it is stored in the served version
             return raw
         return entry.form(served.form, lambda raw: written(raw, served))  # cached in the entry
+    # The object is older than the current schema, which has to be applied to it.
     return entry.form(
         served.form, lambda raw: orjson.dumps(from_storage(orjson.loads(raw), served))
     )
@@ -159,5 +169,6 @@ def written(raw: bytes, served: CustomResource) -> bytes:
     objects = served.definition.objects
     stored = served.storage.version
     if objects.is_renamed(stored, served.resource.version):
+        # Only the apiVersion differs, so swap the head without parsing the JSON.
         return served.head + raw[raw.index(_METADATA) :]
     return orjson.dumps(objects.converted(orjson.loads(raw), served.resource.api_version))

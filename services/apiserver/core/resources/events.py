@@ -1,7 +1,8 @@
 """Events, which are one stored kind in two versions: v1 and events.k8s.io/v1.
 
 Events are stored as v1, and `..writing.convert` produces the other version. Validation runs on the
-v1 form.
+v1 form. The `_cell` functions compute the columns of `kubectl get events`; a column with `wide` or
+`priority=1` appears only with `-o wide`.
 
 Source: Kubernetes pkg/registry/core/event/strategy.go, pkg/apis/core/validation/events.go.
 """
@@ -128,8 +129,9 @@ class Events(Strategy):
         involved_ns = trees.text(obj, "involvedObject.namespace")
         event_ns = trees.namespace_of(obj)
         has_event_time = bool(obj.get("eventTime"))
-        # An event is in its object's namespace, or in "default" if the object is cluster-scoped.
-        # With an eventTime it may be in any namespace, or for such an object also in "kube-system".
+        # An event about a namespaced object must be in that object's namespace, unless the event
+        # has an eventTime. An event about a cluster-scoped object must be in "default"; with an
+        # eventTime, "kube-system" is allowed too.
         if involved_ns:
             is_valid = has_event_time or involved_ns == event_ns
         else:
@@ -184,6 +186,8 @@ class NewEvents(Events):
     name_rule = staticmethod(names.dns1123_subdomain)
     controller_field = "reportingController"
     columns = tuple(_adapt_column(column) for column in Events.columns)
+    # Each keyword maps a field selector to its path in the v1 form. An underscore stands for a dot:
+    # `regarding_kind` is the selector `regarding.kind`.
     field_paths = selectable(
         "reason",
         "type",
@@ -221,7 +225,7 @@ class NewEvents(Events):
                 )
 
     def selectable_fields(self, obj: Json) -> Mapping[str, str]:
-        """Read the selectable fields from the v1 form."""
+        """Read the selectable fields from the v1 form, without the `source` that `Events` adds."""
         return Strategy.selectable_fields(self, _as_stored(obj))
 
 
@@ -235,7 +239,7 @@ def _validate_series(event: Json) -> Causes:
 
 
 def _internal_form(key: str, value: Any) -> Any:
-    """Return a field's value in the form of Kubernetes' internal types."""
+    """Return a field's value as Kubernetes prints it in an error: with Go's field names."""
     if key in ("involvedObject", "related") and value is not None:
         return checks.with_go_names(
             value,

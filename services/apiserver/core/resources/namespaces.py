@@ -19,7 +19,7 @@ FINALIZER = "kubernetes"
 class Namespaces(Strategy):
     """v1 Namespace: removed once its contents are gone and `spec.finalizers` is empty."""
 
-    skips_schema_validation = True
+    skips_schema_validation = True  # the validation below covers the schema's checks
     has_status = True
     name_rule = staticmethod(names.dns1123_label)
     field_paths: ClassVar[Mapping[str, str]] = {
@@ -35,19 +35,20 @@ class Namespaces(Strategy):
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Set the phase to Active and add the namespace controller's finalizer."""
-        self.default(obj)  # the name may have been generated since
+        self.default(obj)  # again, since generateName is resolved after defaulting
         obj["status"] = {"phase": "Active"}
         finalizers = trees.ensure(obj, "spec").setdefault("finalizers", [])
         if FINALIZER not in finalizers:
             finalizers.append(FINALIZER)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
-        """Only the `finalize` subresource may change spec.finalizers."""
+        """Restore the old spec.finalizers, which only the `finalize` subresource may change."""
         super().prepare_for_update(new, old, ctx)
         if ctx.subresource != "finalize":
             keep(trees.ensure(new, "spec"), trees.members(old, "spec"), "finalizers")
 
     def unowned(self, subresource: str) -> Sequence[str]:
+        """Return the fields that a write to this subresource does not claim in managedFields."""
         return ("spec",) if subresource == "status" else ("status",)
 
     def validate_metadata(self, obj: Json) -> Causes:

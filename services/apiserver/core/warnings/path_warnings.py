@@ -31,7 +31,7 @@ def of_paths(volumes: Iterable[Json]) -> Iterator[str]:
                     name, description, ((_path(item), "") for item in items)
                 )
         sources = trees.items(volume.get("projected"), "sources")
-        if not all(sources):
+        if not all(sources):  # one of the sources is empty: `{}`
             yield f'volume "{name}" (Projected) has no sources provided'
         # The standard service account volume, which most pods have, needs no check.
         if len(sources) > 1 and volume["projected"] != account_volumes.PROJECTED:
@@ -49,7 +49,11 @@ def _projected_paths(sources: Iterable[Json]) -> Iterator[_Path]:
 
 
 def _describe(kind: str, settings: Json, *, of_volume: bool = False) -> str:
-    """Describe a source in a warning. It is a volume's own if `of_volume`, else a projected one."""
+    """Describe a source for a warning, such as `Secret "tls"` or `DownwardAPI`.
+
+    `of_volume` says that the source is set directly in a volume, not in `projected.sources`. A
+    Secret is named by `secretName` in the first case, and by `name` in the second.
+    """
     if kind in _NAMED:
         label, volume_key = _NAMED[kind]
         name = settings.get(volume_key if of_volume else "name") or ""

@@ -1,7 +1,10 @@
 """The watchers of one resource, indexed so that an event visits only those it may match.
 
-Watchers with equal selections form a group, so each event is matched once per group. Groups that
-require one value of a field, as node agents do with their node's name, are indexed by that value.
+A `Selection` says which objects a watcher wants. Watchers with equal selections form a group, so
+each event is matched once per group.
+
+A selection that requires one value of a field has a "pin", such as ("spec.nodeName", "node-1") for
+a node agent's watch of its pods. Groups with a pin are indexed by it.
 """
 
 from collections import Counter
@@ -33,6 +36,7 @@ class Group(Generic[W]):
 
     selection: Selection
     watchers: dict[int, W] = field(default_factory=dict)
+    """The watchers by their `id()`."""
 
 
 class Watchers(Generic[W]):
@@ -41,9 +45,11 @@ class Watchers(Generic[W]):
     def __init__(self) -> None:
         self._groups: dict[Selection, Group[W]] = {}
         self._pinned: dict[tuple[str, str], dict[Selection, Group[W]]] = {}
-        """The groups by their *pin*: the field and the value that their selection requires."""
-        self._unindexed: dict[Selection, Group[W]] = {}
-        self._fields: Counter[str] = Counter()  # number of groups indexed by each field
+        """The groups that have a pin, by that pin."""
+        self._unpinned: dict[Selection, Group[W]] = {}
+        """The groups without a pin, which every event visits."""
+        self._pinned_fields: Counter[str] = Counter()
+        """How many groups pin each field."""
 
     def __iter__(self) -> Iterator[W]:
         """Iterate over all watchers; safe against adding and removing meanwhile."""
@@ -58,11 +64,11 @@ class Watchers(Generic[W]):
             group = self._groups[selection] = Group(selection)
             pin = selection.pin
             if pin is None:
-                self._unindexed[selection] = group
+                self._unpinned[selection] = group
             else:
                 self._pinned.setdefault(pin, {})[selection] = group
                 field_name, _ = pin
-                self._fields[field_name] += 1
+                self._pinned_fields[field_name] += 1
         group.watchers[id(watcher)] = watcher
 
     def remove(self, watcher: W) -> None:
@@ -74,24 +80,28 @@ class Watchers(Generic[W]):
         removed = group.watchers.pop(id(watcher), None)
         if removed is None or group.watchers:
             return
+        # That was the group's last watcher, so drop the group from every index.
         del self._groups[selection]
         pin = selection.pin
         if pin is None:
-            del self._unindexed[selection]
+            del self._unpinned[selection]
             return
         pinned = self._pinned[pin]
         del pinned[selection]
         if not pinned:
             del self._pinned[pin]
         field_name, _ = pin
-        self._fields[field_name] -= 1
-        if not self._fields[field_name]:
-            del self._fields[field_name]
+        self._pinned_fields[field_name] -= 1
+        if not self._pinned_fields[field_name]:
+            del self._pinned_fields[field_name]
 
     def candidates(self, *states: Entry | None) -> Iterator[Group[W]]:
-        """Yield the groups that may match the old or new state of an object."""
-        yield from self._unindexed.values()
-        for name in self._fields:
+        """Yield the groups that may match the old or new state of an object.
+
+        A state is None if the object does not exist: before its creation, or after its deletion.
+        """
+        yield from self._unpinned.values()
+        for name in self._pinned_fields:
             values = {value_of(state, name) for state in states if state is not None}
             for value in values:
                 yield from self._pinned.get((name, value), {}).values()

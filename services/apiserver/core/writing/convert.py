@@ -46,6 +46,7 @@ _EVENT_NAMES = {
 """v1 → events.k8s.io/v1; all other members have the same name."""
 _STORED_EVENT_NAMES = {new: old for old, new in _EVENT_NAMES.items()}
 _ALWAYS_IN_V1: Json = {"involvedObject": {}, "source": {}, "reportingComponent": ""}
+"""The fields that a stored v1 Event always has, with their empty values."""
 
 CPU_UTILIZATION_PERCENT = 80
 _METRICS = "autoscaling.alpha.kubernetes.io/metrics"
@@ -183,7 +184,9 @@ def _autoscaler_from_storage(autoscaler: Json) -> Json:
 
 
 def _condition_to_v1(condition: Any) -> Any:
-    """Order the fields as Go does."""
+    """Return a condition with its keys in the order in which Kubernetes writes the annotation."""
+    # A union of dicts keeps the key order of its left side, and takes the values of its right side.
+    # The keys of `head` always appear, and those of `tail` only if they are set.
     head = {"type": "", "status": "", "lastTransitionTime": None}
     tail = {key: None for key in ("reason", "message") if trees.text(condition, key)}
     return head | tail | condition if isinstance(condition, dict) else condition

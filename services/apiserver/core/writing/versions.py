@@ -1,4 +1,8 @@
-"""Converts objects between their storage version and their served version."""
+"""Converts objects between their storage version and their served version.
+
+Each function delegates to the module `kind` for a custom resource, and to the module `convert` for
+a built-in one. `served` is the resource in the version that the client has asked for.
+"""
 
 import orjson
 
@@ -53,6 +57,7 @@ def json_of(entry: Entry, served: ResourceType) -> bytes:
         return kind.json_of(entry, served)
     if is_as_stored(served):
         return entry.raw
+    # `form` converts the entry's JSON once, and caches the result under the given key.
     return entry.form(served.resource.api_version, lambda raw: written(raw, served))
 
 
@@ -61,7 +66,7 @@ def written(raw: bytes, served: ResourceType) -> bytes:
     if isinstance(served, CustomResource):
         return kind.written(raw, served)
     stored = convert.storage_of(served.resource)
-    if stored is served.resource or stored == served.resource:
+    if stored is served.resource or stored == served.resource:  # `is` is only a fast path
         return raw
     return orjson.dumps(convert.from_storage(orjson.loads(raw), served.resource))
 

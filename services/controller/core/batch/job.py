@@ -59,6 +59,7 @@ class Observed:
     pods: tuple[Pod, ...]
     """Owned pods that are unfinished or uncounted, and orphans whose labels may match."""
     failures: Failures
+    """The recent pod failures. `until()` is the end of the backoff that they cause."""
     now: datetime
 
 
@@ -76,6 +77,8 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         text = "Skipped Job sync because completion mode is unknown"
         yield RecordEvent(job, "Warning", "UnknownCompletionMode", text)
         return
+    # Adopt the matching orphans, which get the finalizer TRACKING, and release the pods that no
+    # longer match the selector.
     owned = yield from claim(job, job.spec.selector, observed.pods, TRACKING)
     if any(controller_of(pod.metadata) is None for pod in owned):
         return  # adopted pods are counted once the cache shows their ownerReference
@@ -100,6 +103,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         job=job, owned=owned, steps=steps, counts=counts, new=new_interim, now=observed.now
     )
     if interim:
+        # The Job is ending. Delete its active pods, except those that the status has yet to count.
         tracked = {uid for uid, step in steps.items() if step is not Step.RELEASE}
         active = (pod for pod in owned if pods.is_active(pod) and pod.metadata.uid not in tracked)
         yield from _delete(job, active)
@@ -120,9 +124,11 @@ def _scale(observed: Observed, owned: list[Pod], counts: Counts) -> Iterator[Act
     desired = _desired_active(job, len(active), counts)
     removed = surplus(spec, active, len(active) - desired)[:BURST]
     if removed:
+        # The finalizers go first, so that these deletions do not count as failures.
         yield from _remove_finalizers(removed)
         yield from _delete(job, removed)
         return
+    # If only failed pods may be replaced, a terminating pod still takes up its place.
     terminating = (
         [pod for pod in owned if pods.is_terminating(pod)] if replaces_failed_only(spec) else []
     )
@@ -149,6 +155,8 @@ def _create_indexed_pods(
     Kubernetes: `getPodCreationInfoForIndependentIndexes`.
     """
     job = observed.job
+    # `counts.replaced` has the last failed pod of each index, whose failure count the new pod
+    # inherits.
     backoffs = {index: _index_backoff_until(counts.replaced.get(index)) for index in pending}
     later = [until for until in backoffs.values() if until is not None and until > observed.now]
     creates = tuple(

@@ -58,10 +58,10 @@ def applies_fs_group(volume: Csi, driver: CSIDriver | None) -> bool:
     if volume.read_only or volume.is_device or policy == "None":
         return False
     modes = {volume.access_mode, *volume.other_access_modes}
-    has_single_writer = not volume.volume or not modes.isdisjoint(
-        ("ReadWriteOnce", "ReadWriteOncePod")
-    )
-    return policy == "File" or (bool(volume.type) and has_single_writer)
+    is_inline = not volume.volume
+    has_single_writer = is_inline or "ReadWriteOnce" in modes or "ReadWriteOncePod" in modes
+    has_fs_type = bool(volume.type)
+    return policy == "File" or (has_fs_type and has_single_writer)
 
 
 def requires_attach(volume: Csi, driver: CSIDriver | None) -> bool:
@@ -77,7 +77,10 @@ def update_period_s(driver: CSIDriver | None) -> int:
 
 
 def is_limit_exceeded(error: VolumeError, driver: CSIDriver | None) -> bool:
-    """Whether a pod fails because its node can attach no more volumes."""
+    """Whether a pod fails because its node can attach no more volumes.
+
+    This applies only to a driver that has opted in to periodic updates of the node's volume limit.
+    """
     return error.error_code == _RESOURCE_EXHAUSTED and update_period_s(driver) > 0
 
 
@@ -88,7 +91,7 @@ def attachment_of(volume: Csi, node: str) -> str:
 
 
 def csi_node_driver(name: str, node_id: str, topology: Iterable[str], count: int) -> CSINodeDriver:
-    """Return a driver's entry in the CSINode."""
+    """Return a driver's entry in the CSINode. `count` is the node's volume limit; 0 means none."""
     return CSINodeDriver(
         name=name,
         node_id=node_id,

@@ -33,6 +33,7 @@ class Pending:
     revision: int
     """The resourceVersion of its creation."""
     key: bytes = field(repr=False)
+    """The private key for which the certificate is requested."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,11 +54,13 @@ class State:
     issued: Issued | None = None
     pending: Pending | None = None
     refusal: str = ""
-    """Set for good once a request is denied or has failed."""
+    """The error message once a request is denied or has failed. No further request is made."""
 
     @property
     def content(self) -> Credentials | str:
-        """What to project, or why there is nothing."""
+        """The private key and certificate chain to project, or a message that says why there are
+        none.
+        """
         if self.issued:
             return self.issued.credentials
         return self.refusal or CERTIFICATE_NOT_ISSUED
@@ -73,12 +76,14 @@ def apply_response(
 ) -> tuple[State, Warnings]:
     """Return the state after the signer's response to the pending request, if there is one.
 
-    `request` comes from an informer's cache, which is at `revision`.
+    `request` is the pending request as an informer's cache has it, or None if it is not in the
+    cache. `revision` is the resourceVersion that the cache has reached.
     """
     if state.pending is None:
         return state, []
     if request is None:
-        # The request is deleted only if the cache is recent enough to have seen its creation.
+        # If the cache is recent enough to have seen the request's creation, someone has deleted the
+        # request. Otherwise the cache is just lagging.
         if revision >= state.pending.revision:
             return replace(state, pending=None), []
         return state, []

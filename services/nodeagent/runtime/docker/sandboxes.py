@@ -1,7 +1,8 @@
 """The pod sandboxes of the Docker runtime: one pause container for each pod.
 
-Docker (the "engine") starts it without a network, and we connect its network namespace to the
-node's bridge. An `entry` is an item of the engine's container list, and `uid` is a pod's.
+Docker (the "engine") starts the pause container without a network, and we connect its network
+namespace to the node's bridge. An `entry` is an item of the engine's container list, and `uid` is
+the UID of a pod.
 """
 
 import socket
@@ -32,6 +33,7 @@ class DockerSandboxes:
         self._config = config
         self._containers = containers
         self._files = files
+        # The Docker runtime sets these three flags once it has queried the engine.
         self.accepts_cgroup_parent = False
         """Whether the engine accepts our cgroup paths; False with the systemd cgroup driver."""
         self.has_userns = False
@@ -39,7 +41,7 @@ class DockerSandboxes:
         self.has_selinux = False
         """Whether the engine confines containers with SELinux."""
         self.default_limits = ""
-        """The cached result of `process_limits`; a restart of the engine may change it."""
+        """The cached result of `process_limits`. The runtime clears it if the engine restarts."""
 
     async def observe(self, uid: str, entry: Mapping[str, Any]) -> Sandbox | None:
         """Return the Sandbox for a list entry, if it runs and its network setup finished."""
@@ -57,7 +59,10 @@ class DockerSandboxes:
         return Sandbox(self._files.load(uid).ip, created)
 
     async def create(self, pod: SandboxConfig, before: Iterable[Mapping[str, Any]]) -> None:
-        """Start the pause container, replacing those in `before`. Raises StartError."""
+        """Start a pod's pause container. Raises StartError.
+
+        `before` has the entries of the pod's earlier pause containers, which are removed first.
+        """
         if not (pod.host_users or self.has_userns):
             text = "can't set `spec.hostUsers: false`, runtime does not support user namespaces"
             raise StartError("FailedCreatePodSandBox", text)
@@ -67,7 +72,7 @@ class DockerSandboxes:
             pod = replace(pod, cgroup="")
         self._files.save(pod)
         try:
-            await finish(self._create(pod))
+            await finish(self._create(pod))  # a cancellation waits until this has finished
         except DockerError as error:
             raise StartError("FailedCreatePodSandBox", error.message) from error
         except ProcessLookupError as error:
@@ -105,7 +110,11 @@ class DockerSandboxes:
         raise ConnectionRefusedError("the pod sandbox no longer exists")
 
     async def process_limits(self, uid: str) -> str:
-        """Return /proc/PID/limits of a pause container; empty if this pod's does not run."""
+        """Return the engine's default rlimits, as the text of a pause container's /proc/PID/limits.
+
+        The text is read once for all pods. It is empty if nothing is cached, and this pod's pause
+        container is not running.
+        """
         if self.default_limits:
             return self.default_limits
         for entry in await self._list(uid):

@@ -16,7 +16,10 @@ from ..protocol import StartError
 
 
 def with_image_user(spec: Spec, owners: OwnerKeeping) -> Spec:
-    """Return a spec with its UID, GID and groups as numbers. Blocks. Raises StartError."""
+    """Return a spec with its UID, GID and groups as numbers. Blocks. Raises StartError.
+
+    `owners` says how the unpacked layers store the owners of their files.
+    """
     image = image_tree([Path(layer) for layer in spec.layers], owners)
 
     def locate(path: str) -> str:

@@ -11,8 +11,13 @@ has `locations`: its paths as ingress-nginx would match them, which are checked 
 For example, `/public` is open and `/admin` needs a password. A request for `/public/../admin` gets
 the rule of `/admin`, and is forwarded as `/admin`.
 
-A *reading* is the path that some server takes the client's *spelling* to mean. `paths` computes the
-normal reading, a lenient one, and that of nginx. The entry point is `Router.route`.
+A *reading* is the path that some server takes the client's *spelling* to mean. There are three:
+
+- The normal reading decodes needless escapes, merges slashes and resolves dot segments.
+- The lenient reading also decodes "%2F", takes a backslash for a slash, and drops `;parameters`.
+- The reading of nginx decodes "%2F" before it resolves dot segments.
+
+The entry point is `Router.route`.
 """
 
 import re
@@ -85,7 +90,8 @@ class _IndexedListener:
     def rule_for(self, host: str, path: str, query: str, request: Request) -> Rule | None:
         """Return the rule for one reading of a path, or None if no rule matches."""
         for virtual_host in self.hosts.matches(host):
-            # An Ingress's `*` stands for one label. A name without dots has no wildcard.
+            # In an Ingress, `*.a.com` matches `x.a.com` but not `x.y.a.com`, so the numbers of dots
+            # must agree. A virtual host's name without dots has no such wildcard.
             if virtual_host.is_one_label:
                 dots = virtual_host.hostname.count(".")
                 if dots and dots != host.count("."):
@@ -113,7 +119,8 @@ class _IndexedListener:
     ) -> tuple[Rule | None, str]:
         """Return the rule for a path that backends read differently, and the path to forward.
 
-        That is the client's spelling only if it cannot be taken for a path of another rule.
+        The path is forwarded as the client spelled it only if no backend could take that spelling
+        for a path of another rule.
         """
         path = paths.normalize(sent_path)
         paths.check_length(path)
@@ -129,9 +136,11 @@ class _IndexedListener:
         # If the lenient reading has a closed or protected rule, that rule gets the request.
         lenient_rule = self.rule_for(host, lenient, query, request) if lenient != path else None
         if lenient_rule is not None and (lenient_rule.status or lenient_rule.is_protected):
-            is_served = not (lenient_rule.status or lenient_rule.redirect)
+            reaches_backend = not (lenient_rule.status or lenient_rule.redirect)
+            # If the two readings are protected differently, passing the check of one rule could
+            # give access to the path of the other.
             if (
-                is_served
+                reaches_backend
                 and rule
                 and rule.is_protected
                 and _access_settings(rule) != _access_settings(lenient_rule)
@@ -186,14 +195,15 @@ class Router:
     def route(self, request: Request, server_name: str | None) -> tuple[Rule, str, str]:
         """Return the rule, the path to forward, and the query with its `?`. Raises HttpError.
 
-        A target in absolute form replaces the request's authority.
+        `server_name` is the name from the TLS handshake (SNI), or None if there is none to check. A
+        target such as `http://host/path` overwrites `request.authority` with its host.
         """
         target = request.target
         if not target.startswith(b"/"):
             request.authority, target = _split_absolute(request)
         path, mark, query = target.decode("latin-1").partition("?")
         paths.check_length(path)
-        is_plain = paths.is_plain(path)
+        is_plain = paths.is_plain(path)  # whether all servers read the path in the same way
         if query or not is_plain:
             _check_characters(target)
         host, _ = parse_authority(request.authority)
@@ -224,6 +234,7 @@ class Router:
         if listener is not None and not rule.is_default:
             for virtual_host in listener.hosts.matches(host):
                 if is_own_host:
+                    # The protected request's virtual host has `locations`, whatever its name is.
                     is_intended = bool(virtual_host.locations)
                 else:
                     is_intended = virtual_host.hostname == expected_name
@@ -311,6 +322,8 @@ def _matches_path(match: Match, path: str) -> bool:
 def _matches_decoded_path(match: Match, path: str) -> bool:
     """Return whether a path matches if `%3A` and `:` are the same, as for most backends."""
     if match.path_type == "regex":
+        # A regex cannot be decoded. If it contains escapes, escape the path in the standard way
+        # instead, and try again.
         escaped = quote(unquote_to_bytes(path)) if "%" in match.path else path
         return escaped != path and path_groups(match, escaped) is not None
     rule_path = unquote(paths.rule_path(match.path), "latin-1")

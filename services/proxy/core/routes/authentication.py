@@ -1,7 +1,10 @@
 """Parses the ingress-nginx annotations that restrict access.
 
 These are source ranges, basic auth from a Secret, and external auth, which asks the server in
-auth-url about each request. `read(name, convert, default)` returns the value of one annotation.
+auth-url about each request.
+
+`read(name, convert, default)` returns `convert(text)` for the annotation with that name, or
+`default` if it is not set. `values.template` validates a text that may contain nginx variables.
 """
 
 import re
@@ -114,7 +117,8 @@ def _parse_users(data: Mapping[str, bytes], secret_type: str, subject: str) -> d
         if line.strip() and not line.startswith(b"#"):
             user, _, rest = line.strip().partition(b":")
             hashed, _, _comment = rest.partition(b":")
-            # no content is quoted: readers of events may not read the Secret
+            # The error quotes nothing from the Secret: it becomes an Event, whose readers may not
+            # be allowed to read the Secret.
             if not passwords.is_supported(hashed):
                 cause = f"entry {number} must have a user and a hash: {passwords.FORMATS}"
                 raise Invalid(f"{subject} of auth-secret: {cause}", "InvalidSecret")
@@ -157,7 +161,7 @@ def _parse_auth_url(text: str, destinations: Destinations) -> ExternalAuth:
     if (match := _URL.fullmatch(values.template(text))) is None:
         raise Invalid(f"{text!r} must have a host name or IPv4 address, and no user or fragment")
     scheme, host, port, path = match.groups("")
-    target: Target | None = None
+    target: Target | None = None  # None makes the gateway route the request by its own rules
     if "$" in host:
         if port or host.strip("${}") not in variables.HOSTS:
             raise Invalid(f"the host of {text!r} must be fixed, or $host without a port")
@@ -193,7 +197,8 @@ def _parse_snippet(text: str) -> dict[str, str]:
         if (match := _SET_HEADER.match(text, position)) is None:
             raise Invalid("only the directive proxy_set_header is supported")
         name, *value_alternatives = match.groups("")
-        if name:
+        if name:  # otherwise it is a comment
+            # At most one of the three quoting alternatives is not empty.
             headers[_header_name(name)] = values.template("".join(value_alternatives))
         position = match.end()
     return headers

@@ -71,7 +71,7 @@ def is_managed(ingress: Ingress, classes: Collection[IngressClass]) -> bool:
         for ingress_class in classes:
             if ingress_class.metadata.name == name:
                 return ingress_class.spec.controller == CONTROLLER
-        return name == CLASS
+        return name == CLASS  # the built-in class works even without its IngressClass object
     default_controllers = {
         ingress_class.spec.controller
         for ingress_class in classes
@@ -80,7 +80,7 @@ def is_managed(ingress: Ingress, classes: Collection[IngressClass]) -> bool:
     if default_controllers:
         return CONTROLLER in default_controllers
     writers = status_writers(ingress)
-    return not writers or CONTROLLER_NAME in writers
+    return not writers or CONTROLLER_NAME in writers  # our own name as a field manager
 
 
 def missing_class(ingress: Ingress, classes: Collection[IngressClass]) -> Iterator[Problem]:
@@ -105,13 +105,18 @@ def access_hint(ingress: Ingress, urls: Collection[str]) -> str:
 def compile_ingress(
     ingress: Ingress, cluster: Cluster, secrets: Secrets = unread, domain: str = "cluster.local"
 ) -> Compiled:
-    """Return the rules, certificates and problems of one Ingress."""
-    destinations = Destinations(cluster, domain)
+    """Return the rules, certificates and problems of one Ingress.
+
+    `secrets` looks up the data of a Secret for basic auth. The default reads none, which closes an
+    Ingress that needs one.
+    """
+    destinations = Destinations(cluster, domain)  # resolves the names of Services and hosts
     problems = [
         Problem("UnsupportedAnnotation", text)
         for text in ingress_annotations.warnings(ingress.metadata.annotations)
     ]
     try:
+        # Any unexpected exception becomes Invalid, so that one Ingress cannot stop the proxy.
         with errors_as_invalid():
             settings = _settings(ingress, destinations, secrets, problems)
             compiled = RuleBuilder(ingress, settings, destinations, problems).build()
@@ -149,7 +154,8 @@ def _settings(
         effect = "the canary gets no requests" if is_canary(ingress) else "all requests get 503"
         problems.append(Problem(error.problem.reason, f"{error}; {effect}"))
         settings = _closed_settings(ingress)
-    # An unsupported annotation restricts access, so refuse every request.
+    # If an unsupported annotation restricts access, refuse every request. The `template` has the
+    # fields that all rules of the Ingress share.
     if ingress_annotations.restricting(meta.annotations):
         return replace(settings, template=Rule(owner=owner, status=403, is_protected=True))
     return settings
@@ -193,6 +199,7 @@ def merge(
     The problems are keyed by namespace and name. With the `cache` of the last call, only the hosts
     that have changed are combined again.
     """
+    # An `age` consists of the creation time, the namespace and the name.
     by_age = sorted(ingresses, key=lambda ingress: ingress.age)
     problems_by_owner: dict[str, dict[Problem, None]] = {}  # the values are ordered sets
 
@@ -245,6 +252,7 @@ def _passthrough_listeners(
     by_age: list[Compiled], https: Listener, report: Report
 ) -> Iterator[Listener]:
     """Yield the listeners for ssl-passthrough, which only a host's oldest Ingress can enable."""
+    # An unsupported annotation can restrict whole hosts. Passthrough would bypass their closing.
     closed_hosts = {host for ingress in by_age if ingress.closes_hosts for host in ingress.hosts}
     hosts_of_older: set[str] = set()
     passthrough_owners: dict[str, str] = {}  # by host
@@ -265,8 +273,8 @@ def _passthrough_listeners(
                 report(ingress.owner, "Conflict", text)
         hosts_of_older.update(hosts)
 
-    # A passed-through wildcard must not take a host that restricts access. So such a host, which
-    # has `locations`, gets a more specific listener that terminates TLS.
+    # A passed-through wildcard must not capture a host that restricts access, so each such host
+    # gets a more specific listener that terminates TLS. Only those hosts have `locations`.
     wildcards = [host for host in passthrough_owners if host.startswith("*")]
     for virtual_host in https.hosts:
         if not virtual_host.locations or virtual_host.hostname in passthrough_owners:

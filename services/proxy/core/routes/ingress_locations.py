@@ -1,8 +1,13 @@
 """Computes the `location` blocks that ingress-nginx would write for each host.
 
-The Ingress API and ingress-nginx disagree on which path some requests match. The gateway follows
-the API, with one exception, so that an Ingress written for ingress-nginx stays safe: a *protected*
-location, one that restricts access, gets every request that ingress-nginx would give it.
+The Ingress API and ingress-nginx disagree on which path some requests match. Our HTTP gateway
+follows the API, with one exception, so that an Ingress written for ingress-nginx stays safe: a
+*protected* location, one that restricts access, gets every request that ingress-nginx would
+give it.
+
+`by_host` merges the paths of all Ingresses into a list of locations for each host, and
+`in_match_order` sorts such a list as nginx would try it. A *canary* Ingress takes a share of
+another Ingress's traffic, by ingress-nginx's `canary` annotation.
 
 Source: ingress-nginx's controller.go, location.go and nginx.tmpl.
 """
@@ -31,6 +36,7 @@ class Entry(NamedTuple):
 
     host: str
     rank: Rank
+    """The sort key among the entries of one host: the gateway tries lower ranks first."""
     over_http: Rule
     over_https: Rule
     is_implied: bool = False
@@ -72,6 +78,7 @@ class NginxView(NamedTuple):
     """One Ingress as ingress-nginx sees it: what it contributes to the locations of its hosts."""
 
     age: Age
+    """The creation time, namespace and name of the Ingress."""
     is_canary: bool = False
     backends: tuple[Backend, ...] = ()
     locations: tuple[Location, ...] = ()
@@ -81,7 +88,7 @@ class NginxView(NamedTuple):
 
 
 def in_nginx_order(ages: Iterable[Age]) -> list[Age]:
-    """Sort by age. Within one second, ingress-nginx takes the last name for the oldest."""
+    """Sort the oldest first. Those created in the same second are in reverse order of name."""
     by_name = sorted(ages, key=lambda age: f"{age.namespace}/{age.name}", reverse=True)
     return sorted(by_name, key=lambda age: age.created_s)
 
@@ -91,8 +98,8 @@ def by_host(ingresses: list[NginxView]) -> dict[str, list[Location]]:
 
     A host's first location is its root, the prefix "/". Of two equal paths, the older one wins.
     """
-    # Each host starts with the root of its oldest Ingress. Only an Ingress without rules can
-    # provide that of the default host.
+    # Each host starts with the root of its oldest Ingress. The default host takes its root only
+    # from an Ingress that has no rules, just a default backend.
     hosts: dict[str, list[Location]] = {}
     for ingress in ingresses:
         if ingress.is_canary:
@@ -174,7 +181,9 @@ def _as_regexes(locations: list[Location]) -> Iterator[tuple[Location, Match]]:
         if path == "/":
             yield location, _ANY_PATH
         elif location.is_valid_regex:
-            # In nginx's `^a|b`, only the first alternative is anchored.
+            # nginx searches the path for `^a|b`, in which only the first alternative is anchored.
+            # Our patterns match from the start, so `(?s:.*?)` lets the other alternatives begin
+            # anywhere.
             pattern = f"(?i)(?s:.*?)(?:^{path})" if "|" in path else f"(?i){path}"
             yield location, Match(path=pattern, path_type="regex")
         elif location.is_protected:
@@ -187,4 +196,5 @@ def host_by_alias(aliases_by_host: Mapping[str, Iterable[str]]) -> dict[str, str
     That configuration lists hosts by name, and calls the default host "_".
     """
     last_host_first = sorted(aliases_by_host, key=lambda host: host or "_", reverse=True)
+    # Later items overwrite earlier ones, so the first host by name wins.
     return {alias: host for host in last_host_first for alias in aliases_by_host[host]}

@@ -1,7 +1,10 @@
 """Converts a `Tally`, the pod counts by topology domain, to arrays for vectorised plugins.
 
-The array is indexed by each domain's integer code (see `Codes`). It is cached on the tally, which
-then records the domains that change, so that only those are copied again.
+`Codes` numbers the domains (such as zones) from 1, and the array is indexed by those codes.
+`Codes.lookup` returns -1 for a domain that no node is in.
+
+This module caches the array in `tally.copy_of`. While `tally.touched` is a set, the tally adds
+to it each domain whose count changes, so that only those counts have to be copied again.
 """
 
 import numpy as np
@@ -42,7 +45,7 @@ def counts_by_domain(tally: Tally, codes: Codes) -> Ints:
     if not isinstance(copy, _Copy) or copy.codes is not codes or len(copy.counts) < len(codes):
         counts = np.zeros(2 * len(codes), np.int64)  # with room for new domains
         copy = tally.copy_of = _Copy(codes, counts)
-        touched = tally.touched = set(tally)
+        touched = tally.touched = set(tally)  # so that every count is copied below
     for domain in touched or ():
         if (code := codes.lookup(domain)) > 0:
             copy.counts[code] = tally.get(domain, 0)
@@ -53,6 +56,6 @@ def counts_by_domain(tally: Tally, codes: Codes) -> Ints:
 
 def counts_by_node(tally: Tally, topology_key: str, table: Table) -> Ints:
     """Return the pod count in each node's topology domain."""
-    domains, codes = table.domains(topology_key)
-    counts: Ints = counts_by_domain(tally, codes)[domains]
+    domain_code_by_node, codes = table.domains(topology_key)
+    counts: Ints = counts_by_domain(tally, codes)[domain_code_by_node]
     return counts
