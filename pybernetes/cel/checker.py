@@ -4,6 +4,14 @@ It works from the leaves up. A type that is not known yet, such as that of the i
 type parameter, which `bindings.fits` binds when it compares types. A node with an error gets the
 type ERROR, which fits everything, so that one mistake is reported once.
 
+`bindings.new()` returns a fresh type parameter. `bindings.resolved` substitutes the bound ones, and
+with `final` it turns the others into dyn. A type's own `parameters` are its component types: the
+item of a list or an optional, or the key and value of a map.
+
+`node.at` is a position in the source. A `member` call is written `a.f()`, and has `a` as its first
+argument. A field's `key` is its name in the JSON data. A leading dot, as in `.a`, makes a name
+global.
+
 The nodes with less obvious names (see tree.py) are:
 
     Select   a.b; with `test`, has(a.b); with `optional`, a.?b
@@ -45,9 +53,9 @@ from .tree import (
 from .types import BOOL, DYN, ERROR, INT, CelType
 from .unify import Bindings, more_general
 
-_UNKNOWN: Final = ("dyn", "error", "parameter")
+_UNKNOWN_KINDS: Final = ("dyn", "error", "parameter")
 _SIMPLE: Final = frozenset(("bool", "int", "uint", "double", "string", "bytes"))
-_MIXED: Final = ("format",)
+_MIXED_LIST_FUNCTIONS: Final = ("format",)
 """Functions that accept heterogeneous lists: `"%d %s".format([1, "a"])`."""
 
 
@@ -159,15 +167,15 @@ class _Checker:
         if target.kind == "map":
             return target.parameters[1]
         if target.kind == "object" and target.fields:
-            field_type = target.fields(node.field)
-            if field_type is None:
+            field = target.fields(node.field)
+            if field is None:
                 self.issues.report(node.at, f"undefined field '{node.field}'")
                 return ERROR
-            node.key = field_type.key
-            return field_type.type
+            node.key = field.key
+            return field.type
         if target.kind == "parameter":
             self.bindings.fits([DYN], [target])  # binds the parameter to dyn
-        elif target.kind not in _UNKNOWN:
+        elif target.kind not in _UNKNOWN_KINDS:
             self.issues.report(node.at, f"type '{target}' does not support field selection")
         return DYN
 
@@ -191,7 +199,7 @@ class _Checker:
                 node.member = False
                 del node.arguments[0]
         outer_allows_mixed_types = self.allows_mixed_types
-        if node.function in _MIXED:
+        if node.function in _MIXED_LIST_FUNCTIONS:
             self.allows_mixed_types = True
         for argument in self.check_left_chain(node):
             self.type_of(argument)
@@ -234,6 +242,7 @@ class _Checker:
                 continue
             if any(map(_surely_differ, actual, overload.parameters)):
                 continue
+            # `instance` gives this call its own copies of the signature's type parameters.
             *expected, returned = self.bindings.instance([*overload.parameters, overload.result])
             if self.bindings.fits(actual, expected):
                 matches.append(overload)
@@ -252,7 +261,8 @@ class _Checker:
             )
             return ERROR
         node.overloads = tuple(matches)
-        # Appending to a list of list-type set or map keeps that list type.
+        # Only a list whose x-kubernetes-list-type is set or map has `keys`. Appending to such a
+        # list keeps its list type.
         if node.function == "_+_" and actual[0].keys is not None:
             return actual[0]
         return result
@@ -351,7 +361,7 @@ class _Checker:
         if node.optional:
             if value.kind == "optional":
                 value = value.parameters[0]
-            elif value.kind in _UNKNOWN:
+            elif value.kind in _UNKNOWN_KINDS:
                 value = DYN
             else:
                 self.issues.report(
@@ -395,7 +405,7 @@ class _Checker:
                         f"'(map(dyn, dyn), {self.bindings.resolved(item, final=True)})'",
                     )
                 return self.bindings.resolved(result)
-        return BOOL
+        return BOOL  # the other macros are tests, such as `all` and `exists`
 
     def variable_types(self, node: Loop) -> dict[str, CelType]:
         """Return the types of the variables of a macro."""
@@ -405,7 +415,7 @@ class _Checker:
             variable_types = INT, range_type.parameters[0]
         elif range_type.kind == "map":
             variable_types = range_type.parameters[0], range_type.parameters[1]
-        elif range_type.kind in _UNKNOWN:
+        elif range_type.kind in _UNKNOWN_KINDS:
             self.bindings.fits([DYN], [range_type])  # binds a type parameter to dyn
             variable_types = DYN, DYN
         else:

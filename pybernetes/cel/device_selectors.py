@@ -26,7 +26,7 @@ ATTRIBUTES_MAX: Final = 32
 TOO_EXPENSIVE: Final = "too complex, exceeds cost limit"
 
 _PROGRAM_BYTES_PER_CHAR: Final = 300
-"""The memory of a compiled expression."""
+"""The estimated memory of a compiled expression, per character of its text."""
 
 
 def _by_domain(value: CelType) -> CelType:
@@ -60,7 +60,8 @@ def fault(expression: str) -> str:
 
 
 def _compile(expression: str) -> Program:
-    environment = Environment({"device": _device_type()}, (*KUBERNETES, BINDINGS))
+    libraries = (*KUBERNETES, BINDINGS)  # Kubernetes' CEL libraries, and the macro `cel.bind`
+    environment = Environment({"device": _device_type()}, libraries)
     try:
         program = environment.compile(expression)
     except CompileError as error:
@@ -70,8 +71,13 @@ def _compile(expression: str) -> Program:
     return program
 
 
-compiled = memoized(_compile, lambda expression: len(expression) * _PROGRAM_BYTES_PER_CHAR)
-"""Return the program of a selector. Raises CompileError."""
+compiled = memoized(
+    _compile, hidden_bytes=lambda expression: len(expression) * _PROGRAM_BYTES_PER_CHAR
+)
+"""Return the program of a selector. Raises CompileError.
+
+Programs are cached; `hidden_bytes` tells the cache how much memory each one takes.
+"""
 
 
 def selects(expression: str, device: Any) -> bool:

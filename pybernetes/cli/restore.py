@@ -58,8 +58,8 @@ def _restore(arguments: argparse.Namespace) -> int:
 def exec_up(spec: ClusterSpec, timeout_s: float) -> NoReturn:
     """Replace this process with `pybernetes up`.
 
-    Services are forked, so starting them from here would give each a copy of the backup's data and
-    keys.
+    `up` forks the services. Forked from this process, each would inherit the backup's data and keys
+    in its memory.
     """
     activity.stop()
     up = ("up", f"--data-dir={spec.data_dir}", f"--timeout={timeout_s}")

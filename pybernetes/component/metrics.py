@@ -32,7 +32,7 @@ class Histogram:
 
     def __init__(self, limits: Sequence[float]) -> None:
         self._limits = tuple(limits)
-        self._counts = [0] * (len(self._limits) + 1)
+        self._counts = [0] * (len(self._limits) + 1)  # the last bucket is +Inf
         self.sum = 0.0
 
     def observe(self, value: float) -> None:
@@ -146,6 +146,7 @@ def exposition(families: Iterable["Metric"]) -> bytes:
         collector: Any = _Collector(family)
         parts.append(generate_latest(collector))
         if isinstance(family, HistogramFamily):
+            # This family formats its own samples, so `generate_latest` wrote only its header.
             parts.append("".join(family.lines).encode())
     return b"".join(parts)
 

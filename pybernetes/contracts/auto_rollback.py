@@ -35,8 +35,9 @@ STALLED: Final = "Stalled"
 REJECTED: Final = "TemplateRejected"
 """The reason of `Stalled` while the spec has a template that was rolled back."""
 BLOCKED: Final = "RollbackBlocked"
+"""The reason of `RolledBack=False` if a release failed, but the good revision cannot run."""
 UNDONE: Final = "RollbackUndone"
-"""The reasons of `RolledBack` being false although a release has failed."""
+"""The reason of `RolledBack=False` if the good revision failed too, so the release was restored."""
 OVER_QUOTA: Final = "QuotaExceeded"
 """The cause in the Status of a write that a ResourceQuota has no room for."""
 FINGERPRINT_CHARACTERS: Final = 12
@@ -67,15 +68,17 @@ class Rollback(msgspec.Struct, frozen=True, omit_defaults=True):
     log: str = ""
     """The end of the failed container's log, which the API server adds and encrypts."""
     restored: str = ""
-    """The revision that it returned to."""
+    """The revision that the rollback returned to."""
     at: datetime | None = None
-    """When it happened. None if an older version wrote the record; its rollback is not watched."""
+    """When the rollback happened. None if an older Pybernetes wrote the record, in which case the
+    outcome of the rollback is not watched.
+    """
     since: datetime | None = None
     """When the first release that failed after the good revision began."""
     recovered: bool = False
     """Whether the good revision has been fully available since this release first failed."""
     digests: dict[str, str] = {}
-    """The release's ConfigMaps and Secrets when it failed."""
+    """The digests of the release's ConfigMaps and Secrets at the time that it failed."""
     changed: tuple[str, ...] = ()
     """The good revision's ConfigMaps and Secrets that have changed since it was rolled out."""
 
@@ -94,13 +97,14 @@ class State(msgspec.Struct, frozen=True, omit_defaults=True):
     good: str = ""
     """The revision to return to."""
     good_digests: dict[str, str] = {}
-    """Its ConfigMaps and Secrets when its rollout completed."""
+    """The digests of the good revision's ConfigMaps and Secrets when its rollout completed."""
     candidate: str = ""
     """The revision that is rolling out, or is within its window."""
     candidate_digests: dict[str, str] = {}
     started: datetime | None = None
     """When the candidate's rollout started or was resumed; None while it is paused."""
     completed: datetime | None = None
+    """When the candidate's rollout completed, which starts its window."""
     rejected: tuple[str, ...] = ()
     """The fingerprint of the user's release, once for each time that it has failed."""
     last: Rollback | None = None

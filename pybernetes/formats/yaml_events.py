@@ -5,8 +5,9 @@ several times slower and limits neither depth nor alias expansion.
 
 The parser reports `a: [1]` as the events MappingStart, Scalar, SequenceStart, Scalar, SequenceEnd
 and MappingEnd. A "tag" is a value's YAML type. A "plain" scalar has no quotes, and its text decides
-its tag. The module first teaches PyYAML how Kubernetes decides that. Then come the entry points,
-`_Builder`, which turns events into values, and the search for duplicate keys.
+its tag; the tag "!" names no type. The module first teaches PyYAML how Kubernetes finds the tags of
+plain scalars. Then come the entry points, `_Builder`, which turns events into values, and the
+search for duplicate keys.
 """
 
 import codecs
@@ -47,13 +48,13 @@ class _Dumper(yaml.CSafeDumper):
     """Quotes every string that `_Loader` or PyYAML would read as something else."""
 
 
-_TAG: Final = "tag:yaml.org,2002:"
-_PLAIN: Final = {
-    f"{_TAG}bool": re.compile(
+_TAG_PREFIX: Final = "tag:yaml.org,2002:"
+_KUBERNETES_PATTERNS: Final = {
+    f"{_TAG_PREFIX}bool": re.compile(
         r"([yYnN]|yes|Yes|YES|no|No|NO|true|True|TRUE|false|False|FALSE|on|On|ON|off|Off|OFF)$"
     ),
-    f"{_TAG}int": re.compile(r"[-+]?(0b[0-1_]+|0o?[0-7_]*|0x[0-9a-fA-F_]+|[1-9][0-9_]*)$"),
-    f"{_TAG}float": re.compile(
+    f"{_TAG_PREFIX}int": re.compile(r"[-+]?(0b[0-1_]+|0o?[0-7_]*|0x[0-9a-fA-F_]+|[1-9][0-9_]*)$"),
+    f"{_TAG_PREFIX}float": re.compile(
         r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?$|[-+]?\.(inf|Inf|INF)$|\.(nan|NaN|NAN)$"
     ),
 }
@@ -62,9 +63,9 @@ _PLAIN: Final = {
 # under its first character. Our float pattern also matches integers, so it goes last.
 _Loader.yaml_implicit_resolvers = {
     first: [
-        (tag, _PLAIN.get(tag, pattern))
-        for tag, pattern in sorted(resolvers, key=lambda entry: entry[0] == f"{_TAG}float")
-        if tag not in (f"{_TAG}timestamp", f"{_TAG}value")
+        (tag, _KUBERNETES_PATTERNS.get(tag, pattern))
+        for tag, pattern in sorted(resolvers, key=lambda entry: entry[0] == f"{_TAG_PREFIX}float")
+        if tag not in (f"{_TAG_PREFIX}timestamp", f"{_TAG_PREFIX}value")
     ]
     for first, resolvers in yaml.CSafeLoader.yaml_implicit_resolvers.items()
 }
@@ -77,15 +78,18 @@ _PATTERNS: Final = {
     tag: pattern for entries in _Loader.yaml_implicit_resolvers.values() for tag, pattern in entries
 }
 """By tag, the pattern that the text of a scalar must match."""
-_CONSTRUCTED: Final = frozenset(f"{_TAG}{name}" for name in ("bool", "float", "int", "null"))
+_CONSTRUCTED: Final = frozenset(f"{_TAG_PREFIX}{name}" for name in ("bool", "float", "int", "null"))
 """The tags of scalars that PyYAML's constructors convert for us."""
-_STR = f"{_TAG}str"
-_INT = f"{_TAG}int"
-_MERGE_TAG = f"{_TAG}merge"
+_STR = f"{_TAG_PREFIX}str"
+_INT = f"{_TAG_PREFIX}int"
+_MERGE_TAG = f"{_TAG_PREFIX}merge"
 _MERGE: Final = object()
 """The key `<<`."""
 _DIRECTIVE: Final = re.compile(rb"[\r\n\x85\xa8\xa9]%TAG[ \t]")
-"""Matches a %TAG directive after any YAML line break, in UTF-8."""
+"""Matches a %TAG directive after any YAML line break.
+
+The bytes 85, A8 and A9 end the UTF-8 encodings of the line breaks U+0085, U+2028 and U+2029.
+"""
 
 
 def load(text: bytes) -> Any:
@@ -162,7 +166,10 @@ class _Builder:
         self._nodes = self._aliased_chars = 0
 
     def documents(self) -> Iterator[tuple[int, Any]]:
-        """Yield each document; the limit on nodes applies to each, that on aliases to all."""
+        """Yield the first line number and the value of each document.
+
+        NODES_MAX limits each document, whereas ALIASED_CHARS_MAX limits all of them together.
+        """
         self._next_event()  # the start of the stream
         while not isinstance(self._next_event(), yaml.StreamEndEvent):
             self._anchors = {}
@@ -203,9 +210,9 @@ class _Builder:
                 return value
         elif depth >= DEPTH_MAX:
             raise YamlError(f"exceeded max depth of {DEPTH_MAX}")
-        elif kind is yaml.MappingStartEvent and event.tag in (None, "!", f"{_TAG}map"):
+        elif kind is yaml.MappingStartEvent and event.tag in (None, "!", f"{_TAG_PREFIX}map"):
             value = self._mapping(depth + 1)
-        elif kind is yaml.SequenceStartEvent and event.tag in (None, "!", f"{_TAG}seq"):
+        elif kind is yaml.SequenceStartEvent and event.tag in (None, "!", f"{_TAG_PREFIX}seq"):
             value = []
             while type(item := self._next_event()) is not yaml.SequenceEndEvent:
                 value.append(self._value(item, depth + 1))
@@ -225,6 +232,7 @@ class _Builder:
             return text
         if tag == _MERGE_TAG:
             return _MERGE if is_key else text
+        # With an explicit tag, as in `!!int abc`, the text has not been matched to a pattern yet.
         can_decode = tag in _CONSTRUCTED and (event.tag is None or _PATTERNS[tag].match(text))
         if not can_decode:
             raise _LocatedError(event, f"cannot decode this scalar as {tag}")

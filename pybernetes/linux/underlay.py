@@ -19,7 +19,10 @@ class Underlay(NamedTuple):
 
 
 def underlay_of(links: Netlink, address: IPv4Address) -> Underlay:
-    """Return the link of an address; one on `lo`, or on no interface, has no neighbors. Blocks."""
+    """Return the network and MTU of the interface that has `address`. This call blocks.
+
+    An address on `lo`, or on no interface, gets a /32 network, which means no neighbors.
+    """
     loopback = links.index("lo")
     for index, interface in links.all_addresses():
         if interface.ip == address and index != loopback:

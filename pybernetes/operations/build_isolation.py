@@ -2,6 +2,9 @@
 
 Root builds in a mount namespace, and another user first enters a user namespace. Where that is not
 possible, commands run under the tracer, which emulates a container with ptrace.
+
+In a namespace, files have their real owners; the tracer only records them. A `Restriction` says why
+the host does not allow something, and what the user can do about it.
 """
 
 from typing import NamedTuple
@@ -52,7 +55,8 @@ def _restriction_of_real_owners(cluster: ClusterSpec | None) -> Restriction | No
         return restriction
     if cluster and not cluster.is_rootless_full:
         return WITHOUT_FULL
-    if not namespaces.succeeds(_enter_user_namespace):  # a fork tries, as there is no way back
+    # A process cannot leave a user namespace, so `succeeds` tries it in a forked child.
+    if not namespaces.succeeds(_enter_user_namespace):
         return UNMAPPED
     return None
 

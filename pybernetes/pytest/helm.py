@@ -37,7 +37,8 @@ async def inventory(client: ObjectsClient) -> dict[str, tuple[Resource, Json]]:
 def is_of_release(metadata: Json, namespace: str) -> bool:
     """Return whether helm wrote an object for a release in this namespace.
 
-    CRDs, hooks and the release's own Secret have no annotation that names the release.
+    CRDs, hooks and the release's own Secret have no annotation that names the release. Such an
+    object counts if it is in this namespace, or is cluster-scoped.
     """
     managers = [entry["manager"].lower() for entry in metadata.get("managedFields", ())]
     own_namespace = metadata.get("namespace", namespace)

@@ -1,4 +1,7 @@
-"""`pyb.wait`: parses what to wait for, watches the object, and explains a timeout."""
+"""Implements `wait` of the `pyb` pytest fixture, which works like `kubectl wait`.
+
+It parses what to wait for, watches the object, and explains a timeout.
+"""
 
 import asyncio
 import re
@@ -36,7 +39,8 @@ _CONDITION = re.compile(
 """Matches `Ready` and `Ready=False`."""
 _JSONPATH = re.compile(
     r"""jsonpath=(?P<quote>['"]?)"""
-    r"""(?:\{(?P<braced_path>[^{}]+)\}|(?P<bare_path>(?:\[.*?\]|[^={}\['"])+))"""
+    r"(?:\{(?P<braced_path>[^{}]+)\}"  # {.status.phase}
+    r"""|(?P<bare_path>(?:\[.*?\]|[^={}\['"])+))"""  # .status.phase, with "=" only inside [...]
     r"(?P=quote)(?:=(?P<value>[^=].*))?"
 )
 """Matches `jsonpath={.status.phase}=Running`. Quotes, braces and the value are optional."""
@@ -80,12 +84,14 @@ def predicate_for(until: str) -> Predicate:
     return goal_of(until).test
 
 
-def _jsonpath_goal(until: str, text: str, expected: str | None) -> Goal:
+def _jsonpath_goal(until: str, path_text: str, expected: str | None) -> Goal:
     """Return the goal that a field has the `expected` value; with None, that the field exists."""
     from pybernetes.services.apiserver.core.custom import jsonpath
 
     try:
-        path = jsonpath.parse(text if text.lstrip().startswith((".", "$", "[")) else f".{text}")
+        path = jsonpath.parse(
+            path_text if path_text.lstrip().startswith((".", "$", "[")) else f".{path_text}"
+        )
     except ValueError as error:
         raise invalid("until", until, f"{error}; must be like {FORMS}") from None
 
@@ -181,23 +187,24 @@ async def wait(
 ) -> Json:
     """Return the object once the predicate holds; for a deleted object, its final state.
 
-    Raises AssertionError with the timeout, the result of `diagnose`, the last state and the events.
+    On a timeout, raises AssertionError with the result of `diagnose`, the object's last state and
+    the namespace's Events. `test`, `description` and `instead` are the fields of a `Goal`.
     """
     test = TolerantPredicate(test)
     selector = f"metadata.name={name}"
-    last: Json | None = None
-    final_state: Json = {}
+    current: Json | None = None  # None while the object does not exist
+    final_state: Json = {}  # the object in the latest watch event, even if that was a deletion
     try:
         async with asyncio.timeout(timeout_s):
             while True:
-                items, since = await client.list_raw_at(
+                items, list_version = await client.list_raw_at(
                     resource, namespace, field_selector=selector
                 )
-                last = items[0] if items else None
-                if test(last):
-                    return last or final_state
+                current = items[0] if items else None
+                if test(current):
+                    return current or final_state
                 events = client.watch_raw(
-                    resource, namespace, resource_version=since, field_selector=selector
+                    resource, namespace, resource_version=list_version, field_selector=selector
                 )
                 try:
                     async with aclosing(events):
@@ -205,8 +212,8 @@ async def wait(
                             if event.type == "BOOKMARK":
                                 continue
                             final_state = event.object
-                            last = None if event.type == "DELETED" else event.object
-                            if test(last):
+                            current = None if event.type == "DELETED" else event.object
+                            if test(current):
                                 return event.object
                 except errors.Gone:
                     pass  # relist
@@ -216,12 +223,12 @@ async def wait(
         events_read = tasks.create_task(_text_or_reason(events_of(client, namespace), "  Not read"))
         diagnosis = await _text_or_reason(diagnose(), "No diagnosis") if diagnose else ""
     where = f" in namespace {namespace}" if resource.namespaced else ""
-    actual_state = f": {instead(last)}" if instead and last else ""
-    details = [_describe_last(last), diagnosis]
-    # The diagnosis comes first for a built-in object. For a missing object or a custom resource,
-    # its findings are mostly about other objects.
+    actual_state = f": {instead(current)}" if instead and current else ""
+    details = [_describe_last(current), diagnosis]
+    # For an existing built-in object, the diagnosis precedes the object's state. For a missing
+    # object or a custom resource, the diagnosis is mostly about other objects, so it comes second.
     is_surely_built_in = "." not in resource.group  # a CRD's group always has a dot
-    if last is not None and is_surely_built_in:
+    if current is not None and is_surely_built_in:
         details.reverse()
     parts = (
         f"{resource.kind} {name}{where}: not {description} after {timeout_s:g} s{actual_state}",
@@ -232,15 +239,15 @@ async def wait(
     raise AssertionError("\n\n".join(filter(None, parts)))
 
 
-async def _text_or_reason(text: Awaitable[str], otherwise: str) -> str:
+async def _text_or_reason(text: Awaitable[str], failure_prefix: str) -> str:
     """Return a message part, or the reason it is missing; errors must not hide the timeout."""
     try:
         async with asyncio.timeout(EXPLAIN_S):
             return await text
     except TimeoutError:
-        return f"{otherwise}: no response within {EXPLAIN_S:g} s"
+        return f"{failure_prefix}: no response within {EXPLAIN_S:g} s"
     except Exception as error:
-        return f"{otherwise}: {type(error).__name__}: {error}"
+        return f"{failure_prefix}: {type(error).__name__}: {error}"
 
 
 def _describe_last(last: Json | None) -> str:

@@ -26,7 +26,7 @@ class Input:
     """One input message from the client."""
 
     channel: int
-    """STDIN, RESIZE, or CLOSE: standard input has ended."""
+    """STDIN, RESIZE or CLOSE. CLOSE means that standard input has ended."""
     data: bytes = b""
 
 
@@ -59,7 +59,7 @@ class WebSocketConsole:
             async for channel, data in chunks:
                 if channel in (STDIN, RESIZE):
                     yield Input(channel, data)
-                elif channel == CLOSE and data[0] == STDIN:
+                elif channel == CLOSE and data[0] == STDIN:  # the data is the channel to close
                     yield Input(CLOSE)
 
     async def send_initial_message(self) -> None:
@@ -77,6 +77,7 @@ class WebSocketConsole:
             await self._socket.send(message)
 
     async def finish(self, status: Json) -> None:
+        """Send the exit status on the OUTCOME channel, which Kubernetes calls the error channel."""
         payload = self._framing.outcome(status)
         if payload:
             await self._socket.send(self._framing.encode(OUTCOME, payload))

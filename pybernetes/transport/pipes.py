@@ -65,7 +65,8 @@ P = TypeVar("P", bound=Pipe)
 async def relay(left: P, right: P, half_close: Callable[[P], None] | None = None) -> bool:
     """Copy in both directions until one fails or ends; return whether both reached their end.
 
-    With `half_close`, which passes an EOF on, the other direction continues after an end.
+    Without `half_close`, the first EOF stops both directions, and the result is False. With it, an
+    EOF is passed on by calling `half_close` on the other pipe, and the other direction continues.
     """
 
     async def copy(source: P, target: P) -> None:

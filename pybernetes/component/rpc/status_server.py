@@ -56,9 +56,10 @@ class StatusServer:
         self._metrics = Metrics(collect)
         self._live = HealthChecks({"ping": _check_ping})
         self._ready = HealthChecks({"ping": _check_ping, "serving": self._check_serving})
-        self._checks = {"healthz": self._ready, "readyz": self._ready, "livez": self._live}
+        self._health_checks = {"healthz": self._ready, "readyz": self._ready, "livez": self._live}
         self._handlers: dict[str, Handler] = {}
         self._front: Front | None = None
+        """The TCP listener, which passes gRPC calls to `rpc` and other requests to `_serve`."""
         if not rpc.listen.startswith("unix:"):
             self._front = Front(
                 self._serve,
@@ -96,7 +97,7 @@ class StatusServer:
 
     async def _serve(self, request: Request, reply: Reply) -> None:
         try:
-            await self._check(request)
+            await self._require_allowed(request)
             if handler := self._handlers.get(request.path):
                 await handler(request, reply)
                 return
@@ -109,10 +110,10 @@ class StatusServer:
         headers = (("Content-Type", content_type), ("X-Content-Type-Options", "nosniff"))
         await reply.respond(status, headers, body)
 
-    async def _check(self, request: Request) -> None:
+    async def _require_allowed(self, request: Request) -> None:
         """Authorize the caller, except for health checks, and check the method. Raises ApiError."""
         endpoint = request.path.strip("/").partition("/")[0]
-        if endpoint not in self._checks and self._admit is not None:
+        if endpoint not in self._health_checks and self._admit is not None:
             await self._admit(request)
         if request.method not in ("GET", "HEAD"):
             raise MethodNotAllowed("Method Not Allowed")
@@ -120,10 +121,10 @@ class StatusServer:
     def _build_response(self, request: Request) -> tuple[int, str, bytes]:
         """Return the status, content type and body. Raises ApiError."""
         endpoint, *rest = request.path.strip("/").split("/")
-        checks = self._checks.get(endpoint)
+        checks = self._health_checks.get(endpoint)
         if checks is not None:
             result = checks.respond(endpoint, rest, Query(request.query))
-            if result is not None:
+            if result is not None:  # None if `rest` names an unknown check
                 status, text = result
                 return status, TEXT_TYPE, text.encode()
         match endpoint, *rest:

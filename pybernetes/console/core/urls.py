@@ -30,7 +30,10 @@ _LITERAL_PATH: Final = re.compile(r"/[\w.~/-]*", re.ASCII)
 
 
 def of(snapshot: Snapshot, obj: Any) -> list[str]:
-    """Return http and https URLs. A wildcard host has none, and a pattern becomes the root path."""
+    """Return the URLs of an Ingress or an HTTPRoute. `snapshot` has the cluster's other objects.
+
+    A wildcard host gets no URL. A path that is a regular expression is replaced by "/".
+    """
     if isinstance(obj, Ingress):
         urls = _of_ingress(snapshot, obj)
     elif isinstance(obj, GatewayObject) and obj.resource.kind == "HTTPRoute":
@@ -74,6 +77,7 @@ def _of_route(snapshot: Snapshot, route: GatewayObject) -> Iterator[str]:
         for listener in objects_in(gateway.spec, "listeners"):
             scheme = str(listener.get("protocol")).lower()
             port = listener.get("port")
+            # A parentRef without a sectionName attaches the route to every listener.
             is_attached = None in sections or listener.get("name") in sections
             if is_attached and scheme in _PORTS and isinstance(port, int):
                 builtin_host = "localhost" if service else ""
@@ -83,7 +87,10 @@ def _of_route(snapshot: Snapshot, route: GatewayObject) -> Iterator[str]:
 
 
 def _url(scheme: str, host: str, port: int, path: str, service: Service | None) -> Iterator[str]:
-    """Yield one URL, or nothing if the host is empty or a wildcard."""
+    """Yield one URL, or nothing if the host is empty or a wildcard.
+
+    `service` is the built-in controller's Service; None if another controller serves the URL.
+    """
     if host.split(".")[-1] == "localhost":
         port = addresses.localhost_ports(service).get(port, port)
     if _HOST.fullmatch(host):

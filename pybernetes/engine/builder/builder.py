@@ -26,13 +26,14 @@ async def build(
     mode: Mode,
     progress: Progress,
 ) -> AsyncIterator[StoredImage]:
-    """Yield the image, whose layers are locked during the block. Raises BuildError.
+    """Build an image and yield it. Raises BuildError.
 
-    `store` is in the directory of an opened `BuildCache`.
+    The image's layers are locked against removal during the block. The caller must have opened the
+    `BuildCache` in whose directory `store` is. `mode` says how the commands of RUN are isolated.
     """
     cache = BuildCache(store.layers)
     with ExitStack() as layer_locks:
-        await layers.ensure_empty(store, layer_locks)
+        await layers.ensure_empty(store, layer_locks)  # the empty layer, for images that have none
         engine = Engine(cache.path)
         workspace = Workspace(
             request=request,
@@ -45,7 +46,7 @@ async def build(
         )
         try:
             image = await build_target(workspace, BaseImages(workspace, sources))
-        except BuildError:  # but not Ctrl-C, which must not wait
+        except BuildError:  # Ctrl-C is not caught, so that it does not wait for the trimming
             with suppress(OSError):  # the step's error matters more
                 await _trim_cache_mounts(cache)
             raise

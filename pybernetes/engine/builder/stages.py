@@ -1,5 +1,9 @@
 """Builds the stages of a Dockerfile that its target needs, each once and one after the other.
 
+A "step" is an instruction that may change files, such as RUN or COPY. Its "origins" are the stages
+and images that it names with --from. `Settings` are the state of a stage apart from its files: the
+variables and the image configuration. A `StageImage` has both the settings and the layers.
+
 A stage is built in four passes, so that a mistake is reported before a slow step runs, and so that
 the output of its steps stays together:
 
@@ -97,9 +101,10 @@ class _Stages:
         self._built_stages: dict[int, StageImage] = {}
         self._images_by_name = {"scratch": StageImage.scratch(global_settings)}
         self.declared_variables = {*PROXY_VARIABLES, *global_settings.env}
-        """The names for which --build-arg has had a use so far."""
+        """The variables that are predefined or declared so far. Any other --build-arg is unused."""
 
     async def build(self, index: int) -> StageImage:
+        """Return the image of a stage, and build it first unless that has been done."""
         if index in self._built_stages:
             return self._built_stages[index]
         from_instruction, *own_instructions = self._stages[index].instructions
@@ -124,6 +129,7 @@ class _Stages:
         return image
 
     async def _get_base(self, index: int, instruction: Instruction) -> StageImage:
+        """Return the earlier stage or the image that the FROM of stage `index` names."""
         env = self._global_settings.env
         name = instruction.expand(instruction.arguments.split()[0], env)
         check_platform(instruction.expand(instruction.flag("platform"), env))
@@ -131,7 +137,7 @@ class _Stages:
         earlier_stage = None
         if base_index is not None and base_index < index:  # `FROM node AS node` means an image
             earlier_stage = await self.build(base_index)
-        # The title follows the output of that stage, but precedes the output of a pull.
+        # FROM is announced after the output of an earlier stage, but before that of an image pull.
         self._announce(index, instruction.line, f"FROM {name}")
         return earlier_stage or await self._get_image(name)
 
@@ -150,7 +156,7 @@ class _Stages:
             with _failing_at(instruction):
                 settings = settings.apply(instruction)
                 step = parse_step(instruction, settings)
-                if isinstance(step, Copy) and not step.origin:
+                if isinstance(step, Copy) and not step.origin:  # it copies from the build context
                     _require_sources(step, context)
             if instruction.name == "ARG":
                 self.declared_variables.update(settings.env)
@@ -177,6 +183,7 @@ class _Stages:
     async def _perform(
         self, step: Step | None, below: RootFs, origins: Mapping[str, RootFs]
     ) -> CachedStep | None:
+        """Return the layer that a step adds on top of `below`, or None if it adds none."""
         if step is None:
             return None
         started_s = time.monotonic()

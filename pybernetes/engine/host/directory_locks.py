@@ -18,7 +18,8 @@ EXCLUSIVE = fcntl.LOCK_EX
 def lock(path: Path, kind: int, *, wait: bool = False) -> int | None:
     """Lock a directory with flock; the lock lasts until the returned descriptor is closed.
 
-    Return None if the directory is missing, or if it is locked and `wait` is false.
+    `kind` is SHARED or EXCLUSIVE. Return None if the directory is missing, or if someone holds a
+    conflicting lock and `wait` is false.
     """
     try:
         descriptor = os.open(path, DIRECTORY_FLAGS)
@@ -35,7 +36,7 @@ def lock(path: Path, kind: int, *, wait: bool = False) -> int | None:
 
 @contextmanager
 def locked(path: Path, kind: int, *, wait: bool = False) -> Iterator[int | None]:
-    """Hold a `lock` during a block."""
+    """Hold a `lock` during a block. If it is not acquired, the block still runs, and gets None."""
     descriptor = lock(path, kind, wait=wait)
     try:
         yield descriptor

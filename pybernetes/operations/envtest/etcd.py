@@ -14,7 +14,10 @@ PROGRAM = "etcd"
 
 
 def configure(arguments: Sequence[str], warnings: list[str]) -> Config:
-    """Return the settings for etcd's arguments. Raises ValueError."""
+    """Translate etcd's arguments into the store's settings. Raises ValueError.
+
+    For each flag that the store does not implement, a message is appended to `warnings`.
+    """
     options = flags.parse(arguments)
     listen = _take_address(options, "listen-client-urls")
     peer = _take_address(options, "listen-peer-urls")
@@ -27,10 +30,12 @@ def configure(arguments: Sequence[str], warnings: list[str]) -> Config:
         "initial-cluster": f"{name}={peer}",
     }
     options = {flag: [value] for flag, value in defaults.items()} | options
-    return configuration.parse(Config, PROGRAM, [*flags.for_service(Config, options, warnings)], {})
+    store_arguments = [*flags.for_service(Config, options, warnings)]
+    return configuration.parse(Config, PROGRAM, store_arguments, environ={})
 
 
 def _take_address(options: flags.Flags, flag: str) -> str:
+    """Remove a flag with a URL from `options`, and return the URL's HOST:PORT."""
     url = flags.take(options, flag)
     if not url.startswith("http://") or "," in url:
         raise ValueError(f"--{flag}: Invalid value: {url!r}: must be one URL, http://HOST:PORT")

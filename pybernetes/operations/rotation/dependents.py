@@ -56,6 +56,7 @@ def has_old_token(secret: Secret, new_key_id: str) -> bool:
 def has_agent(node: Node) -> bool:
     """Return whether a Node belongs to a Pybernetes node agent, and is not simulated."""
     meta = node.metadata
+    # Our agents are recognized by their annotation for the directory of local volumes.
     return node_labels.SIMULATED not in meta.labels and local_volumes.ROOT in meta.annotations
 
 
@@ -82,14 +83,18 @@ def find(
     `own_nodes` names the nodes whose certificates the rotation itself reissues.
     """
     assert state.phase == SIGN
-    since = timestamps.parse(state.since)
+    signing_since = timestamps.parse(state.since)
     if CA in state.keys:
         if stale := _joined_with_old_ca(state, set(own_nodes), nodes):
             yield (
                 "Nodes that joined with a bootstrap kubeconfig, whose agent and proxy have the old"
                 f" CA: {format_names(stale)}. Join them again with a new `pybernetes token`."
             )
-        stale = [_name(pod) for pod in pods if _mounts_ca(pod) and _has_started_before(pod, since)]
+        stale = [
+            _name(pod)
+            for pod in pods
+            if _mounts_ca(pod) and _has_started_before(pod, signing_since)
+        ]
         if stale:
             yield (
                 f"Pods that started before {state.since}, and may have read ca.crt only once:"
@@ -105,12 +110,14 @@ def find(
         if stale := [_name(secret) for secret in secrets if has_old_token(secret, new_key_id)]:
             yield f"Immutable Secrets with an old token: {format_names(stale)}. Create them again."
         stale = [
-            _name(pod) for pod in pods if _mounts_token(pod) and _has_started_before(pod, since)
+            _name(pod)
+            for pod in pods
+            if _mounts_token(pod) and _has_started_before(pod, signing_since)
         ]
-        if stale and now < since + TOKEN_RELOAD:
+        if stale and now < signing_since + TOKEN_RELOAD:
             yield (
                 f"Pods that may not have read their new token yet: {format_names(stale)}."
-                f" Wait until {timestamps.format(since + TOKEN_RELOAD)}."
+                f" Wait until {timestamps.format(signing_since + TOKEN_RELOAD)}."
             )
 
 

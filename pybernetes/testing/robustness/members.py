@@ -36,7 +36,11 @@ del sys.argv[1:3]
 from pybernetes.services.store.__main__ import main
 sys.exit(main())
 """
-"""The program of one of our members. It takes the size of the limits and `sabotage` first."""
+"""The program that runs a member of our store.
+
+Its arguments are "small" or "usual" for the log limits, the code of `Member.sabotage`, and then the
+store's own flags.
+"""
 
 
 class Kind(Enum):
@@ -105,6 +109,7 @@ class Member:
             return
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
+                # setpriv has the kernel kill the member if its parent dies.
                 (*self.inside, "setpriv", "--pdeathsig", "KILL", *self._command()),
                 stdout=log,
                 stderr=log,

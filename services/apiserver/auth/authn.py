@@ -78,14 +78,14 @@ class Authenticators:
     """The chain of token authenticators; the first that recognizes a token wins."""
 
     def __init__(self, tokens: Sequence[TokenAuthenticator], audiences: Sequence[str]) -> None:
-        self._tokens = tokens
+        self._authenticators = tokens
         self.audiences = tuple(audiences)
         """The audiences that this server accepts in tokens."""
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified:
         """Authenticate a token for these audiences, or else the server's. Raises Unauthorized."""
         accepted = audiences or self.audiences
-        for authenticator in self._tokens:
+        for authenticator in self._authenticators:
             identity = await authenticator.identify(token, accepted)
             if identity is not None:
                 return identity

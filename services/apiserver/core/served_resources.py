@@ -1,7 +1,8 @@
 """The resources that this server serves: built-in ones and those of CRDs.
 
-The scheme describes more than is served. It is trimmed to what the server implements, and to what
-exists in the Kubernetes release that the server emulates.
+A `Scheme` is the table of built-in resource types. The full one has more than is served, so it
+is trimmed to what the server implements, and to what exists in the Kubernetes release that the
+server emulates. A `Definition` is a parsed CRD.
 """
 
 import dataclasses
@@ -62,6 +63,7 @@ class _TrimmedScheme(Scheme):
             for resource_type in _resources_of_release(full_scheme, release)
             if addons or resource_type.resource.group not in _ADDON_GROUPS
         ]
+        # These replace the indexes from which the base class answers lookups.
         self._by_plural = {
             (*_group_version(resource_type), resource_type.resource.plural): resource_type
             for resource_type in resource_types
@@ -91,7 +93,7 @@ class ServedResources:
         )
         """The built-in resources that can be stored, including those that an older release lacks.
 
-        For example, ClusterIPs are always allocated as IPAddresses.
+        For example, ClusterIPs are stored as IPAddresses even in a release that serves none.
         """
         self._built_in = {
             (resource_type.resource.group, resource_type.resource.plural)
@@ -172,11 +174,14 @@ def deprecation_warning(served: ResourceType, release: Release) -> str:
     text = _DEPRECATED.get((resource.group, resource.version, resource.plural), "")
     if not text:
         return ""
+    # The result is empty if the emulated release does not send this warning yet.
     return "".join(release.warnings([text]))
 
 
 def _resources_of_release(scheme: Scheme, release: Release) -> Iterator[ResourceType]:
     """Yield the resources that a release serves, each with only its served subresources."""
+    # A strategy has a resource's defaulting and validation. These resources, named "group/plural",
+    # need an older one, because the release lacks a feature of theirs.
     with_older_strategy = release.without("strategies")
     for resource_type in scheme.resources():
         group = resource_type.resource.group

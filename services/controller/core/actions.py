@@ -165,7 +165,10 @@ def pod_delete_events(owner: Object) -> WriteEvents:
 
 
 def written_kinds(action: Action) -> set[type[Object]]:
-    """Return the kinds that an action writes; none for DeleteContents, which is idempotent."""
+    """Return the kinds that an action writes, whose caches may be stale if its outcome is unknown.
+
+    DeleteContents reports no kinds, because repeating it does no harm.
+    """
     match action:
         case Create(kind):
             return {kind}
@@ -186,9 +189,10 @@ def tree_of(struct: msgspec.Struct) -> Json:
 
 
 def replacement_patch(struct: msgspec.Struct) -> Json:
-    """Return a merge patch that makes the target equal to `struct`: absent members are null.
+    """Return a merge patch that replaces the target's fields with those of `struct`.
 
-    Only the first level: members that are objects themselves are merged.
+    A field that `tree_of` leaves out is null in the patch, which deletes it. This applies only to
+    the top level: nested objects are merged as usual.
     """
     tree = tree_of(struct)
     return {name: tree.get(name) for name in struct.__struct_encode_fields__}

@@ -41,16 +41,16 @@ async def reachable_address(
         return
     with (
         await connect_or_close(sock, host, port) as pod,
-        socket.create_server(("127.0.0.1", 0)) as front,
+        socket.create_server(("127.0.0.1", 0)) as listener,
     ):
-        front.setblocking(False)
+        listener.setblocking(False)
         async with TaskGroup() as tasks:
-            serving = tasks.create_task(_serve_one(front, pod))
-            yield f"127.0.0.1:{front.getsockname()[1]}"
+            serving = tasks.create_task(_serve_one(listener, pod))
+            yield f"127.0.0.1:{listener.getsockname()[1]}"
             serving.cancel()
 
 
-async def _serve_one(front: socket.socket, pod: socket.socket) -> None:
-    client, _ = await asyncio.get_running_loop().sock_accept(front)
+async def _serve_one(listener: socket.socket, pod: socket.socket) -> None:
+    client, _ = await asyncio.get_running_loop().sock_accept(listener)
     with client:
-        await relay(SocketPipe(client), SocketPipe(pod), SocketPipe.write_eof)
+        await relay(SocketPipe(client), SocketPipe(pod), half_close=SocketPipe.write_eof)

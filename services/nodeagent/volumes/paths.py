@@ -15,6 +15,7 @@ from ..host import log_links, public_paths
 
 LOGS: Final = Path("/var/log")
 OWN_LOGS: Final = (log_links.PODS, log_links.CONTAINERS)
+"""The subdirectories of /var/log that each node has for itself."""
 CREATING_TYPES: Final = ("", "DirectoryOrCreate", "FileOrCreate")
 """The types of a hostPath that is created if it is missing."""
 
@@ -56,7 +57,10 @@ def redirect(path: Path, data_dir: Path) -> Path:
     Differs: nodes share a host, so each has its own /var/lib/kubelet and /var/log in its data
     directory.
     """
-    if (moved := kubelet_dir.on_host(path, data_dir)) != path:
+    moved = kubelet_dir.on_host(path, data_dir)
+    if moved != path:  # the path is in /var/lib/kubelet
+        # ENTRIES are the subdirectories that the agent uses, such as "pods", which is "volumes" in
+        # the data directory. REST is the directory with everything else of /var/lib/kubelet.
         for name, name_on_host in kubelet_dir.ENTRIES.items():
             public_paths.create_directory(data_dir / kubelet_dir.REST / name)  # a mount point
             if name == "pods":
@@ -76,12 +80,12 @@ def host_logs(node_logs: Path) -> Iterator[Path]:
     if not os.access(LOGS, os.R_OK):
         return
     for entry in sorted(LOGS.iterdir()):
-        point = node_logs / entry.name
-        if entry.name in OWN_LOGS or entry.is_symlink() or point.is_symlink():
+        mount_point = node_logs / entry.name
+        if entry.name in OWN_LOGS or entry.is_symlink() or mount_point.is_symlink():
             continue
-        if not point.exists():
-            public_paths.create_mount_point(point, source=entry)
-        if point.is_dir() == entry.is_dir():
+        if not mount_point.exists():
+            public_paths.create_mount_point(mount_point, source=entry)
+        if mount_point.is_dir() == entry.is_dir():
             yield entry
 
 

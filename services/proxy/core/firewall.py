@@ -1,7 +1,9 @@
 """The nftables tables of the pod network: isolation from other machines, NAT, and VXLAN.
 
 `isolation`, `nat` and `tunnel` each return the netlink messages that replace one table. A rule is
-written as a sum: load a value, compare it, and end with a verdict.
+written as a sum of encoded expressions: load a value, compare it, and end with a verdict. For
+example, `nft.source() + nft.within(pods) + nft.verdict(nft.ACCEPT)` accepts packets from `pods`,
+which throughout this module is the cluster's pod network.
 """
 
 from collections.abc import Iterable
@@ -17,7 +19,8 @@ MULTICAST_AND_BROADCAST: Final = (IPv4Network("224.0.0.0/4"), IPv4Network("255.2
 CLIENT_ADDRESS_MIN: Final = IPv4Address("1.0.0.0")
 """The lowest socket priority that encodes a client IP.
 
-Lower ones are real priorities or tc classes.
+The proxy passes a client's IP to the rules of `nat` as the 32-bit priority of a socket. Lower
+values are real priorities or traffic control classes.
 """
 PRIORITY_NAT: Final = nft.PRIORITY_SNAT - 1
 """The priority of our NAT chains: ahead of Docker's, as the first to translate wins."""
@@ -48,7 +51,7 @@ def tunnel_device(pods: IPv4Network) -> str:
 
 
 def tunnel_id(pods: IPv4Network) -> int:
-    """Return a cluster's VXLAN network identifier (VNI)."""
+    """Return a cluster's VXLAN network identifier (VNI): 0x0AF400 for 10.244.0.0/16."""
     return int.from_bytes(pods.network_address.packed[:VNI_BYTES])
 
 
@@ -62,20 +65,24 @@ def tunnel(pods: IPv4Network, port: int, peers: Iterable[IPv4Address]) -> list[n
     is_cluster_vxlan = nft.protocol(UDP_PROTOCOL) + nft.destination_port()
     is_cluster_vxlan += nft.compare(port.to_bytes(2))
     is_cluster_vxlan += nft.transport_bytes(VNI_OFFSET_BYTES, VNI_BYTES) + nft.compare(vni)
-    guard = [
+    ingress_rules = [
         is_cluster_vxlan + nft.source() + nft.in_set("machines") + nft.verdict(nft.ACCEPT),
         is_cluster_vxlan + nft.verdict(nft.DROP),
     ]
     into_tunnel = nft.meta(nft.META_OIFNAME) + nft.compare(tunnel_device(pods).encode() + b"\0")
-    sources = [
+    source_nat_rules = [
         nft.source() + nft.within(pods) + nft.verdict(nft.ACCEPT),
         into_tunnel + nft.masquerade(),
     ]
     return [
         *nft.empty_table(table),
         *nft.address_set(table, "machines", peers),
-        *nft.base_chain(table, "prerouting", "filter", nft.PREROUTING, nft.PRIORITY_RAW, guard),
-        *nft.base_chain(table, "postrouting", "nat", nft.POSTROUTING, PRIORITY_NAT, sources),
+        *nft.base_chain(
+            table, "prerouting", "filter", nft.PREROUTING, nft.PRIORITY_RAW, ingress_rules
+        ),
+        *nft.base_chain(
+            table, "postrouting", "nat", nft.POSTROUTING, PRIORITY_NAT, source_nat_rules
+        ),
     ]
 
 
@@ -86,11 +93,13 @@ def arrives_locally(bridge: str) -> list[bytes]:
 
 
 def isolation(bridge: str, networks: Iterable[IPv4Network]) -> list[nft.Message]:
-    """Drop packets from other machines to some networks, except replies and the host's DNAT.
+    """Return the table that keeps other machines away from `networks` and the pods on `bridge`.
 
-    Linux accepts a packet for any of its addresses on any interface, so a LAN neighbor would only
-    need a route. The chains run after routing, so that another bridge can carry the same
-    addresses, as kind's does.
+    Replies are still accepted, and so are packets that the host has redirected with DNAT.
+
+    Without this table, a LAN neighbor would only need a route, because Linux accepts a packet for
+    any of its addresses on any interface. The chains run after routing, so that another bridge can
+    carry the same addresses, as kind's does.
     """
     table = isolation_table(bridge)
     accept = nft.verdict(nft.ACCEPT)

@@ -10,7 +10,10 @@ from .nodes import NodeInfo
 
 
 def in_hosts_file(text: str) -> str:
-    """Return the address that `docker run --add-host` gave the host, or "". Skips loopback."""
+    """Return the address of `host.docker.internal` in the text of a hosts file, or "".
+
+    `docker run --add-host` writes such a line. Loopback and IPv6 addresses are skipped.
+    """
     for line in text.splitlines():
         words = line.partition("#")[0].split()
         with suppress(ValueError):  # IPv6
@@ -23,13 +26,14 @@ def of_nodes(nodes: Iterable[NodeInfo], machine: Collection[str], pods: IPv4Netw
     """Return the address of one of this machine's nodes, or "" if it has none.
 
     `machine` has this machine's IPs. An address in the pod network is preferred, and then a
-    loopback address, as in a rootless cluster. Any other may belong to a Node object that no agent
-    runs.
+    loopback address, as in a rootless cluster. Other addresses come last, because they may belong
+    to a Node object that has no running node agent.
     """
 
     def preference(address: IPv4Address) -> tuple[bool, bool, IPv4Address]:
         return address not in pods, not address.is_loopback, address
 
+    # A node's external IP is the IP of its machine; it is empty in a single-machine cluster.
     local_nodes = (node for node in nodes if node.external_ip in ("", *machine))
     addresses = [IPv4Address(node.address) for node in local_nodes]
     return str(min(addresses, key=preference, default=""))

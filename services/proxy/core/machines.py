@@ -3,8 +3,9 @@
 Two machines are *neighbors* if each is in the network that the other reaches directly. Neighbors
 get a direct route, and all others a route through a VXLAN tunnel.
 
-The path between two nodes is a symmetric function of what both publish, so their proxies agree. A
-node writes its own Node, so nothing in it may affect the traffic for another node's pod CIDR.
+The proxies of two nodes agree on the path between them, because both compute it in the same way
+from the two Node objects. A node can write its own Node, so nothing in that object may affect the
+traffic for another node's pod CIDR. The parameter `pods` is always the cluster's whole pod network.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -76,7 +77,8 @@ def node_ip(node: Node) -> str:
 def _address(node: Node, annotation: str, kind: str) -> str:
     """Return the first IPv4 address, or "". The API does not validate these values."""
     annotations = node.metadata.annotations
-    if node_agents.NODE_IP in annotations:  # a cloud controller manager owns `status.addresses`
+    # With this annotation, a cloud controller manager owns `status.addresses`, so that is not used.
+    if node_agents.NODE_IP in annotations:
         texts = [annotations.get(annotation, "")]
     else:
         texts = [entry.address for entry in node.status.addresses if entry.type == kind]
@@ -93,7 +95,8 @@ def pod_networks(
     valid: dict[Site, IPv4Network] = {}
     problems: dict[str, str] = {}
     owners: dict[IPv4Network, str] = {}  # the node of each valid CIDR
-    # A node within each supernet of a valid CIDR, which avoids comparing nodes pairwise.
+    # Maps each network that contains a valid CIDR to that CIDR's node. With it, overlaps are found
+    # without comparing nodes pairwise.
     containing: dict[IPv4Network, str] = {}
     for site in sorted(site for site in sites if site.pod_cidr):
         network = _parse_network(site.pod_cidr)
@@ -103,9 +106,11 @@ def pod_networks(
         # The network itself, and each larger one around it that is smaller than `pods`.
         supernets = [network.supernet(bits) for bits in range(network.prefixlen - pods.prefixlen)]
         enclosing_nodes = (owners[supernet] for supernet in supernets if supernet in owners)
-        older = containing.get(network) or next(enclosing_nodes, None)
-        if older:
-            problems[site.name] = f"its pod CIDR {network} overlaps that of the older node {older}"
+        older_node = containing.get(network) or next(enclosing_nodes, None)
+        if older_node:
+            problems[site.name] = (
+                f"its pod CIDR {network} overlaps that of the older node {older_node}"
+            )
         else:
             valid[site] = network
             owners[network] = site.name
@@ -129,13 +134,15 @@ def nodes_with_valid_ip(nodes: Collection[Node], pods: IPv4Network) -> list[Node
 def plan(sites: Iterable[Site], pods: IPv4Network, local_ips: Collection[IPv4Address]) -> Plan:
     """Return the routes to all remote nodes, given this machine's `local_ips`.
 
-    A node is local if its pod CIDR contains one of them, which no other node can claim.
+    A node is local if its pod CIDR contains one of `local_ips`, which is then its pods' gateway.
+    A remote node cannot fake that, because valid pod CIDRs do not overlap.
     """
     networks, problems = pod_networks(sites, pods)
     gateways = [ip for ip in local_ips if ip in pods]
     local_gateways = {
         site: ip for site, network in networks.items() for ip in gateways if ip in network
     }
+    # The oldest local node that publishes this machine's IP represents the machine.
     own_nodes = (
         site for site in local_gateways if site.machine and IPv4Address(site.machine) in local_ips
     )

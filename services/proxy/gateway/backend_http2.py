@@ -39,7 +39,14 @@ LIMITS: Final = Limits(
 
 
 class Http2Backend(ClientConnection):
-    """An HTTP/2 backend connection, pooled from the backend's SETTINGS until its GOAWAY."""
+    """An HTTP/2 connection to a backend.
+
+    Its creator waits for `settled`, and then adds it to `pool`. The connection removes itself when
+    it takes no new streams, as after a GOAWAY. While it is open, it is also in `connections`, on
+    which the gateway calls `check` and `drain`.
+
+    The base class provides `engine`, the HTTP/2 state machine, and `_streams`, the open streams.
+    """
 
     def __init__(
         self,
@@ -76,7 +83,7 @@ class Http2Backend(ClientConnection):
         """Send a request's headers. Raises NGH2Error."""
         stream_id = self.engine.send_request(block, end_stream=is_end)
         stream = self._streams[stream_id] = ClientStream(self, stream_id, handler)
-        stream.sent(end=is_end)
+        stream.sent(end=is_end)  # schedules the write to the socket
         return stream
 
     def _on_state_change(self, _: ClientConnection) -> None:
@@ -191,7 +198,7 @@ class Http2Upstream:
         if self._exchange is not None:
             self._exchange.response_data(data)
         if not self._is_paused:
-            self.resume_reading()
+            self.resume_reading()  # lets the backend send more
 
     def trailers_received(self, headers: http2.Block) -> None:
         """Forward the end of the response."""

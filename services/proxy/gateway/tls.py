@@ -88,17 +88,18 @@ async def open_tunnel(
 ) -> Tunnel | None:
     """Return a tunnel whose backend end is connected; None if no backend can be reached."""
     target = pick_target(targets, gateway.rng)
-    if target is None or target.service is None:
+    if target is None or target.service is None:  # all weights are 0, or the reference is invalid
         return None
     endpoints = gateway.endpoints
     tried: list[Backend] = []
     try:
         while len(tried) < TRIES_MAX:
-            backend, _ = endpoints.pick(target.service, "http", client_ip, monotonic(), tried)
-            endpoints.load.opened(backend)
+            # "http" only selects a connection pool, which a tunnel does not use.
+            backend, _pool = endpoints.pick(target.service, "http", client_ip, monotonic(), tried)
+            endpoints.load.opened(backend)  # counts as an open connection until `on_closed`
             on_closed = partial(endpoints.load.closed, backend)
             tunnel = Tunnel(gateway.clients, on_closed, idle_s=0, stall_s=gateway.limits.stall_s)
-            protocol_factory = partial(getattr, tunnel, "backend")
+            protocol_factory = partial(getattr, tunnel, "backend")  # returns `tunnel.backend`
             try:
                 async with asyncio.timeout(CONNECT_TIMEOUT_S):
                     await endpoints.dialer.dial(backend, protocol_factory)
@@ -109,6 +110,6 @@ async def open_tunnel(
             else:
                 endpoints.outliers.record_success(backend)
                 return tunnel
-    except HttpError:  # a passthrough connection cannot carry an error response
+    except HttpError:  # `pick` found no endpoint; a tunnel cannot carry an error response
         return None
     return None

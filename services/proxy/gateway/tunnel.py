@@ -49,6 +49,7 @@ class Tunnel:
         for end in (self.client, self.backend):
             if end.transport is not None and not end.transport.is_closing():
                 end.transport.close()
+        # An end that is still connected calls `close` again, from its `connection_lost`.
         if self.client.transport is None and self.backend.transport is None:
             self._forget()
 
@@ -59,7 +60,9 @@ class Tunnel:
             self.abort()
 
     def drain(self) -> None:
-        """Do nothing: only the two peers know when a tunnel is finished."""
+        """Ignore the server's request to close when idle: only the peers know when they are
+        done.
+        """
 
     def abort(self) -> None:
         self.is_closing = True
@@ -84,10 +87,10 @@ class End(asyncio.Protocol):
         self._tunnel = tunnel
         self._early_data = b""
         """Data received before the other end was connected."""
-        self._is_eof = False
+        self._has_received_eof = False
 
     def adopt(self, transport: asyncio.Transport, received: bytes) -> None:
-        """Take over a connection from another protocol."""
+        """Take over a connection from another protocol, which has already read `received`."""
         transport.set_protocol(self)
         transport.resume_reading()
         self.connection_made(transport)
@@ -98,7 +101,8 @@ class End(asyncio.Protocol):
         """Flush the data that the other end has received so far."""
         self.transport = cast("asyncio.Transport", transport)
         other = self.other
-        if other._early_data and other.transport is not None and not other._is_eof:
+        # The other end stopped reading when it received early data.
+        if other._early_data and other.transport is not None and not other._has_received_eof:
             other.transport.resume_reading()
         early = other._early_data
         other._early_data = b""
@@ -106,7 +110,7 @@ class End(asyncio.Protocol):
             self.transport.write(early)
         if self._tunnel.is_closing:
             self._tunnel.close()
-        elif other._is_eof:
+        elif other._has_received_eof:
             other.eof_received()
 
     def data_received(self, data: bytes) -> None:
@@ -121,13 +125,16 @@ class End(asyncio.Protocol):
             self.transport.pause_reading()
 
     def eof_received(self) -> bool:
-        """Pass on a half-close where both connections allow it: TLS does not."""
-        self._is_eof = True
+        """Pass on a half-close if both connections allow it (TLS does not); otherwise close both.
+
+        The result tells asyncio whether to keep this connection open for writing.
+        """
+        self._has_received_eof = True
         transport = self.transport
         target = self.other.transport
         stays_open = transport is not None and transport.can_write_eof()
         if target is not None and not target.is_closing():
-            if stays_open and target.can_write_eof() and not self.other._is_eof:
+            if stays_open and target.can_write_eof() and not self.other._has_received_eof:
                 tcp.half_close(target)
             else:
                 self._tunnel.close()
@@ -146,7 +153,11 @@ class End(asyncio.Protocol):
     def _source(self) -> asyncio.Transport | None:
         """Return the other end's transport, or None if nothing more can be read from it."""
         source = self.other.transport
-        return None if source is None or source.is_closing() or self.other._is_eof else source
+        return (
+            None
+            if source is None or source.is_closing() or self.other._has_received_eof
+            else source
+        )
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Close the other end, too."""

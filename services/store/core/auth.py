@@ -67,11 +67,13 @@ class Auth:
         data = data or AuthData()
         self.is_enabled = data.is_enabled
         self.revision = data.revision
+        """Counts the changes to the auth state; it is separate from the revision of the keys."""
         self.tokens: dict[str, str] = {}
         """User names by token."""
         self._users = {user.name: user for user in data.users}
         self._roles = {role.name: role for role in data.roles}
         self._ranges: dict[str, tuple[Ranges, Ranges]] = {}
+        """The cache of `_ranges_of`, by user name."""
 
     # Queries.
 
@@ -148,6 +150,7 @@ class Auth:
                 if name in self._roles
                 for permission in self._roles[name].permissions
             ]
+            # A permission is READ, WRITE or both, so "not WRITE" means that it allows reading.
             ranges = self._ranges[user.name] = (
                 Ranges(grant for grant in granted if grant.allowed is not PermissionType.WRITE),
                 Ranges(grant for grant in granted if grant.allowed is not PermissionType.READ),
@@ -170,7 +173,7 @@ class Auth:
             case RoleAdd() | RoleDelete() | RoleGrantPermission() | RoleRevokePermission():
                 self._change_role(command)
             case UserGrantRole() if command.role in self.user(command.name).roles:
-                return
+                return  # the user already has the role
             case _:
                 self._change_user(command)
         self._ranges.clear()
@@ -288,5 +291,8 @@ def _permissions_except(role: Role, key: bytes, end: bytes) -> tuple[Permission,
 
 
 def _is_range(key: bytes, end: bytes) -> bool:
-    """Return whether a key range is non-empty."""
+    """Return whether a key range is non-empty.
+
+    An empty `end` means only `key` itself, and ALL_FROM means every key from `key` onwards.
+    """
     return bool(key) and (not end or end == ALL_FROM or key < end)

@@ -24,11 +24,15 @@ from .lease import Leases
 ADMIN = frozenset(get_args(AuthCommand))
 """The types of the commands that need the root role."""
 
+_SINGLE_KEY = b""
+"""The range end with which a range contains only its first key."""
+
 
 class Caller:
     """A user whose requests are checked against the current permissions."""
 
     def __init__(self, auth: Auth, leases: Leases, user: str, revision: int) -> None:
+        """`revision` is the auth state's revision at the time of the request; 0 if anonymous."""
         self._auth = auth
         self._leases = leases
         self._user = user
@@ -55,10 +59,10 @@ class Caller:
             case Range():
                 self._check_range(operation.key, operation.end, PermissionType.READ)
             case Put():
-                self._check_range(operation.key, b"", PermissionType.WRITE)
+                self._check_range(operation.key, _SINGLE_KEY, PermissionType.WRITE)
                 self._check_lease(operation.lease, PermissionType.WRITE)
                 if operation.prev_kv:
-                    self._check_range(operation.key, b"", PermissionType.READ)
+                    self._check_range(operation.key, _SINGLE_KEY, PermissionType.READ)
             case DeleteRange():
                 self._check_range(operation.key, operation.end, PermissionType.WRITE)
                 if operation.prev_kv:
@@ -70,9 +74,10 @@ class Caller:
                     self._check_operation(inner)
 
     def _check_lease(self, id: int, required: PermissionType) -> None:
+        """Require a permission on every key that is attached to a lease, if the lease exists."""
         if id in self._leases:
             for key in self._leases.get(id).keys:
-                self._check_range(key, b"", required)
+                self._check_range(key, _SINGLE_KEY, required)
 
     def _check_range(self, key: bytes, end: bytes, required: PermissionType) -> None:
         self._auth.check(self._user, self._revision, key, end, required)

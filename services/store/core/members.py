@@ -1,4 +1,6 @@
-"""Cluster membership: replicated, and changed one member at a time. Pure.
+"""The members of the store's Raft cluster, which change one at a time. This module does no I/O.
+
+As in etcd, a member is either a voter or a learner, which receives the log but does not vote.
 
 A change is validated here when it is applied, against replicated state, so every member reaches the
 same result. Checks that depend on liveness are made earlier by the leader.
@@ -38,7 +40,7 @@ class Members:
 
     def __init__(self, members: Iterable[Member] = (), removed: Iterable[int] = ()) -> None:
         self._members = {member.id: member for member in members}
-        self._removed = dict.fromkeys(removed)
+        self._removed = dict.fromkeys(removed)  # used as an ordered set
         self._all = self._sorted()
 
     def all(self) -> tuple[Member, ...]:
@@ -75,7 +77,7 @@ class Members:
         check_urls(peer_urls)
         if id in self._removed or id in self._members:
             raise MemberExists
-        self._check_urls_unused(peer_urls, except_id=0)
+        self._check_urls_unused(peer_urls, except_id=0)  # 0 exempts no member
         if is_learner:
             if sum(member.is_learner for member in self._members.values()) >= LEARNERS_MAX:
                 raise TooManyLearners
@@ -126,7 +128,11 @@ class Members:
                 raise PeerUrlExists
 
     def _check_quorum(self, voter_delta: int, started: int) -> None:
-        """Reject a change after which the started members would not form a quorum."""
+        """Reject a change after which the started voters would not form a majority.
+
+        The change adds `voter_delta` voters. `started` is how many of the resulting voters have
+        started at least once.
+        """
         voters = len(self.voters()) + voter_delta
         if voter_delta == 1 and (started, voters) == (1, 2):
             return  # allowed, or a single-member cluster could never grow to two

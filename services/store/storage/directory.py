@@ -17,7 +17,7 @@ FILE = "member.json"
 
 
 ETCD_WAL = Path("member", "wal")
-"""etcd's WAL directory. If it were ignored, the store would silently start empty."""
+"""etcd's WAL directory. A directory with etcd's data is refused, as the store would start empty."""
 
 
 class WrongDirectory(Exception):
@@ -25,7 +25,7 @@ class WrongDirectory(Exception):
 
 
 class Owner(msgspec.Struct, frozen=True):
-    """The contents of member.json: the identity that is needed before reading other files."""
+    """The contents of member.json, which say which store member the directory belongs to."""
 
     format: int
     cluster: str

@@ -1,6 +1,8 @@
 """A container's /dev. `collect` runs before pivot_root, and `mount_dev` after it.
 
-A "clone" is the descriptor of a copied mount that is not attached anywhere yet.
+A "clone" is the descriptor of a copied mount that is not attached yet. A "node" is a device
+file. `spec.first_user` is the host's ID of the container's root. `MS.INERT` stands for the mount
+flags nosuid, nodev and noexec.
 
 Differs: no device cgroup guards the host's devices. Instead, all that an unprivileged container can
 write to is mounted with `nodev`, and each device that it may use is a mount of its own.
@@ -139,6 +141,10 @@ def _mount_terminals(spec: Spec) -> None:
 
 
 def _clone_devices(sources: Mapping[str, str], scratch: str) -> dict[str, int]:
+    """Return a clone for each entry of `sources`, which maps container paths to host paths.
+
+    The new nodes are created in a tmpfs, which is briefly mounted on the directory `scratch`.
+    """
     mount("tmpfs", scratch, "tmpfs", MS.NOSUID, "size=64k")  # the clones keep it alive
     clones = {}
     for number, (target, source) in enumerate(sources.items()):
@@ -148,7 +154,10 @@ def _clone_devices(sources: Mapping[str, str], scratch: str) -> dict[str, int]:
 
 
 def _clone_device(source: str, *, new_node: str) -> int:
-    """Clone a new node if possible, since root in a container may change its owner and mode."""
+    """Return a clone of a new node for the device `source`, or else of `source` itself.
+
+    A new node is preferred, so that root in the container cannot chown or chmod the host's node.
+    """
     device = os.stat(source)
     if not _is_device(device):
         return copy_mount(source)

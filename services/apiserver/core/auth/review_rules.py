@@ -1,5 +1,8 @@
 """Validation of SubjectAccessReviews.
 
+Each validator yields `Causes`: one error for each invalid field. The functions of `trees` read a
+JSON object by a dotted path.
+
 Source: Kubernetes pkg/apis/authorization/validation.
 """
 
@@ -31,7 +34,7 @@ def validate_subject(review: Json) -> Causes:
 def validate_local(review: Json) -> Causes:
     """Validate a LocalSubjectAccessReview whose namespace is already set."""
     yield from _validate_subject_spec(review)
-    yield from _validate_metadata(review, "namespace")
+    yield from _validate_metadata(review, allowed=("namespace",))
     attributes = trees.at(review, _RESOURCE_ATTRIBUTES)
     non_resource = trees.at(review, _NON_RESOURCE_ATTRIBUTES)
     namespace = trees.text(attributes, "namespace") if attributes is not None else ""
@@ -89,7 +92,7 @@ def _validate_selectors(review: Json) -> Causes:
             yield from checks.label_operator(item_path, requirement, is_lenient=True)
 
 
-def _validate_metadata(review: Json, *allowed: str) -> Causes:
+def _validate_metadata(review: Json, allowed: tuple[str, ...] = ()) -> Causes:
     """Require empty metadata, except for managedFields and the `allowed` keys."""
     metadata = review.get("metadata") or {}
     if any(value for key, value in metadata.items() if key not in ("managedFields", *allowed)):
@@ -101,4 +104,5 @@ def _must_be_empty(allowed: Iterable[str]) -> str:
 
 
 def _internal_form(non_resource: Json) -> dict[str, str]:
+    """Return nonResourceAttributes as Kubernetes shows them in errors: with Go's field names."""
     return checks.with_go_names(non_resource, Path="path", Verb="verb")

@@ -39,12 +39,12 @@ def allows_type(schema: Json, value: Any) -> bool:
     types = types_of(schema)
     if value is None:
         return not types or bool(schema.get("nullable"))
-    format_ = formats.of(schema)
+    format_ = formats.of(schema)  # such as "date-time"; empty if there is none to enforce
     is_numeric = "integer" in types or "number" in types
     if format_ and not is_numeric and value.__class__ in (str, list):
         return True
     if not types:
-        return not format_
+        return not format_  # a format without a type allows only the strings and lists above
     name = NAMES[value.__class__]
     return (
         name in types
@@ -55,7 +55,7 @@ def allows_type(schema: Json, value: Any) -> bool:
 
 def is_integral(value: float) -> bool:
     """Return whether a float is an integer, up to rounding, in the exactly representable range."""
-    if not abs(value) <= EXACT_MAX:
+    if not abs(value) <= EXACT_MAX:  # unlike `>`, this also rejects NaN
         return False
     truncated = float(math.trunc(value))
     if value == truncated:

@@ -1,4 +1,7 @@
-"""networking.k8s.io/v1 Ingress and IngressClass.
+"""The defaults, validation and `kubectl get` columns of Ingress and IngressClass.
+
+Each validator yields `Causes`: one error for each invalid field. The functions of `trees` read JSON
+by a dotted path; `trees.indexed` pairs each list item with its path, such as `spec.rules[0]`.
 
 Source: Kubernetes pkg/registry/networking, pkg/apis/networking/validation.
 """
@@ -25,7 +28,7 @@ _INVALID_PATH_SUFFIXES: Final = ("/..", "/.")
 
 def _hosts_cell(ingress: Json) -> str:
     hosts = [rule["host"] for rule in trees.items(ingress, "spec.rules") if rule.get("host")]
-    return cols.first_few(hosts, "*")
+    return cols.first_few(hosts, default="*")
 
 
 def _addresses_cell(ingress: Json) -> str:
@@ -37,7 +40,7 @@ def _addresses_cell(ingress: Json) -> str:
 class Ingresses(Strategy):
     """networking.k8s.io/v1 Ingress."""
 
-    skips_schema_validation = True
+    skips_schema_validation = True  # the methods below cover the structural checks too
     has_status = True
     has_generation = True
     columns = (
@@ -118,6 +121,7 @@ def _validate_path(field: str, entry: Json) -> Causes:
         return
     if type_ not in _PATH_TYPES:
         yield checks.not_supported(f"{field}.pathType", type_, _PATH_TYPES)
+    # Only an ImplementationSpecific path may be empty.
     elif not path.startswith("/") and (path or type_ != "ImplementationSpecific"):
         yield checks.invalid(f"{field}.path", path, "must be an absolute path")
     if type_ in ("Exact", "Prefix"):
@@ -171,7 +175,7 @@ class IngressClasses(Strategy):
     """networking.k8s.io/v1 IngressClass."""
 
     skips_schema_validation = True
-    update_errors_first = True
+    update_errors_first = True  # the errors of `validate_update` precede those of `validate`
     has_generation = True
     columns = (
         Column(

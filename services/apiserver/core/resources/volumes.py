@@ -1,5 +1,9 @@
 """Validation of the volumes of a pod or pod template.
 
+Each validator yields `Causes`: one error for each invalid field. Its `field` is the path at
+which errors are reported, such as `spec.volumes[0].secret`. The functions of `trees` read JSON by a
+dotted path; `trees.indexed` pairs each item of a list with its field path.
+
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidateVolumes, validateVolumeSource,
 validateProjectionSources).
 """
@@ -64,9 +68,9 @@ _RANKS = {kind: rank for rank, kind in enumerate(KINDS)}
 _CONFLICT_FIELD_NAMES = {"cephfs": "cephFS", "downwardAPI": "downwarAPI"}
 _SOURCE_FIELD_NAMES = {"gcePersistentDisk": "persistentDisk"}
 _FILE_MODE_MAX = 0o777
-_FILE_MODE = "must be a number between 0 and 0777 (octal), both inclusive"
-_OF_METADATA = ("annotations", "labels", "name", "namespace", "uid")
-_DOWNWARD_FIELDS = tuple(f"metadata.{key}" for key in _OF_METADATA)
+_INVALID_MODE_MESSAGE = "must be a number between 0 and 0777 (octal), both inclusive"
+_METADATA_KEYS = ("annotations", "labels", "name", "namespace", "uid")
+_DOWNWARD_FIELDS = tuple(f"metadata.{key}" for key in _METADATA_KEYS)
 _SAME_PATH = "conflicting duplicate paths"
 _CERTIFICATE_S_MIN = 3600
 _KEY_TYPES = ("RSA3072", "RSA4096", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519")
@@ -77,7 +81,10 @@ _PULL_POLICIES = ("Always", "IfNotPresent", "Never")
 def validate_volumes(
     spec: Json, field: str, *, is_pod: bool
 ) -> tuple[dict[str, Json], list[Cause]]:
-    """Validate a pod's volumes. Return the valid ones by name, and all errors."""
+    """Validate a pod's volumes. Return the valid ones by name, and all errors.
+
+    A volume that is not returned also makes its mounts invalid. `is_pod` is false for a template.
+    """
     valid: dict[str, Json] = {}
     causes: list[Cause] = []
     for path, volume in trees.indexed(spec, "volumes", f"{field}."):
@@ -97,7 +104,8 @@ def validate_volumes(
 def _validate_references(volume: Json, field: str) -> Causes:
     """Validate the names of a volume's image, signers and bundles.
 
-    Releases before 1.37 ignore these errors, so they must not make the volume's mounts invalid.
+    A volume with only these errors still counts as valid, because they are ignored when the server
+    emulates a release before 1.37.
     """
     # Only a pod template gets here without a reference; `_validate_source` rejects a pod.
     if "image" in volume and not trees.text(volume, "image.reference"):
@@ -166,7 +174,7 @@ def _validate_source(volume: Json, path: str, *, is_pod: bool) -> Causes:
         yield checks.required(f"{field}.reference")
     if first == "iscsi":
         name = volume.get("name") or ""
-        yield from sources.validate_portal(source, name, f"{path}.name", name)
+        yield from sources.validate_portal(source, name, path=f"{path}.name", reported_value=name)
     for extra in set_kinds[1:]:
         yield checks.forbidden(
             f"{path}.{_CONFLICT_FIELD_NAMES.get(extra, extra)}", sources.MORE_THAN_ONE
@@ -182,7 +190,7 @@ def _validate_empty_dir(source: Json, field: str) -> Causes:
 
 def _validate_file_mode(value: Any, field: str) -> checks.CauseList:
     is_valid = value is None or 0 <= value <= _FILE_MODE_MAX
-    return () if is_valid else [checks.invalid(field, value, _FILE_MODE)]
+    return () if is_valid else [checks.invalid(field, value, _INVALID_MODE_MESSAGE)]
 
 
 def _secret_or_config_map_validator(key: str) -> Callable[[Json, str], Causes]:
@@ -227,6 +235,7 @@ def _validate_downward_api(source: Json, field: str) -> Causes:
 
 
 def _validate_projected(source: Json, field: str) -> Causes:
+    # Nearly every pod has the standard ServiceAccount token volume, which is known to be valid.
     if source == account_volumes.PROJECTED:
         return
     yield from _validate_file_mode(source.get("defaultMode"), f"{field}.defaultMode")
@@ -248,7 +257,11 @@ def _validate_projected(source: Json, field: str) -> Causes:
 
 
 def _projected_paths(kind: str, part: Json) -> list[tuple[str, str]]:
-    """Return (value to report, path) for each file of a projection, to detect duplicates."""
+    """Return (value, path) for each file of a projection.
+
+    If the path is a duplicate, the error shows the value. That is the name of the Secret or
+    ConfigMap, and for other kinds the path itself.
+    """
     if kind == "podCertificate":
         file_paths = [(part.get(key) or "", part.get(key) or "") for key in _KEY_PATHS]
     elif kind == "clusterTrustBundle":

@@ -63,20 +63,20 @@ class Observed:
 def reconcile(observed: Observed) -> Iterator[Action]:
     """Update the status, create the Job that is due, and delete old Jobs.
 
-    The last two share a batch: a full quota must not stop the deletions, nor a refused deletion the
-    new Job.
+    The creation and the deletions share a `Batch`, whose writes are independent. So a full quota
+    does not prevent the deletions, and a refused deletion does not prevent the new Job.
 
     Kubernetes: `sync`.
     """
-    pruned = tuple(_prune_history(observed.cronjob, observed.jobs))
+    deletions = tuple(_prune_history(observed.cronjob, observed.jobs))
     for action in _follow_schedule(observed):
-        if pruned and isinstance(action, Create):
-            yield Batch((action, *pruned))
-            pruned = ()
+        if deletions and isinstance(action, Create):
+            yield Batch((action, *deletions))
+            deletions = ()
         else:
             yield action
-    if pruned:
-        yield Batch(pruned)
+    if deletions:
+        yield Batch(deletions)
 
 
 def _follow_schedule(observed: Observed) -> Iterator[Action]:
@@ -113,7 +113,10 @@ def _follow_schedule(observed: Observed) -> Iterator[Action]:
 
 
 def name_at(owner: CronJob, scheduled_at: datetime) -> str:
-    """Return the deterministic Job name for a scheduled time. Kubernetes: `getJobName`."""
+    """Return the Job name for a scheduled time, which ends in the minutes since the epoch.
+
+    Kubernetes: `getJobName`.
+    """
     return f"{owner.metadata.name}-{int(scheduled_at.timestamp()) // 60}"
 
 
@@ -135,7 +138,7 @@ def _updated_status(observed: Observed) -> tuple[CronJobStatus, list[RecordEvent
     status = observed.cronjob.status
     active_uids = {ref.uid for ref in status.active}
     existing_uids = set[str]()
-    started: list[ObjectReference] = []
+    newly_active: list[ObjectReference] = []
     finished_uids: set[str] = set()
     job_events: list[RecordEvent] = []
     for job in observed.jobs:
@@ -153,24 +156,24 @@ def _updated_status(observed: Observed) -> tuple[CronJobStatus, list[RecordEvent
             text = f"Saw a job that the controller did not create or forgot: {name}"
             job_events.append(RecordEvent(owner, "Warning", "UnexpectedJob", text))
         elif uid not in active_uids:
-            started.append(_reference(job))
+            newly_active.append(_reference(job))
     for ref in status.active:
         if ref.uid not in existing_uids:
             text = f"Active job went missing: {ref.name}"
             job_events.append(RecordEvent(owner, "Normal", "MissingJob", text))
     successes = [job.status.completion_time for job in observed.jobs]
-    new = msgspec.structs.replace(
+    new_status = msgspec.structs.replace(
         status,
         active=(
             *(ref for ref in status.active if ref.uid in existing_uids - finished_uids),
-            *started,
+            *newly_active,
         ),
         last_schedule_time=_latest(
             status.last_schedule_time, *_unrecorded_starts(owner, observed.jobs)
         ),
         last_successful_time=_latest(status.last_successful_time, *successes),
     )
-    return new, job_events
+    return new_status, job_events
 
 
 def _unrecorded_starts(owner: CronJob, jobs: Iterable[Job]) -> Iterator[datetime]:
@@ -192,8 +195,10 @@ def _start(observed: Observed, due: schedules.Due, status: CronJobStatus) -> Ite
         )
         yield RecordEvent(owner, "Warning", "TooManyMissedTimes", text)
     if observed.existing_job is not None:
+        # The due Job's name is taken, so nothing is created. If the Job with that name is ours, two
+        # scheduled times fell within one minute, and it counts for both.
         ref = controller_of(observed.existing_job.metadata)
-        if ref is not None and ref.uid == owner.metadata.uid:  # two starts within a minute
+        if ref is not None and ref.uid == owner.metadata.uid:
             status = msgspec.structs.replace(status, last_schedule_time=due.at)
         yield from _write_status(owner, status)
         return
@@ -309,7 +314,10 @@ def _write_status(owner: CronJob, status: CronJobStatus) -> Iterator[Action]:
 
 
 def _invalid_schedule_event(owner: CronJob, error: ValueError) -> RecordEvent:
-    """Return the warning Event for an invalid schedule or time zone."""
+    """Return the warning Event for an invalid schedule or time zone.
+
+    Both are parsed again, only to find out which of them caused `error`.
+    """
     schedule = owner.spec.schedule
     zone = owner.spec.time_zone
     try:

@@ -59,8 +59,8 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         is_due = uid in evict_at and evict_at[uid] <= observed.now
         is_terminating = pod.metadata.deletion_timestamp is not None
         if is_due and not (is_terminating and is_disruption_target(pod)):
-            # A terminating pod gets the condition too: it is stuck, and a Job's podFailurePolicy
-            # may depend on the reason.
+            # This adds the DisruptionTarget condition. A terminating pod gets it too: the pod is
+            # stuck, and a Job's podFailurePolicy may depend on the reason.
             message = "Taint manager: deleting due to NoExecute taint"
             patches += set_disruption_target(pod, "DeletionByTaintManager", message, observed.now)
         if is_terminating:
@@ -74,7 +74,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
             yield RecordEvent(pod, "Normal", "TaintManagerEviction", text)
     if later := [when for when in evict_at.values() if when > observed.now]:
         yield RecheckAt(min(later))
-    # In batches, so that a pod whose deletion is refused does not protect the others.
+    # The writes of a Batch are independent, so one refused deletion does not prevent the others.
     yield from (Batch(tuple(writes)) for writes in (patches, deletes) if writes)
 
 
@@ -137,6 +137,7 @@ def _default_toleration_s(pod: Pod, observed: Observed) -> int:
 
 
 def _bound_at(pod: Pod) -> datetime:
+    """Return when the pod was scheduled to its node, or else when it was created."""
     scheduled = pods.condition(pod, "PodScheduled")
     when = scheduled.last_transition_time if scheduled is not None else None
     return when or pod.metadata.creation_timestamp or _MIN_TIME

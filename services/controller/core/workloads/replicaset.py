@@ -71,7 +71,8 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     Kubernetes: `syncReplicaSet`.
     """
     owner = observed.owner
-    # a finished pod is neither adopted nor released, so it is deleted with its own ReplicaSet
+    # `claim` yields the actions that adopt and release pods, and returns the pods then owned.
+    # A finished pod is neither adopted nor released, so it is deleted with its own ReplicaSet.
     active = yield from claim(owner, selector_of(owner), filter(pods.is_active, observed.pods))
     terminating = sum(pods.is_terminating(pod) and controls(owner, pod) for pod in observed.pods)
     yield from write_status(observed, active, terminating)
@@ -135,6 +136,7 @@ def write_status(observed: Observed, active: Sequence[Pod], terminating: int) ->
     """
     owner = observed.owner
     template = owner.spec.template or PodTemplateSpec()
+    # For each ready pod, the time at which it has been ready for minReadySeconds.
     available_times = [
         when
         for pod in active
@@ -157,8 +159,8 @@ def write_status(observed: Observed, active: Sequence[Pod], terminating: int) ->
         yield Patch(
             owner, {"status": _status_patch(status)}, subresource="status", is_versioned=False
         )
-    if pending := [when for when in available_times if when > observed.now]:
-        yield RecheckAt(min(pending))
+    if future_times := [when for when in available_times if when > observed.now]:
+        yield RecheckAt(min(future_times))
 
 
 def _conditions(
@@ -166,7 +168,8 @@ def _conditions(
 ) -> tuple[ReplicaSetCondition | ReplicationControllerCondition, ...]:
     """Return the conditions, with ReplicaFailure while pod writes are rejected.
 
-    The first message is kept, because each error names a different pod.
+    `missing` is the number of pods to create; it is negative for a surplus. An existing failure
+    keeps its message, which would otherwise change with each error, as each names a different pod.
     """
     existing = observed.owner.status.conditions
     if not observed.last_error or missing == 0:

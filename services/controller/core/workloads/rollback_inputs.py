@@ -77,7 +77,8 @@ class Inputs:
     def digests(self, spec: PodSpec) -> dict[str, str]:
         """Return a digest of each ConfigMap and Secret that a pod reads.
 
-        It includes the uid, so that only those who may read a Secret can test a guess against it.
+        The keys are like `Secret "db"`. Each digest covers the object's uid too, so that someone
+        who cannot read a Secret cannot use the digest to test a guess at its contents.
         """
         references = _references(spec, with_optional=True)
         distinct = dict.fromkeys(ref.whole for ref in references if ref.kind in (ConfigMap, Secret))

@@ -26,7 +26,7 @@ _QUANTITY_FIELDS = frozenset({"limits", "requests", "overhead", "size_limit", "d
 def equal_ignoring_hash(a: PodTemplateSpec, b: PodTemplateSpec) -> bool:
     """Whether two templates are equal, ignoring pod-template-hash and how quantities are written.
 
-    Only Deployments compare like this. A ControllerRevision matches only the same notation.
+    So `1000m` equals `1`. Only Deployments compare like this; for a ControllerRevision they differ.
 
     Kubernetes: `EqualIgnoreHash`.
     """

@@ -1,7 +1,8 @@
 """Rewrites the stored objects of one resource for a StorageVersionMigration, a page at a time.
 
-The API server stores the result of an empty patch if the object has an old storage version or
-encryption key. A rewritten object is newer than the migration, so a restart skips it.
+Each object gets an empty patch. That makes the API server store it again if it has an old storage
+version or encryption key. Its resourceVersion is then above the migration's, so it is skipped if
+the controller restarts.
 """
 
 import asyncio
@@ -35,7 +36,7 @@ _TRANSIENT = (
     errors.Internal,
     errors.Unexplained,
     errors.Gone,  # the list's resourceVersion was compacted
-    errors.NotFound,  # the CRD has changed; discovery tells how
+    errors.NotFound,  # the CRD has changed; the next attempt looks the resource up again
 )
 
 
@@ -52,8 +53,8 @@ class Rewriter:
         """`on_progress` is called when `state` is worth reporting."""
         self.state = RewriteProgress()
         self._context = context
-        self._key = key
-        self._version = version
+        self._group_resource = key
+        self._resource_version_max = version
         self._on_progress = on_progress
         self._last_rewritten_key = ""
         """The last rewritten object, at which a retry continues: lists are in key order."""
@@ -79,7 +80,7 @@ class Rewriter:
 
     async def _attempt(self) -> str:
         """Return why the objects cannot be rewritten, or "" once they are. Raises ApiError."""
-        discovered = (await self._context.discovery.all()).get(self._key)
+        discovered = (await self._context.discovery.all()).get(self._group_resource)
         if discovered is None or not set(VERBS).issubset(discovered.verbs):
             return "unable to obtain GVR from discovery"
         if self.state.total is None:
@@ -99,7 +100,9 @@ class Rewriter:
         async with aclosing(self._context.client.pages(kind, limit=PAGE_OBJECTS)) as pages:
             async for page in pages:
                 old = (
-                    obj for obj in page.items if int(obj.metadata.resource_version) <= self._version
+                    obj
+                    for obj in page.items
+                    if int(obj.metadata.resource_version) <= self._resource_version_max
                 )
                 yield [obj for obj in old if _key(obj) > after]
 
@@ -130,7 +133,8 @@ async def _patch(client: ObjectsClient, obj: Metadata) -> None:
     except errors.Conflict:
         return
     except errors.NotFound as error:
-        if error.details.get("name") != meta.name:  # the version is no longer served
+        # A NotFound that does not name the object means that the API version is no longer served.
+        if error.details.get("name") != meta.name:
             raise
 
 

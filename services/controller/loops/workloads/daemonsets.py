@@ -24,6 +24,7 @@ def daemonsets(context: ControllerContext, _: Config) -> Loop:
     caches = context.caches
     clock = context.clock
     owners = caches.of(DaemonSet)
+    # `owners_of` uses this index to find the DaemonSets that might adopt an orphan.
     owners.add_index("selector", lambda ds: (selector_key(ds, ds.spec.selector),))
     revisions = caches.revisions
     # This wraps the reconciler, to roll a failed rollout back automatically.
@@ -35,6 +36,7 @@ def daemonsets(context: ControllerContext, _: Config) -> Loop:
         if owner is None:
             failures.pop(key, None)
             return None
+        # The candidates are the objects that the owner controls, and orphans that it might adopt.
         candidate_pods = candidates(caches.pods, owner, owner.spec.selector)
         failed = [pod for pod in candidate_pods if pod.status.phase == "Failed"]
         now = clock.now()
@@ -44,6 +46,7 @@ def daemonsets(context: ControllerContext, _: Config) -> Loop:
             nodes=tuple(caches.nodes.list()),
             pods=candidate_pods,
             revisions=candidates(revisions, owner, owner.spec.selector),
+            # The revision, if any, that already has the name for the current template.
             colliding_revision=revisions.get(namespace, history.name_of(owner)),
             replaceable=failures.setdefault(key, Failures()).due(owner, failed, now),
             now=now,
@@ -52,7 +55,8 @@ def daemonsets(context: ControllerContext, _: Config) -> Loop:
     controller = rollbacks.controller(
         "daemonset",
         observe=observe,
-        needs=(revisions,),
+        needs=(revisions,),  # must have synced before the first reconcile
+        # The pause after a reconcile is proportional to this size.
         size=lambda observed: len(observed.pods) + len(observed.nodes),
     )
     _add_handlers(caches, owners, revisions, controller.queue)
@@ -111,8 +115,8 @@ def _has_same_labels_and_taints(old: Node, new: Node) -> bool:
 def _is_externally_created(revision: ControllerRevision, owner: DaemonSet) -> bool:
     """Whether another client created this ControllerRevision for the owner.
 
-    As in Kubernetes, that does not trigger a reconcile: a duplicate revision stays until something
-    else changes, and the conformance suite counts it.
+    As in Kubernetes, such a creation triggers no reconcile, which would delete a duplicate
+    revision. The conformance suite expects the duplicate to stay until something else changes.
     """
     is_owned = controller_of(revision.metadata) is not None
     return is_owned and revision.metadata.name != history.name_of(owner)

@@ -44,16 +44,16 @@ class Allocation:
 
 def requests(pod: Pod, resources: Container[str]) -> Iterator[Request]:
     """Yield a pod's requests for these resources, in start order, unless DRA provides them."""
-    by_dra = pod.status.extended_resource_claim_status
-    mappings = by_dra.request_mappings if by_dra else ()
-    allocated = {(mapping.container_name, mapping.resource_name) for mapping in mappings}
+    claim_status = pod.status.extended_resource_claim_status
+    mappings = claim_status.request_mappings if claim_status else ()
+    provided_by_dra = {(mapping.container_name, mapping.resource_name) for mapping in mappings}
     for container in (*pod.spec.init_containers, *pod.spec.containers):
         for name, amount in sorted(container.resources.limits.items()):
-            if name not in resources or (container.name, name) in allocated:
+            if name not in resources or (container.name, name) in provided_by_dra:
                 continue
             if count := int(quantity.parse(amount)):
                 is_init = container in pod.spec.init_containers and not is_sidecar(container)
-                yield Request(container.name, name, count, is_init)
+                yield Request(container.name, name, count, is_temporary=is_init)
 
 
 def shortage(needed: Iterable[Request], free: Mapping[str, Collection[str]]) -> str:

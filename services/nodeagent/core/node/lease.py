@@ -10,7 +10,10 @@ LEASE_NAMESPACE: Final = "kube-node-lease"
 
 
 def lease_patch(node_name: str, node_uid: str, duration_s: int, now: datetime) -> Json:
-    """Return the merge patch that renews a node's Lease; with a name, it can also create it."""
+    """Return the merge patch that renews a node's Lease.
+
+    With `metadata.name` added, it is also the manifest that creates the Lease.
+    """
     owner = {"apiVersion": "v1", "kind": "Node", "name": node_name, "uid": node_uid}
     spec = {
         "holderIdentity": node_name,

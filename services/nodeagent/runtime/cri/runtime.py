@@ -1,8 +1,9 @@
 """The CRI runtime: a client of containerd, CRI-O or another runtime of this machine.
 
 Labels record ownership, so a restarted agent finds its containers and agents can share a runtime.
-The methods are documented in `ContainerRuntime`. A *run* is one execution of a pod's container,
-which is a container of its own in CRI.
+A *run* is one execution of a pod's container, which is a container of its own in CRI. Throughout,
+`uid` is a pod's UID, `name` is the name of a container in that pod, and `id` is a CRI ID.
+`checked_call` turns a failed RPC into a StartError with the given reason.
 """
 
 import asyncio
@@ -89,7 +90,7 @@ class CriRuntime(ContainerRuntime):
         )
         settings = orjson.loads(status.info.get("config", "{}"))
         self._images.sandbox_image = settings.get("sandboxImage", "")
-        self.folder = await self._images.folder()
+        self.folder = await self._images.folder()  # where images and writable layers are stored
         await self._sandboxes.start(status)
         self.uses_bridge = self._sandboxes.uses_bridge
         self.uses_pod_cgroups = not self._sandboxes.uses_systemd
@@ -102,6 +103,7 @@ class CriRuntime(ContainerRuntime):
             tasks.create_task(self._logs.rotate(), name="cri-logs")
 
     def _set_fault(self, message: str) -> None:
+        """Record why the runtime is unavailable; "" means that it is healthy."""
         self.fault = message
 
     async def close(self) -> None:
@@ -153,6 +155,7 @@ class CriRuntime(ContainerRuntime):
             mounts=list(self._files.mounts(uid, config)),
             image=image,
             seccomp=str(seccomp_path(self._config, config.security.seccomp) or ""),
+            # An ephemeral container may join the PID namespace of a target container.
             target=await self._client.running_id(uid, config.target) if config.target else "",
         )
         await in_thread(self._logs.create_dir, uid, cri_config.log_path)
@@ -161,6 +164,7 @@ class CriRuntime(ContainerRuntime):
             config=cri_config,
             sandbox_config=self._sandboxes.describe(pod, sandbox.metadata.attempt),
         )
+        # `finish` defers cancellation, so that a created container is not left unstarted.
         await finish(self._create_and_start(request, config.log_link))
 
     async def _create_and_start(
@@ -181,13 +185,14 @@ class CriRuntime(ContainerRuntime):
                 await self._remove(id)
             raise
         if log_link:
+            # `add` prepares the link's directory, and `renew` points the link at the log file.
             log_links.add(log_link, id)
             log_links.renew(
                 log_link, Path(request.sandbox_config.log_directory, request.config.log_path)
             )
 
     async def _remove_old_runs(self, uid: str, config: ContainerConfig) -> None:
-        """Remove all runs but the previous one, and any leftover of the new attempt."""
+        """Remove all runs but the latest, and any run that already has the new attempt number."""
         containers = sorted(
             await self._client.containers(uid, config.name), key=lambda run: run.metadata.attempt
         )
@@ -263,7 +268,7 @@ class CriRuntime(ContainerRuntime):
         self, uid: str, name: str, command: Sequence[str], *, tty: bool, stdin: bool
     ) -> ExecSession:
         id = await self._client.running_id(uid, name)
-        since = now_ticks()
+        started_ticks = now_ticks()
         request = pb.ExecRequest(
             container_id=id, cmd=command, tty=tty, stdin=stdin, stdout=True, stderr=not tty
         )
@@ -278,7 +283,7 @@ class CriRuntime(ContainerRuntime):
             """
             with suppress(RpcError):  # the container is gone, and the command with it
                 pid = (await self._client.inspect_run(id)).pid
-                await in_thread(kill_command, id, pid, command, since)
+                await in_thread(kill_command, id, pid, command, started_ticks)
 
         session.end = end
         return session
@@ -305,5 +310,5 @@ async def cleanup(config: Config, clock: Clock, end_pods: EndPods = remove_pods)
     finally:
         await runtime.close()
     if not config.keep_address:
-        node = bridges.with_prefix_of(config.node_ip, config.cluster_cidr)
-        await in_thread(bridges.remove_bridge, config.bridge, node)
+        node_address = bridges.with_prefix_of(config.node_ip, config.cluster_cidr)
+        await in_thread(bridges.remove_bridge, config.bridge, node_address)

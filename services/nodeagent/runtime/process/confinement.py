@@ -25,21 +25,26 @@ ENGINES_PROFILES: Final = ("docker-default", "cri-containerd.apparmor.d")
 def with_security(
     spec: Spec, node: Config, sandbox: SandboxRecord, config: ContainerConfig
 ) -> Spec:
-    """Add the security context to a spec. Raises StartError if it is not allowed."""
+    """Return `spec` with the container's security context.
+
+    Raises StartError if it is not allowed.
+
+    `node` is the node agent's configuration, and `sandbox` is the stored record of the pod.
+    """
     security = config.security
-    refuse_root(_sandbox_config(sandbox), config, spec.user)
-    refuse_apparmor(config)
-    text = seccomp_text(node, security.seccomp)
+    refuse_root(_sandbox_config(sandbox), config, image_user=spec.user)  # enforces runAsNonRoot
+    refuse_apparmor(config)  # raises if the container needs AppArmor and the host lacks it
+    seccomp_json = seccomp_text(node, security.seccomp)  # empty unless it is a Localhost profile
     granted = granted_capabilities(config)
     try:
         if security.seccomp == RUNTIME_DEFAULT:
-            text = json.dumps(runtime_default(granted))
-        seccomp = NO_FILTER if security.seccomp == UNCONFINED else compiled(text, granted)
+            seccomp_json = json.dumps(runtime_default(granted))
+        seccomp = NO_FILTER if security.seccomp == UNCONFINED else compiled(seccomp_json, granted)
     except ValueError as error:
         raise StartError("CreateContainerError", str(error)) from error
     return spec._replace(
         privileged=security.privileged,
-        capabilities=None if security.privileged else numbers(granted),
+        capabilities=None if security.privileged else numbers(granted),  # None means all
         no_new_privileges=security.no_new_privileges,
         read_only_root=security.read_only_root,
         masked_proc=security.masked_proc,

@@ -1,7 +1,8 @@
 """Builds the `Spec` from which `pybernetes.engine` runs a pod's container.
 
-`mode` is the container's kind of isolation (`modes.py`). Without an image, the container runs on
-the host's file system.
+`mode` says how the container is isolated: by namespaces, by ptrace emulation (`is_traced`), or not
+at all. `node` is the node agent's configuration, and `sandbox` is the stored record of the pod.
+Without an image, the container runs on the host's file system.
 """
 
 import os
@@ -37,6 +38,7 @@ def spec_of(
     """Return the spec of a container in its sandbox. Raises StartError if it is unsupported."""
     if mode.is_rootless and sandbox.get("host_pid"):
         raise StartError("CreateContainerError", format_needs_root("hostPID"))
+    # A mode that cannot mount leaves out optional mounts and the ServiceAccount token.
     mounts = [mount for mount in config.mounts if mode.has_mounts or not is_dispensable(mount)]
     texts = {"/etc/resolv.conf": sandbox["resolv_conf"], "/etc/hosts": sandbox["hosts"]}
     files = {path: text for path, text in texts.items() if text}
@@ -58,6 +60,7 @@ def spec_of(
         gid=config.group,
         groups=config.groups,
         strict_groups=config.strict_groups,
+        # Whether a rootless container runs as one of the host user's subordinate IDs.
         real_ids=user_namespace.is_inside() and can_use_real_ids(mounts),
         mounts=[Mount(*(getattr(mount, name) for name in Mount._fields)) for mount in mounts],
         files={**files, "/etc/hostname": f"{sandbox['hostname']}\n"},
@@ -67,7 +70,7 @@ def spec_of(
         hostname=sandbox["hostname"],
         netns=sandbox["netns"] or "",
         ipcns=sandbox.get("ipcns", ""),
-        pidns=f"/proc/{pause['first']}/ns/pid" if pause else "",
+        pidns=f"/proc/{pause['first']}/ns/pid" if pause else "",  # "first" is that process's PID
         host_ipc=sandbox.get("host_ipc", False),
         host_pid=sandbox.get("host_pid", False),
         userns=sandbox.get("userns", ""),
@@ -81,7 +84,7 @@ def spec_of(
     )
     spec = image.apply(spec, config) if image else _without_image(spec, node, config)
     try:
-        number_of(spec.stop_signal)
+        number_of(spec.stop_signal)  # only checks that the signal exists
     except ValueError as error:
         raise StartError("CreateContainerError", str(error)) from error
     return with_security(spec, node, sandbox, config)
@@ -104,4 +107,5 @@ def _without_image(spec: Spec, node: Config, config: ContainerConfig) -> Spec:
     }
     argv = [*config.command, *config.args]
     spec = spec._replace(argv=argv, env={**defaults, **spec.env, **config.env})
+    # `with_host_view` chooses which of the host's paths are hidden from the container.
     return spec if spec.mode.is_traced else with_host_view(spec, node, config)

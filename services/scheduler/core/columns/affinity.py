@@ -1,7 +1,7 @@
 """The InterPodAffinity plugin for large clusters: it handles all nodes at once, as arrays.
 
 Each array has one entry per row of the node `Table`. A tally counts the pods that match a term, by
-topology domain. `form.py` describes the two methods.
+topology domain; `counts_by_node` gives each node the count of its domain.
 """
 
 import numpy as np
@@ -25,12 +25,16 @@ class InterPodAffinityForm:
         self._plugin = plugin
 
     def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
-        """Reject nodes that violate required pod affinity or anti-affinity."""
+        """Mark in `filtered` the nodes that violate required pod affinity or anti-affinity.
+
+        The result is always True, which means that no node needs a further check by the plugin.
+        """
         state = self._plugin.counts_for(pod)
         is_first = state.is_first
         for term, tally in state.affinity:
             if is_first:
-                # The first pod of its group needs only a node with the topology label.
+                # No pod matches the terms yet, except this one. It needs only a node with the
+                # topology label; the domain of a node without that label is 0.
                 domains, _ = table.domains(term.topology_key)
                 filtered.reject(domains == 0, AFFINITY_MISMATCH)
             else:
@@ -47,7 +51,10 @@ class InterPodAffinityForm:
         return True
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
-        """Return the summed weights of the preferred terms that each node meets, normalised."""
+        """Score the nodes in `rows` by the summed weights of the preferred terms that they meet.
+
+        The sums are scaled to the range 0 to SCORE_MAX. A plain 0 means that every node scores 0.
+        """
         if not (terms := self._plugin.counts_for(pod).scoring_terms):
             return 0
         total = np.zeros(len(rows), np.int64)

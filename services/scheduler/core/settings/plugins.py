@@ -1,5 +1,7 @@
 """A profile's plugins at each extension point, with their order and weights.
 
+A `Part` is a section of the scheduler's configuration file, as a msgspec Struct.
+
 Source: Kubernetes pkg/scheduler/apis/config/v1/default_plugins.go (mergePluginSet),
 pkg/scheduler/framework/runtime/framework.go (expandMultiPointPlugins, getValidScoreWeights).
 """
@@ -113,7 +115,8 @@ def enabled_at(
 ) -> dict[str, int]:
     """Return the plugins at an extension point, in order, with their weights.
 
-    Those enabled at this point come first if multiPoint enables them too, and otherwise last.
+    First come the plugins that both this point and multiPoint enable, then those that only
+    multiPoint enables, and last those that only this point enables.
 
     Kubernetes: `expandMultiPointPlugins`, `getValidScoreWeights`.
     """

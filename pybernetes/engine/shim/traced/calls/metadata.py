@@ -9,7 +9,11 @@ call's arguments name the file; the other arguments follow `where.path_index`. `
 container's file system. The files of an image are hard links that containers share, so `copy_up`
 makes a private copy before any change.
 
-The tracer makes most of these calls itself, which saves the thread a second stop.
+`find_file` returns the named file, and the arguments that a `Rewrite` must replace (by index) so
+that the kernel reaches that file on the host. If `file.is_descriptor`, the file's path is a link in
+/proc that the kernel must follow. NODE_UID is the host user as whom the container really runs.
+
+The tracer makes most of these calls itself, so the thread need not stop again when they return.
 Source: stat(2), statx(2), access(2), chmod(2), chown(2), utimensat(2).
 """
 
@@ -114,7 +118,8 @@ def _reported_ownership(file: ResolvedFile, thread: Thread) -> Ownership:
             user = process.credentials
             return Ownership(user.uids.effective, user.gids.effective, mode)
     elif not can_have_record(mode) and file.status.st_uid == NODE_UID:
-        # The directory's owner most likely made this symlink, socket or FIFO, unless anyone could.
+        # A symlink, socket or FIFO has no record. Report the directory's owner, who most likely
+        # created it, unless the directory is world-writable.
         directory = file.parent().read_record()
         if directory and not directory.mode & stat.S_IWOTH:
             return Ownership(directory.uid, directory.gid, mode)
@@ -165,7 +170,7 @@ def _chmod(where: FileArgument, root: Root, thread: Thread) -> Action:
     permissions = thread.arguments[where.path_index + 1] & PERMISSION_BITS
     mode = stat.S_IFMT(file.status.st_mode) | permissions
     record = file.read_record()
-    if record is None:  # the file keeps belonging to whoever looks at it
+    if record is None:  # add none: without one, each thread sees itself as the file's owner
         os.chmod(file.host_path, mode)
         return 0
     if not (thread.credentials.is_in_group(record.gid) or thread.credentials.has(FSETID)):
@@ -190,8 +195,9 @@ def _chown(where: FileArgument, root: Root, thread: Thread) -> Action:
         return -errno.EPERM
     if not can_have_record(old.mode):
         return 0
+    # As in Linux, chown removes a program's file capabilities.
     loses_capabilities = stat.S_ISREG(old.mode) and file.read_attribute(RECORDED_CAPABILITY)
-    if not loses_capabilities and new == file.read_record():  # this may save a copy
+    if not loses_capabilities and new == file.read_record():  # no change, so avoid `copy_up`
         return 0
     file = root.shared_files.copy_up(file)
     if not ownership_records.write(file.host_path, new):
@@ -218,6 +224,7 @@ def _mode_after_chown(mode: int) -> int:
 
 
 def _set_times(where: FileArgument, root: Root, thread: Thread) -> Action:
+    # futimens(3) is a call with a descriptor and a NULL path.
     is_futimens = where.directory_index is not None and not thread.arguments[where.path_index]
     file, arguments = find_file(root, thread, DESCRIPTOR if is_futimens else where)
     if not file.grants_owner_rights_to(thread.credentials):
