@@ -59,14 +59,24 @@ _KUBERNETES_PATTERNS: Final = {
     ),
 }
 """The unquoted scalars of each type, where Kubernetes' patterns differ from PyYAML's."""
-# PyYAML finds the type of an unquoted scalar by trying the (tag, pattern) pairs that are listed
-# under its first character. Our float pattern also matches integers, so it goes last.
-_Loader.yaml_implicit_resolvers = {
-    first: [
+_Resolvers = list[tuple[str, re.Pattern[str]]]
+"""The (tag, pattern) pairs that are tried in order to find the type of an unquoted scalar."""
+
+
+def _adapt_to_kubernetes(resolvers: _Resolvers) -> _Resolvers:
+    """Return PyYAML's resolvers with Kubernetes' patterns, and without those of dates and `=`."""
+    adapted = [
         (tag, _KUBERNETES_PATTERNS.get(tag, pattern))
-        for tag, pattern in sorted(resolvers, key=lambda entry: entry[0] == f"{_TAG_PREFIX}float")
+        for tag, pattern in resolvers
         if tag not in (f"{_TAG_PREFIX}timestamp", f"{_TAG_PREFIX}value")
     ]
+    # Our float pattern also matches integers, so it goes last.
+    return sorted(adapted, key=lambda resolver: resolver[0] == f"{_TAG_PREFIX}float")
+
+
+# PyYAML looks up the resolvers by the scalar's first character.
+_Loader.yaml_implicit_resolvers = {
+    first: _adapt_to_kubernetes(resolvers)
     for first, resolvers in yaml.CSafeLoader.yaml_implicit_resolvers.items()
 }
 _Dumper.yaml_implicit_resolvers = {
@@ -204,12 +214,12 @@ class _Builder:
         self._nodes += 1
         if self._nodes > NODES_MAX:
             raise YamlError(f"more than {NODES_MAX} keys and values")
+        if depth >= DEPTH_MAX and kind is not yaml.ScalarEvent:  # only a collection adds a level
+            raise YamlError(f"exceeded max depth of {DEPTH_MAX}")
         if kind is yaml.ScalarEvent:
             value = self._scalar(event, is_key)
             if value is _MERGE:
                 return value
-        elif depth >= DEPTH_MAX:
-            raise YamlError(f"exceeded max depth of {DEPTH_MAX}")
         elif kind is yaml.MappingStartEvent and event.tag in (None, "!", f"{_TAG_PREFIX}map"):
             value = self._mapping(depth + 1)
         elif kind is yaml.SequenceStartEvent and event.tag in (None, "!", f"{_TAG_PREFIX}seq"):
@@ -288,8 +298,9 @@ def duplicate_keys(text: bytes) -> list[str]:
 def _duplicates(text: bytes) -> Iterator[str]:
     open_collections: list[_Keys | None] = []  # None stands for a sequence
     for count, event in enumerate(iter(yaml.CSafeLoader(text).get_event, None)):
-        # The limits are checked again: a text that was parsed as JSON has had only the last value
-        # of each duplicate key counted.
+        # The limits must be checked here too. `yaml_values.load` gives text that is valid JSON to
+        # orjson, which keeps only the last value of a duplicate key, so no check has seen the
+        # earlier values.
         if count > _EVENTS_MAX or len(open_collections) > DEPTH_MAX:
             yield f"line {_line(event)}: too many or too deeply nested values in duplicate keys"
             return

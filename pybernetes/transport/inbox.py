@@ -21,8 +21,12 @@ class Inbox:
     """The requests of a stream on the server, or its responses on the client.
 
     The peer may send more only as we report bytes as consumed (HTTP/2 flow control). A complete
-    message is reported after `get` has taken it. An incomplete message with none before it is
-    reported in advance, or "credited": if it exceeds the window, it could otherwise never arrive.
+    message is reported after `get` has taken it.
+
+    A message that is larger than the flow-control window would then never arrive: the peer would
+    wait for our report, and we for the rest of the message. So while the queue is empty, the bytes
+    of an incomplete message are reported in advance. We call these bytes "credited", and count
+    them so that `get` does not report them a second time.
     """
 
     __slots__ = (
@@ -42,7 +46,7 @@ class Inbox:
         self._waiter: asyncio.Future[None] | None = None
         self._has_ended = False
         self._unreported = 0
-        """The bytes that were read, but not yet reported to the stream as consumed."""
+        """The bytes to include in the next call of `stream.consumed`."""
         self._credited = 0
         """The bytes of the next message that were reported in advance, while it was incomplete."""
 
@@ -96,7 +100,9 @@ class Inbox:
         credited = min(self._credited, size)
         self._credited -= credited
         self._unreported += size - credited
-        if not messages:  # any incomplete message is now first, so credit what has arrived of it
+        if not messages:
+            # Part of the next message may have arrived while the queue was not empty, so `feed`
+            # did not report it. Credit that part by adding it to the report just below.
             self._credited = self._reader.pending_bytes
             self._unreported += self._credited
         if not messages or self._unreported >= REPORT_BYTES:

@@ -105,9 +105,11 @@ def spec_fields(
             # Whether the node has the mirror pods, and whether these include kind's addons.
             "mirrors": index == config.api_server_node(cluster),
             "addons": True,
+            # `mount.flag` is a value for --extra-mounts: HOST_PATH:CONTAINER_PATH[:ro].
             "mounts": [mount.flag for mount in node.extra_mounts],
             "port_mappings": list(_port_mappings(names[index], node, warn, log)),
             "kubelet": kubelets[index],
+            # These mirrors are alternative image registries, and unrelated to mirror pods.
             "registries": [registries.mirrors, registries.insecure],
         }
         for index, node in enumerate(cluster.nodes)
@@ -120,7 +122,8 @@ def spec_fields(
         if os.environ.get(variable)
     }
     if settings.get("runtime", "auto") in ("auto", "process"):
-        settings.setdefault("rootless_network", ISOLATED)  # as kind's pods expect
+        # As in kind, give each pod its own network and cluster DNS, instead of the host's network.
+        settings.setdefault("rootless_network", ISOLATED)
     return {
         "nodes": len(nodes),
         "kind_nodes": nodes,
@@ -144,13 +147,17 @@ def _patched_fields(
     node_settings = [config.kubeadm_settings(cluster, index) for index in range(len(cluster.nodes))]
     control_plane_index = config.api_server_node(cluster)
     control_plane = node_settings[control_plane_index]
-    values = {key: value for node in node_settings for key, value in node.values.items() if value}
+    # In a node's settings, `values` has the single strings, such as the cluster domain, and
+    # `arguments` has the components' flags, such as {"apiServer": {"v": ["2"]}}.
+    values = {
+        key: value for settings in node_settings for key, value in settings.values.items() if value
+    }
     fields: dict[str, Any] = {key: values[key] for key in PATCHED_FIELDS if key in values}
     unique_sans = dict.fromkeys(name.lower() for name in control_plane.cert_sans if name)
     fields["tls_sans"] = ",".join(unique_sans)
     fields["environment"] = {}
-    kubelets = [node.kubelet for node in node_settings]
-    if any(node.arguments or node.kubelet for node in node_settings):
+    kubelets = [settings.kubelet for settings in node_settings]
+    if any(settings.arguments or settings.kubelet for settings in node_settings):
         from . import components, kubelet  # imported late, because they load parts of the services
 
         warnings: list[str] = []
@@ -161,8 +168,8 @@ def _patched_fields(
             control_plane, mounts[control_plane_index], warnings.append
         )
         kubelets = [
-            kubelet.configuration(node, node_mounts, warnings.append)
-            for node, node_mounts in zip(node_settings, mounts, strict=True)
+            kubelet.configuration(settings, node_mounts, warnings.append)
+            for settings, node_mounts in zip(node_settings, mounts, strict=True)
         ]
         for text in dict.fromkeys(warnings):
             warn(f"kubeadmConfigPatches: {text}")

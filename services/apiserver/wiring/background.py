@@ -36,7 +36,10 @@ Withdraw = Callable[[], Awaitable[None]]
 
 
 def build_bootstrap(base: Foundation) -> Bootstrap:
-    """Build the writer of the system namespaces and Services."""
+    """Build the writer of the server's own objects, such as the system namespaces and Services.
+
+    Its methods can write any resource, so other controllers use it for their Events and endpoints.
+    """
     config = base.config
     # With "master-count", `Bootstrap` publishes this server as the only endpoint of the
     # `kubernetes` Service. For "lease", see `advertise`.
@@ -49,7 +52,7 @@ def build_bootstrap(base: Foundation) -> Bootstrap:
         service_cidr=config.service_cidrs[0],
         advertise_address=config.advertise_address if is_only_endpoint else "",
         advertise_port=config.advertise_port,
-        has_default_class=config.addons,
+        has_default_class=config.addons,  # whether to create a default StorageClass
     )
 
 
@@ -76,7 +79,8 @@ async def create_system_objects(base: Foundation, bootstrap: Bootstrap) -> None:
     registry = base.system_registry
     caches = base.caches
     roles = DefaultRoles(served, registry, base.transactor, caches, base.clock, base.ids)
-    repair = Repair(base.etcd, caches, base.transactor.allocation, bootstrap, base.clock)
+    service_allocator = base.transactor.allocation  # assigns ClusterIPs and NodePorts
+    repair = Repair(base.etcd, caches, service_allocator, bootstrap, base.clock)
 
     async def create() -> None:
         with skip_on_error("default ServiceCIDR"):
@@ -134,6 +138,7 @@ def start_expiry(base: Foundation, recorder: Recorder) -> None:
     """Expire the caches' history periodically, and compact the store unless that is disabled."""
     interval_s = base.config.compaction_interval_s
     forget_lists = base.reader.forget  # expires the paginated lists older than a revision
+    # Each of these functions drops its owner's metrics about resources whose CRDs were deleted.
     forget_metrics = (base.watches.forget, recorder.forget, base.etcd.timings.forget)
     expiry = expire_regularly(base.caches, interval_s or HISTORY_S, forget_lists, *forget_metrics)
     base.tasks.create_task(expiry, name="retention")
@@ -151,6 +156,8 @@ def advertise(base: Foundation, bootstrap: Bootstrap) -> Withdraw | None:
     its clients away while it cannot reach a quorum of the store, so that they fail over.
     """
     config = base.config
+    # `config.components` has the addresses of the components that do not run in pods, such as
+    # cluster DNS. They are published as the endpoints of Services without selectors.
     if config.endpoint_reconciler_type != "lease":
         base.tasks.create_task(publish(config.components, bootstrap), name="component-services")
         return None

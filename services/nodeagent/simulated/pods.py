@@ -147,8 +147,8 @@ class Pods:
         """Nodes whose pods must be relisted."""
         self._missed: set[str] = set()
         """Nodes whose pods were skipped because the node was unknown or unreachable."""
-        # `client.progress` tracks whether this service still has work. It asks `left`, and the
-        # queues call `moved` to tell it when they advance.
+        # `client.progress` tracks whether this service is idle. It calls our method `left` to list
+        # the work that is left. Each queue calls its `moved` callback when it makes progress.
         client.progress.add(self)
 
     @property
@@ -234,31 +234,36 @@ class Pods:
 
     async def _sync(self, uid: str) -> None:
         """Bring a pod's status up to date, or remove the pod."""
-        pod = self._pending.pop(uid, None)
+        queued_pod = self._pending.pop(uid, None)
         tracked = self._tracked.get(uid)
-        if tracked is None or (pod and int(pod.metadata.resource_version) <= tracked.revision):
+        if tracked is None:
+            return
+        if queued_pod and int(queued_pod.metadata.resource_version) <= tracked.revision:
             return
         if not self._nodes.is_reachable(tracked.node):
             tracked.revision = 0  # so that the pod is evaluated again when its node is relisted
             self._missed.add(tracked.node)
             return
-        if pod is None:  # a scheduled transition is due
-            with suppress(NotFound):
-                pod = await self._client.get(Pod, tracked.name, tracked.namespace)
-        if pod is None or pod.metadata.uid != uid:
+        try:
+            # The timer of a scheduled transition queues only the UID, so the pod must be fetched.
+            pod = queued_pod or await self._client.get(Pod, tracked.name, tracked.namespace)
+        except NotFound:
+            self.forget(uid)
+            return
+        if pod.metadata.uid != uid:  # another pod has taken the name
             self.forget(uid)
             return
         now = self._clock.now()
         behaviour = behaviour_of(pod, self.rules)
         state = advance(pod, behaviour, self._assign_ips(pod, tracked), now)
         self._set_usage(tracked, usage_of(state.status, behaviour))
-        # `is_removed` means that a terminating pod has stopped. Unless a finalizer keeps the pod,
-        # it vanishes below, so its last status is not worth a write.
-        if not state.is_removed or pod.metadata.finalizers:  # otherwise the pod is deleted at once
+        should_delete = state.is_removed  # the pod is terminating, and has stopped
+        will_remain = not should_delete or pod.metadata.finalizers
+        if will_remain:  # only then is its status worth a write
             await self._write_status(pod, tracked, state)
         if is_terminal(state.status):
             self._free_address(tracked)
-        if state.is_removed:
+        if should_delete:
             with suppress(NotFound):
                 await self._client.delete(
                     Pod, tracked.name, tracked.namespace, uid=uid, grace_period_s=0
@@ -276,8 +281,10 @@ class Pods:
 
     def _set_usage(self, tracked: TrackedPod, pod_usage: PodUsage) -> None:
         """Record a pod's current usage."""
-        self.pods_per_load[tracked.usage.load] -= 1
-        self.pods_per_load[pod_usage.load] += 1
+        old_rule_index = tracked.usage.load
+        new_rule_index = pod_usage.load
+        self.pods_per_load[old_rule_index] -= 1
+        self.pods_per_load[new_rule_index] += 1
         tracked.usage = pod_usage
 
     def _assign_ips(self, pod: Pod, tracked: TrackedPod) -> PodIps:

@@ -15,7 +15,7 @@ from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.api.storage_v1 import StorageClass
 from pybernetes.machinery import well_known
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.rules import volumes
+from pybernetes.rules import volumes as volume_rules
 
 from .framework import NodeInfo
 from .selectors import matches
@@ -26,6 +26,10 @@ NODE_CONFLICT = "node(s) didn't match PersistentVolume's node affinity"
 NO_VOLUME = "node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)"
 NO_SPACE = "node(s) did not have enough free storage"
 READ_WRITE_ONCE_POD = "ReadWriteOncePod"
+
+# A plan's outcome is one of these two values, or else an error message.
+_COMPLETED = ""
+_PENDING: None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,7 +126,7 @@ class Volumes:
         Kubernetes: `FindPodVolumes`, `checkBoundClaims`.
         """
         for pvc in self._claims(pod):
-            if volumes.is_bound(pvc):
+            if volume_rules.is_bound(pvc):
                 volume = self.volumes.get(pvc.spec.volume_name)
                 if volume is None:
                     return NO_VOLUME
@@ -141,16 +145,17 @@ class Volumes:
         """
         bindings: dict[str, tuple[PersistentVolume, PersistentVolumeClaim]] = {}
         provisions = []
-        for pvc in sorted(self._unbound_claims(pod), key=volumes.requested):
-            prebound = self._prebound_volume(pvc)
+        for pvc in sorted(self._unbound_claims(pod), key=volume_rules.requested):
+            pv = self._prebound_volume(pvc)
             selected_node = self._node_of(pvc)
-            if prebound is not None and not matches_node_affinity(prebound, node):
-                return NO_MATCH
-            if prebound is None and selected_node not in ("", node.name):
-                return NO_MATCH
-            pv = prebound
-            if pv is None and not selected_node:
+            if pv is not None:
+                if not matches_node_affinity(pv, node):
+                    return NO_MATCH
+            elif not selected_node:
                 pv = self._best_free_volume(pvc, node, bindings)
+            elif selected_node != node.name:  # the PVC is being provisioned for another node
+                return NO_MATCH
+
             if pv is not None:
                 bindings[pv.metadata.name] = pv, pvc
             elif error := self._provisioning_error(pvc, node):
@@ -167,14 +172,17 @@ class Volumes:
         """
         by_class: dict[str, tuple[Decimal, Decimal]] = {}
         for volume, pvc in plan.bindings:
-            name = volumes.class_of(volume)
+            name = volume_rules.class_of(volume)
             used, size = by_class.get(name, (0, 0))
-            by_class[name] = used + volumes.requested(pvc), size + volumes.capacity(volume)
+            by_class[name] = (
+                used + volume_rules.requested(pvc),
+                size + volume_rules.capacity(volume),
+            )
         if plan.bindings:
             return by_class.values()
         for pvc in plan.provisions:
-            name = volumes.class_of(pvc)
-            requested = volumes.requested(pvc)
+            name = volume_rules.class_of(pvc)
+            requested = volume_rules.requested(pvc)
             if (free := self.capacity.free(self.classes[name], requested, node)) is not None:
                 used, _ = by_class.get(name, (0, 0))
                 by_class[name] = used + requested, free
@@ -183,7 +191,7 @@ class Volumes:
     def bound(self, pod: Pod) -> Iterator[PersistentVolume | None]:
         """Yield the PVs of a pod's bound PVCs; None for a PV that does not exist."""
         for pvc in self._claims(pod):
-            if volumes.is_bound(pvc):
+            if volume_rules.is_bound(pvc):
                 yield self.volumes.get(pvc.spec.volume_name)
 
     def has_unbound(self, pod: Pod) -> bool:
@@ -210,7 +218,7 @@ class Volumes:
             self._assumed_node_by_pvc.pop(key_of(pvc), None)
 
     def outcome(self, plan: Plan, written: Mapping[str, int]) -> str | None:
-        """Return "" if a plan has completed, the error if it failed, or None while pending.
+        """Return `_COMPLETED`, `_PENDING`, or the error message if the plan has failed.
 
         `written` holds the resourceVersions of the scheduler's own writes, by a PV's name or a
         PVC's namespace/name. While a cached object is older than that, the plan is pending.
@@ -221,9 +229,9 @@ class Volumes:
             if cached is None:
                 return f'persistentvolume "{name}" not found'
             if int(cached.metadata.resource_version) < written.get(name, 0):
-                return None
+                return _PENDING
             ref = cached.spec.claim_ref
-            if ref is None or not ref.uid or not volumes.is_for(cached, pvc):
+            if ref is None or not ref.uid or not volume_rules.is_for(cached, pvc):
                 return f'ClaimRef got reset for pv "{name}"'
         for pvc in plan.claims:
             name = pvc.metadata.name
@@ -231,15 +239,15 @@ class Volumes:
             if current is None or current.metadata.uid != pvc.metadata.uid:
                 return f'persistentvolumeclaim "{name}" not found'
             if int(current.metadata.resource_version) < written.get(key_of(pvc), 0):
-                return None
-            if volumes.is_bound(current):
+                return _PENDING
+            if volume_rules.is_bound(current):
                 continue
             # A provisioner reports its failure by removing this annotation.
-            selected = current.metadata.annotations.get(volumes.SELECTED_NODE)
+            selected = current.metadata.annotations.get(volume_rules.SELECTED_NODE)
             if pvc in plan.provisions and selected != plan.node:
                 return f'provisioning failed for PVC "{name}"'
-            return None
-        return ""
+            return _PENDING
+        return _COMPLETED
 
     def outcome_on(self, node: NodeInfo, plan: Plan, written: Mapping[str, int]) -> str | None:
         """Return a plan's `outcome`, which also requires that the node can use the bound PVs.
@@ -248,15 +256,15 @@ class Volumes:
         """
         if node.node is None:
             return f'node "{node.name}" not found'
-        if (outcome := self.outcome(plan, written)) != "":
+        if (outcome := self.outcome(plan, written)) != _COMPLETED:
             return outcome
         for pvc in plan.claims:
             name = self.claims[key_of(pvc)].spec.volume_name
             if name not in self.volumes:
-                return None
+                return _PENDING
             if not matches_node_affinity(self.volumes[name], node):
                 return f'pv "{name}" node affinity doesn\'t match node "{node.name}"'
-        return ""
+        return _COMPLETED
 
     def exclusive_claims(self, pod: Pod) -> Iterator[str]:
         """Yield a pod's ReadWriteOncePod PVCs."""
@@ -282,7 +290,7 @@ class Volumes:
         for pvc in self._claims(pod):
             if pvc.spec.volume_name in self.volumes:
                 drivers |= self.drivers_by_name((pvc.spec.volume_name,))
-            elif (storage_class := self.classes.get(volumes.class_of(pvc))) is not None:
+            elif (storage_class := self.classes.get(volume_rules.class_of(pvc))) is not None:
                 drivers[key_of(pvc)] = storage_class.provisioner
         return drivers
 
@@ -301,18 +309,18 @@ class Volumes:
                 yield pvc
 
     def _unbound_claims(self, pod: Pod) -> Iterator[PersistentVolumeClaim]:
-        return (pvc for pvc in self._claims(pod) if not volumes.is_bound(pvc))
+        return (pvc for pvc in self._claims(pod) if not volume_rules.is_bound(pvc))
 
     def _is_delayed(self, pvc: PersistentVolumeClaim) -> bool:
         """Whether an unbound PVC has the binding mode WaitForFirstConsumer."""
-        storage_class = self.classes.get(volumes.class_of(pvc))
-        return volumes.waits_for_consumer(pvc, storage_class) and not pvc.spec.volume_name
+        storage_class = self.classes.get(volume_rules.class_of(pvc))
+        return volume_rules.waits_for_consumer(pvc, storage_class) and not pvc.spec.volume_name
 
     def _node_of(self, pvc: PersistentVolumeClaim) -> str:
         """Return a PVC's selected node, which may have been chosen for another pod."""
         annotations: Mapping[str, str] = pvc.metadata.annotations
         return self._assumed_node_by_pvc.get(key_of(pvc)) or annotations.get(
-            volumes.SELECTED_NODE, ""
+            volume_rules.SELECTED_NODE, ""
         )
 
     def _prebound_volume(self, pvc: PersistentVolumeClaim) -> PersistentVolume | None:
@@ -320,32 +328,34 @@ class Volumes:
         key = key_of(pvc)
         if (assumed := self.volumes.get(self._assumed_pv_by_pvc.get(key, ""))) is not None:
             return assumed
-        return volumes.best_match(pvc, self._reserved.get(key, {}).values(), only_reserved=True)
+        return volume_rules.best_match(
+            pvc, self._reserved.get(key, {}).values(), only_reserved=True
+        )
 
     def _best_free_volume(
         self, pvc: PersistentVolumeClaim, node: NodeInfo, taken: Mapping[str, object]
     ) -> PersistentVolume | None:
         """Return the best available PV, except those `taken` by the pod's other PVCs."""
-        free = self._free.get(volumes.class_of(pvc), {})
+        free = self._free.get(volume_rules.class_of(pvc), {})
         available = [
             free[name] for name in free if name not in taken and name not in self._assumed_pvc_by_pv
         ]
         is_reachable = partial(matches_node_affinity, node=node)
-        return volumes.best_match(pvc, available, is_reachable=is_reachable, by_size=True)
+        return volume_rules.best_match(pvc, available, is_reachable=is_reachable, by_size=True)
 
     def _provisioning_error(self, pvc: PersistentVolumeClaim, node: NodeInfo) -> str:
         """Return why a PVC cannot be provisioned for a node; empty if it can.
 
         Kubernetes: `checkVolumeProvisions`.
         """
-        storage_class = self.classes.get(volumes.class_of(pvc))
+        storage_class = self.classes.get(volume_rules.class_of(pvc))
         if (
             storage_class is None
             or storage_class.provisioner == well_known.NO_PROVISIONER
-            or not volumes.is_allowed(storage_class.allowed_topologies, node.labels)
+            or not volume_rules.is_allowed(storage_class.allowed_topologies, node.labels)
         ):
             return NO_MATCH
-        has_space = self.capacity.suffices(storage_class, volumes.requested(pvc), node)
+        has_space = self.capacity.suffices(storage_class, volume_rules.requested(pvc), node)
         return "" if has_space else NO_SPACE
 
     def _index_of(
@@ -354,7 +364,7 @@ class Volumes:
         """Return a PV's index and key: unbound PVs by StorageClass, the others by PVC."""
         ref = volume.spec.claim_ref
         if ref is None:
-            return self._free, volumes.class_of(volume)
+            return self._free, volume_rules.class_of(volume)
         return self._reserved, f"{ref.namespace}/{ref.name}"
 
 
@@ -373,7 +383,7 @@ def key_of(pvc: PersistentVolumeClaim) -> str:
 def _claim_names(pod: Pod) -> Iterator[tuple[str, bool]]:
     """Yield the name of each of a pod's PVCs, and whether it is ephemeral."""
     for volume in pod.spec.volumes:
-        if name := volumes.claim_name(pod, volume):
+        if name := volume_rules.claim_name(pod, volume):
             yield name, volume.ephemeral is not None
 
 

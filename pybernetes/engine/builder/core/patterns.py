@@ -67,7 +67,9 @@ def _token_to_regex(token: str, *, is_last: bool) -> str:
     if token == "?":
         return "[^/]"
     if token.startswith("["):
-        return "[" + LITERAL_IN_CLASS.sub(lambda match: _literal(match.group()), token[1:])
+        # The opening bracket must stay special, whereas any further `[` is escaped.
+        after_bracket = token[1:]
+        return "[" + LITERAL_IN_CLASS.sub(lambda match: _literal(match.group()), after_bracket)
     return _literal(token)
 
 
@@ -90,7 +92,12 @@ class _Verdict(NamedTuple):
 
 
 class IgnoreRules:
-    """Patterns that exclude paths, or include them again after a `!`. The last match decides."""
+    """Patterns that exclude paths, or include them again after a `!`.
+
+    The rules are tried in order, and the last one that applies decides. A rule applies to a path if
+    it matches and reverses the verdict so far, or if it applied to the parent directory. So `build`
+    also excludes build/a.o.
+    """
 
     def __init__(self, lines: Iterable[str]) -> None:
         """Parse the lines of a .dockerignore, without its comments. Raises ValueError."""

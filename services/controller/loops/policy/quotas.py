@@ -1,12 +1,12 @@
 """Wires up the ResourceQuota controller, whose decisions are in `core/policy/resourcequota.py`.
 
 The API server "charges" a quota when it admits an object: it raises `status.used`. The controller
-recounts from its caches, so it must wait until they have every object that was charged.
+recounts from its informers, so it must wait until they have every object that was charged.
 
 `Charges` remembers the store revision of each quota's last charge, and `Usages` watches the counted
-resources. For each queued quota, the controller calls `observe`, and passes the result to
-`resourcequota.reconcile`. If `observe` raises Conflict, the quota is retried. After several
-retries, the controller asks for a watch bookmark, which advances the caches' revisions.
+resources. For each queued quota, the controller calls `_observe`, and passes the result to
+`resourcequota.reconcile`. If `_observe` raises Conflict, the quota is retried. After several
+retries, the controller asks for a watch bookmark, which advances the informers' revisions.
 """
 
 from collections.abc import Iterator
@@ -28,83 +28,92 @@ from .usages import Usages
 
 def resource_quotas(context: ControllerContext, _: Config) -> Loop:
     """Recompute the usage of each ResourceQuota."""
-    clock = context.clock
-    quotas = context.caches.of(ResourceQuota)
-    charges = resourcequota.Charges()
+    return _QuotaLoop(context).controller
 
-    def objects_changed(resource: quota.GroupResource, namespace: str) -> None:
+
+class _QuotaLoop:
+    """The controller, with its event handlers and the state that they share."""
+
+    def __init__(self, context: ControllerContext) -> None:
+        self._clock = context.clock
+        self._quotas = context.caches.of(ResourceQuota)
+        self._charges = resourcequota.Charges()
+        self._usage_tracker = Usages(context, self._objects_changed)
+        self.controller = context.controller(
+            "resourcequota",
+            observe=self._observe,
+            reconcile=resourcequota.reconcile,
+            keys=self._initial_keys,
+            needs=(self._quotas,),
+            size=_count_objects,  # the more objects, the longer the pause before the next recount
+        )
+        self._quotas.add_handler(self._quota_changed)
+
+    def _initial_keys(self) -> Iterator[Key]:
+        """Yield every quota's key for a new leader, and treat the quota as just charged."""
+        for obj in self._quotas.list():
+            self._charges.change(None, obj)  # the previous leader's informers may have been ahead
+            yield key_of(obj)
+
+    def _quota_changed(self, old: ResourceQuota | None, new: ResourceQuota | None) -> None:
+        self._charges.change(old, new)
+        if new is not None:
+            self.controller.queue.add(key_of(new))
+
+    def _objects_changed(self, resource: quota.GroupResource, namespace: str) -> None:
         """Enqueue the namespace's quotas that count a resource. Kubernetes: `replenishQuota`."""
-        for obj in quotas.list(namespace):
+        for obj in self._quotas.list(namespace):
             if resource in resourcequota.tracked_resources(obj):
-                controller.queue.add(key_of(obj))
+                self.controller.queue.add(key_of(obj))
 
-    usages = Usages(context, objects_changed)
-
-    async def observe(key: Key) -> resourcequota.Observed | None:
-        obj = quotas.get(*key)
+    async def _observe(self, key: Key) -> resourcequota.Observed | None:
+        """Return a quota with the usage of each object that it counts; None if it is gone."""
+        obj = self._quotas.get(*key)
         if obj is None:
             return None
-        synced = await _synced_informers(usages, obj)
-        obj = quotas.get(*key)  # the quota may have been charged while an informer synced
+        informers = await self._synced_informers(obj)
+        obj = self._quotas.get(*key)  # the quota may have been charged while an informer synced
         if obj is None:
             return None
-        await check_caches_current(key, obj, synced)
-        now = clock.now()
+        await self._check_informers_current(key, obj, informers)
+        now = self._clock.now()
         namespace = obj.metadata.namespace
         spec = msgspec.to_builtins(obj.spec)
-        by_kind = {
-            kind: [*usages.of(cache, namespace, spec, now)] for kind, cache in synced.items()
+        usages = {
+            resource: list(self._usage_tracker.of(informer, namespace, spec, now))
+            for resource, informer in informers.items()
         }
         # A terminating pod stops counting after its grace period, and no event announces that.
-        recheck_at = usages.next_expiry(namespace, now) if quota.PODS in synced else None
-        return resourcequota.Observed(obj, by_kind, recheck_at)
+        counts_pods = quota.PODS in informers
+        recheck_at = self._usage_tracker.next_expiry(namespace, now) if counts_pods else None
+        return resourcequota.Observed(obj, usages, recheck_at)
 
-    async def check_caches_current(
-        key: Key, obj: ResourceQuota, synced: dict[quota.GroupResource, Informer[Any]]
+    async def _synced_informers(
+        self, obj: ResourceQuota
+    ) -> dict[quota.GroupResource, Informer[Any]]:
+        """Return the informer of each resource that a quota counts and the API server serves."""
+        informers = {}
+        for resource in resourcequota.tracked_resources(obj):
+            informer = await self._usage_tracker.follow(resource)
+            if informer is not None:
+                informers[resource] = informer
+        return informers
+
+    async def _check_informers_current(
+        self, key: Key, obj: ResourceQuota, informers: dict[quota.GroupResource, Informer[Any]]
     ) -> None:
-        """Raise Conflict unless the caches include every object that the quota was charged for."""
+        """Raise Conflict unless the informers have every object that the quota was charged for."""
         stale = [
-            cache.name
-            for resource, cache in synced.items()
-            if cache.revision < charges.last(obj, resource)
+            informer.name
+            for resource, informer in informers.items()
+            if informer.revision < self._charges.last(obj, resource)
         ]
         if stale:
-            await controller.request_bookmark_if_overdue(key)
+            await self.controller.request_bookmark_if_overdue(key)
             raise errors.Conflict(
                 f"caches are older than the last quota update: {', '.join(stale)}"
             )
 
-    def initial_keys() -> Iterator[Key]:
-        """Yield every quota's key for a new leader, and treat the quota as just charged."""
-        for obj in quotas.list():
-            charges.change(None, obj)  # the previous leader's caches may have been newer
-            yield key_of(obj)
 
-    controller = context.controller(
-        "resourcequota",
-        observe=observe,
-        reconcile=resourcequota.reconcile,
-        keys=initial_keys,
-        needs=(quotas,),
-        size=lambda observed: sum(map(len, observed.usages.values())),
-    )
-
-    def quota_changed(old: ResourceQuota | None, new: ResourceQuota | None) -> None:
-        charges.change(old, new)
-        if new is not None:
-            controller.queue.add(key_of(new))
-
-    quotas.add_handler(quota_changed)
-    return controller
-
-
-async def _synced_informers(
-    usages: Usages, resource_quota: ResourceQuota
-) -> dict[quota.GroupResource, Informer[Any]]:
-    """Return the informer of each resource that a quota counts and the API server serves."""
-    synced = {}
-    for resource in resourcequota.tracked_resources(resource_quota):
-        informer = await usages.follow(resource)
-        if informer is not None:
-            synced[resource] = informer
-    return synced
+def _count_objects(observed: resourcequota.Observed) -> int:
+    return sum(map(len, observed.usages.values()))

@@ -72,9 +72,14 @@ def status(report: Report) -> PodStatus:
         phase = plan.terminal or _phase(inputs, inits, mains)
     if phase in ("Succeeded", "Failed"):
         inits, mains = _terminate_waiting(pod, inits, mains)
-    # `shown_sandbox` is None until the pod's volumes are mounted.
+    # `observed.sandbox` is the sandbox that exists. `shown_sandbox` is the same one, but None until
+    # the pod's volumes are mounted, because a kubelet would create it only then.
     ip = inputs.shown_sandbox.ip if inputs.shown_sandbox else pod.status.pod_ip
-    is_resizing = report.resize.pending or report.resize.changes or report.resize.error
+    is_resizing = (
+        report.resize.pending  # the resize is deferred or infeasible
+        or report.resize.changes  # containers have yet to get their new resources
+        or report.resize.error  # the pod's own cgroup could not be updated
+    )
     # `plan.ending` says why the node terminates the pod, as in an eviction. Without it, the last
     # reason and message stay for as long as the phase does.
     last_cause = pod.status if phase == pod.status.phase else PodStatus()
@@ -119,16 +124,17 @@ def _allocated_resources(pod: Pod) -> dict[str, str]:
     if pod.spec.resources and pod.spec.resources.requests:
         return pod.spec.resources.requests
     containers = (*pod.spec.init_containers, *pod.spec.containers)
-    formats = {
+    # Take one request for each resource as a sample of its notation: {"memory": "64Mi"}.
+    sample_requests = {
         name: text
         for container in containers
         for name, text in container.resources.requests.items()
     }
-    amounts = requested(pod.spec) if formats else {}
+    amounts = requested(pod.spec) if sample_requests else {}
     # Each sum is written in the notation of a container's request. CPU is summed in millicores.
     return {
         name: quantity.format_like(Decimal(amounts[name]) / (1000 if name == CPU else 1), text)
-        for name, text in formats.items()
+        for name, text in sample_requests.items()
     }
 
 
@@ -143,9 +149,9 @@ def _phase(inputs: Inputs, inits: Statuses, mains: Statuses) -> str:
         return pod.status.phase or "Pending"
     # Runs from before the current sandbox do not count: after a reboot, a pod initialises again.
     in_this_sandbox = inputs.observed.since(sandbox.created_at if sandbox else None)
-    was_initialised = any(in_this_sandbox.newest(main.name) for main in mains)
+    has_main_run_in_sandbox = any(in_this_sandbox.newest(main.name) for main in mains)
     for container, init in zip(pod.spec.init_containers, inits, strict=True):
-        is_started_sidecar = is_sidecar(container) and (init.started or was_initialised)
+        is_started_sidecar = is_sidecar(container) and (init.started or has_main_run_in_sandbox)
         if init.state.running and not is_started_sidecar:
             return "Pending"
     return "Running" if all(main.container_id for main in mains) else "Pending"
@@ -187,8 +193,10 @@ def _terminate_waiting(pod: Pod, inits: Statuses, mains: Statuses) -> tuple[Stat
 
     # The pod has reached every init container up to the last one that started. If none has started,
     # it has reached the first.
-    started = (count for count, init in enumerate(inits, start=1) if init.container_id)
-    reached_count = max(started, default=1)
+    started_positions = (
+        position for position, init in enumerate(inits, start=1) if init.container_id
+    )
+    reached_count = max(started_positions, default=1)
     was_initialised = (
         not inits or any(main.container_id for main in mains) or was_true(pod, "Initialized")
     )
