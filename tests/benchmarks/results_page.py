@@ -136,20 +136,31 @@ def _row(title: str, figure: Figure) -> dict[str, str]:
     return row
 
 
+def _grid(rows: list[dict[str, str]], labels: dict[str, str]) -> str:
+    columns = sorted(rows[0], key=lambda name: name == "ratio")
+    lines = [columns, ["---"] * len(columns), *([row[name] for name in columns] for row in rows)]
+    return "".join(f"| {' | '.join(labels.get(cell, cell) for cell in line)} |\n" for line in lines)
+
+
 def markdown(table: dict[str, Any]) -> str:
+    """Return a benchmark's method, followed by one Markdown table for each peer.
+
+    The optional `labels` of `table` replace the recorded names of rows and columns.
+    """
+    labels = {"figure": "measurement", "ours": "Pybernetes", **table.get("labels", {})}
     measured = {title: each for title, each in table["figures"].items() if each}
-    rows = [_row(*each) for each in measured.items()]
     transports = _transports(measured.values())
-    if len(transports) > 1:
-        for row, figure in zip(rows, measured.values(), strict=True):
+    rows_by_peer: dict[str, list[dict[str, str]]] = {}
+    for title, figure in measured.items():
+        row = _row(title, figure)
+        if len(transports) > 1:
             row["transport"] = figure.get("transport", "")
-    columns = sorted({name: 0 for row in rows for name in row}, key=lambda name: name == "ratio")
-    lines = [columns, ["---"] * len(columns), *([row.get(x, "") for x in columns] for row in rows)]
-    body = "".join(f"| {' | '.join(line)} |\n" for line in lines)
+        rows_by_peer.setdefault(figure.get("peer", ""), []).append(row)
+    body = "\n".join(_grid(rows, labels) for rows in rows_by_peer.values())
     commands = " and ".join({f"`{each['command']}`": 0 for each in measured.values()})
     with_transports = f" with transport {' or '.join(transports)}" if transports else ""
     source = f"Measured{_on_processors(measured.values())}{with_transports} by {commands}."
-    return f"\n{body}\n{table['method']}\n\n{source}\n\n"
+    return f"\n{table['method']}\n\n{body}\n{source}\n\n"
 
 
 def with_headlines(text: str, tables: Tables) -> str:
