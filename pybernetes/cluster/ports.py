@@ -142,7 +142,7 @@ def _candidate_ports() -> Iterator[int]:
     """Cycle through the port range, in an order that is random for each process.
 
     Processes with the same order would, after one collision, keep choosing the same ports.
-    `@cache` makes all calls share one iterator, so each search continues where the last one ended.
+    All calls share one iterator, so each search continues where the last one ended.
     """
     ephemeral_start = 49_152  # IANA's, which macOS uses
     with suppress(FileNotFoundError):

@@ -291,7 +291,10 @@ def _is_current(
     now: datetime,
     lifetime: timedelta,
 ) -> bool:
-    """Return whether a certificate has this CA, these SANs and this lifetime, and is not due."""
+    """Return whether a certificate needs no renewal.
+
+    It must have this CA, these SANs and at most this lifetime, and must not be due.
+    """
     certificate, *intermediates = chain
     chain_pem = b"".join(ca.public_bytes(serialization.Encoding.PEM) for ca in intermediates)
     if chain_pem != authority.chain:

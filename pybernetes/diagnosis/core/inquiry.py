@@ -33,7 +33,7 @@ _SECONDS_MAX: Final = 1 << 31
 NAMES_SHOWN: Final = 3
 """How many names or messages a finding lists before it cuts the list short."""
 WAITING: Final = "Waiting"
-"""The reason for a state that is not a fault. Only `diagnose.explain` reports it."""
+"""The reason for a state that is not a fault. It is reported only with `wants_details`."""
 _COMBINED: Final = "(combined from similar events): "
 """Kubernetes' prefix for the message of an aggregated event."""
 

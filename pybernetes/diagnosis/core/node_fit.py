@@ -113,7 +113,10 @@ def _resize_flag(node: Node, resource: str, shortfall: int) -> str:
 
 
 def node_to_label(inquiry: Inquiry, pod: Pod, labels: Mapping[str, str]) -> Ref | None:
-    """Return a node that would accept the pod if it had these labels too; None if there is none."""
+    """Return a node that would match the pod's nodeSelector with these labels added, if any.
+
+    The node must be schedulable, and the pod must tolerate its taints.
+    """
     return next(map(Ref.of, _accepting_nodes(inquiry, pod, labels)), None)
 
 

@@ -182,7 +182,7 @@ class _Search:
             if failed and self._equivalence_key(candidate) in failed:
                 continue
             allocated = self.chosen.evaluate(claim_index, class_request, candidate)
-            if allocated is None:  # the device is taken, tainted, or violates a constraint
+            if allocated is None:  # taken, tainted, exhausted, or in conflict with a constraint
                 continue
             self.chosen.add(claim_index, allocated)
             if self._choose_devices(

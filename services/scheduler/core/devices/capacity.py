@@ -67,7 +67,7 @@ def _round_up(requested: str | None, capacity: DeviceCapacity) -> str:
 def _is_allowed(amount: str, policy: CapacityRequestPolicy | None) -> bool:
     """Whether an amount is the policy's default, in its range, or one of its values.
 
-    Kubernetes: `violatesPolicy`.
+    Kubernetes: `violatesPolicy`, negated.
     """
     if policy is None or amount == policy.default:
         return True
