@@ -6,7 +6,7 @@ requests with 403, if an annotation that it does not support may restrict access
 
 An `Inquiry` is one run of the command, and its `snapshot` holds the objects that could be read.
 A `Cause` is one problem; its `chain` leads from the examined object to the one at fault, and
-`report_after` ends its grace period. `steps` builds the advice, with a kubectl command to run.
+`report_after` ends its grace period. `steps` builds the advice, with a command to run.
 Harmless states are reported only if the user asked about that object (`wants_details`).
 """
 

@@ -4,7 +4,7 @@ A `Cause` is one problem; its `chain` leads from the examined object to the one 
 states are reported only if the user asked about that object (`wants_details`).
 
 An `Inquiry` is one run of the command. Its `snapshot` holds the objects that were read from the
-cluster. `steps.kubectl` pairs a piece of advice with a kubectl command for the user to run.
+cluster. `steps.kubectl` pairs a piece of advice with a command for the user to run.
 """
 
 from collections.abc import Iterator

@@ -9,7 +9,7 @@ A `Cause` describes one problem:
 
 - `chain` lists the objects from the examined one to the one at fault. `cause.affecting(ref)` puts
   another object in front, such as the pod that suffers from a node's problem.
-- `next_steps` is advice, often with a kubectl command. The modules `steps` and `changes` build it.
+- `next_steps` is advice, often with a command. The modules `steps` and `changes` build it.
 - `report_after` is the end of a grace period, during which the state counts as normal.
 - `fallback_for` names an object. The cause is then shown only if no better one affects that object.
 
