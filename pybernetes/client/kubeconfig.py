@@ -129,7 +129,8 @@ def load(
     elif is_secure:
         tls = _ensure_file(path, scratch, cluster, "certificate-authority")
         token = _token(path, f"users[{context_entry.get('user')}].user", user)
-    port = server.port or (443 if is_secure else 80)
+    default_port = 443 if is_secure else 80
+    port = server.port or default_port
     host = f"[{server.hostname}]" if ":" in (server.hostname or "") else server.hostname
     return Access(
         target=f"{host}:{port}",

@@ -103,7 +103,7 @@ class Observer:
         self._existing = set(start)
         """The objects that existed at the end of the previous step."""
         self._deleted: set[Key] = set()
-        """Those of `_existing` that have been deleted since, even if they were created again."""
+        """The objects of `_existing` that this step has deleted, even if they exist again."""
         self._words: set[str] = set()
         """The words in the names of all written objects, used to recognise generated names."""
         self._derived: dict[Key, Json | None] = {}
