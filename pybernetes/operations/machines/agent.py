@@ -10,6 +10,9 @@ the reply decides what happens before the next request:
 
 The *epoch* is a number that grows each time that the cluster is restored from a backup.
 
+The agent is ready only once the cluster has accepted its first report. That report completes a
+join, and proves that the machine was not removed. `join`, `up` and the node agent wait for it.
+
 On a control-plane machine, the agent also serves the Machines gRPC service, which answers Sync.
 Such a machine is *fenced* once it learns that the cluster was restored on another machine. Its
 control plane is then stopped, and its agent does not poll, but only tells callers of the restore.
@@ -61,6 +64,7 @@ async def _start(_: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack)
     if spec is None:
         raise ClusterError(f"there is no cluster in {Path.cwd()}")
     service = Service()
+    has_reported = asyncio.Event()
     # Holds the timeout around the current Sync call, and is empty between calls.
     polls: set[asyncio.Timeout] = set()
 
@@ -75,15 +79,22 @@ async def _start(_: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack)
         if spec.fenced_by:
             fencing.enforce(spec)  # the previous agent may have died before enforcing the fence
             return await server.start_fenced(spec, tasks)
-        service = await server.start(spec, tasks, resources, on_new_keys=report_now)
+        service = await server.start(
+            spec, tasks, resources, report_now=report_now, has_reported=has_reported
+        )
     client = await resources.enter_async_context(
         calls.connect(calls.all_servers(spec), spec.pki / calls.CA)
     )
-    tasks.create_task(_sync(spec, client, polls), name="sync")
+    tasks.create_task(_sync(spec, client, polls, has_reported), name="sync")
     return service
 
 
-async def _sync(spec: ClusterSpec, client: calls.Client, polls: set[asyncio.Timeout]) -> None:
+async def _sync(
+    spec: ClusterSpec,
+    client: calls.Client,
+    polls: set[asyncio.Timeout],
+    has_reported: asyncio.Event,
+) -> None:
     """Long-poll the control plane; expiring a timeout in `polls` triggers an immediate report."""
     servers: list[pb.Server] = []  # unknown, so the first call returns at once
     wait_s = min(WAIT_S, spec.certificate_lifetime_s / 10)
@@ -116,6 +127,7 @@ async def _sync(spec: ClusterSpec, client: calls.Client, polls: set[asyncio.Time
             await asyncio.sleep(calls.RETRY_MAX_S)
             continue
         servers = list(reply.servers)
+        has_reported.set()
         activation.notify(activation.SERVING)  # tells the supervisor that the agent is ready
 
 

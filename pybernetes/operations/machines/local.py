@@ -96,7 +96,7 @@ def prepare(spec: ClusterSpec) -> None:
     if spec.worker:
         return
     make_secret(spec)
-    # The first address in each file is this machine's own.
+    # This machine's own address comes first, once the cluster lists it as a server.
     other_api_servers = read_servers(spec.api_servers_file)[1:]
     other_machines = read_servers(servers_file(spec))[1:]
     _save(spec.api_servers_file, [f"{LOOPBACK}:{spec.ports['apiserver-grpc']}", *other_api_servers])

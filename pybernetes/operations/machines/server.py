@@ -51,11 +51,14 @@ async def start(
     spec: ClusterSpec,
     tasks: asyncio.TaskGroup,
     resources: AsyncExitStack,
-    on_new_keys: Callable[[], None],
+    *,
+    report_now: Callable[[], None],
+    has_reported: asyncio.Event,
 ) -> run.Service:
     """Start the service, which refuses calls until the store and the API are available.
 
-    `on_new_keys` is called after a key rotation has installed keys on this machine. Raises OSError.
+    `report_now` makes the agent send its next status report at once. `has_reported` is set when the
+    cluster has accepted its first one. Raises OSError.
     """
     tls = fencing.credentials(spec)
     channel = await resources.enter_async_context(dial(f"file:{spec.api_servers_file}", tls))
@@ -69,14 +72,21 @@ async def start(
     rpc, shutdown_handle = await _listen(spec, servicer, tasks, servicer.wake)
     tasks.create_task(roster_informer.run(), name="roster")
     tasks.create_task(_label_node(client, spec.machine), name="label")
-    tasks.create_task(_register(servicer, rpc), name="register")
     tasks.create_task(servicer.keep_fencing(), name="fencing")
     tasks.create_task(servicer.record_new_nodes(), name="new-nodes")
 
+    async def become_ready() -> None:
+        await _register(servicer)
+        report_now()  # the agent may be backing off, because this service has refused it so far
+        # The health status also tells the supervisor that the agent is ready.
+        await has_reported.wait()
+        rpc.set_serving(True)
+
     def keys_installed() -> None:
         servicer.wake()  # other machines' long polls then check for changes
-        on_new_keys()
+        report_now()
 
+    tasks.create_task(become_ready(), name="register")
     tasks.create_task(follower.follow(spec, client, keys_installed), name="rotation")
     return shutdown_handle
 
@@ -148,8 +158,8 @@ async def _label_node(client: ObjectsClient, name: str) -> None:
                     changed.set()
 
 
-async def _register(servicer: Service, rpc: RpcServer) -> None:
-    """Add this machine to the roster, with retries, and then report the server as healthy."""
+async def _register(servicer: Service) -> None:
+    """Add this machine to the roster, with retries."""
     delay_s = RETRY_FIRST_S
     while True:
         try:
@@ -159,5 +169,4 @@ async def _register(servicer: Service, rpc: RpcServer) -> None:
             await asyncio.sleep(delay_s)
             delay_s = min(delay_s * 2, RETRY_MAX_S)
         else:
-            rpc.set_serving(True)
             return

@@ -148,6 +148,28 @@ def test_a_worker_needs_a_valid_token_and_stops_once_it_is_removed(lab):
     assert server.kubectl("get", "clusterrolebindings", "-l=pybernetes.io/proxy", "-o=name") == ""
 
 
+@pytest.mark.needs("etcd", "etcdctl")
+def test_a_control_plane_machine_on_etcd_is_ready_only_as_a_member(lab):
+    """Unlike a store member, an external etcd also serves a joining or a removed machine."""
+    first = lab.add("first")
+    second = lab.add("second")
+    host = lab.add("host")
+    url = f"http://{host.address}:2379"
+    host.start("etcd", f"--listen-client-urls={url}", f"--advertise-client-urls={url}")
+    until(lambda: first.attempt("etcdctl", f"--endpoints={url}", "get", "key").returncode == 0)
+    form_cluster([first], [], f"--etcd-servers={url}")
+    join(second, first, control_plane=True)
+    assert states(first) == {"first": "Ready", "second": "Ready"}
+
+    second.power_off()
+    first.pybernetes("remove", "second")
+    second.boot()
+    result = second.attempt("pybernetes", "up")
+    assert "no longer in its cluster" in result.stderr
+    assert "machine is ready" not in result.stdout
+    assert first.kubectl("get", "nodes", "-o=name").split() == ["node/first"]
+
+
 def test_a_reinstalled_worker_joins_once_its_node_is_deleted_on_grpcio(lab):
     server = lab.add("server")
     worker = lab.add("worker")
