@@ -85,7 +85,10 @@ def start_docker(machine: Machine, store: str) -> "subprocess.Popen[str]":
     """The store `overlay2` builds faster, and `containerd` saves an image faster."""
     machine.env["DOCKER_HOST"] = "unix:///run/docker.sock"
     daemon = machine.start(
-        *(DOCKERD, "--bridge=none", "--iptables=false", "--ip6tables=false"),
+        DOCKERD,
+        "--bridge=none",
+        "--iptables=false",
+        "--ip6tables=false",
         f"--data-root={machine.directory}/docker-{store}",
         f"--feature=containerd-snapshotter={store == 'containerd'}",
     )

@@ -62,8 +62,12 @@ def engine(directory: Path) -> Iterator[tuple[str, ...]]:
     (settings := directory / "daemon.json").write_text("{}")
     command = (
         *("unshare", "--mount", "--net", "sh", "-c", 'mount -t tmpfs run /run && exec "$@"', "sh"),
-        *("dockerd", docker[1], f"--data-root={directory}/docker", f"--config-file={settings}"),
-        *("--bridge=none", "--iptables=false"),
+        "dockerd",
+        docker[1],
+        f"--data-root={directory}/docker",
+        f"--config-file={settings}",
+        "--bridge=none",
+        "--iptables=false",
     )
     with (
         (directory / "dockerd.log").open("w") as log,

@@ -88,9 +88,12 @@ def pybernetes_scheduler(env: BenchEnv) -> list[str]:
     tls = env.server.certificates["kube-apiserver"]
     return [
         str(Path(sys.executable).with_name("pybernetes-scheduler")),
-        *(f"--listen=127.0.0.1:{free_port()}", f"--apiserver=127.0.0.1:{env.server.grpc_port}"),
+        f"--listen=127.0.0.1:{free_port()}",
+        f"--apiserver=127.0.0.1:{env.server.grpc_port}",
         "--leader-elect=false",
-        *(f"--tls-ca={tls.ca}", f"--tls-cert={tls.cert}", f"--tls-key={tls.key}"),
+        f"--tls-ca={tls.ca}",
+        f"--tls-cert={tls.cert}",
+        f"--tls-key={tls.key}",
     ]
 
 

@@ -48,12 +48,12 @@ def pybernetes_store(
         cluster = ",".join(f"s{each}=127.0.0.1:{peer}" for each, (_, peer) in enumerate(ports))
         return (
             *("env", f"PYTHONPATH={checkout}", sys.executable, "-Pm", "pybernetes.services.store"),
-            *(f"--name=s{index}", f"--data-dir={directory / f'{name}{index}'}"),
-            *(
-                f"--listen=127.0.0.1:{ports[index][0]}",
-                f"--peer-listen=127.0.0.1:{ports[index][1]}",
-            ),
-            *(f"--initial-cluster={cluster}", "--quota-backend-bytes=-1"),
+            f"--name=s{index}",
+            f"--data-dir={directory / f'{name}{index}'}",
+            f"--listen=127.0.0.1:{ports[index][0]}",
+            f"--peer-listen=127.0.0.1:{ports[index][1]}",
+            f"--initial-cluster={cluster}",
+            "--quota-backend-bytes=-1",
         )
 
     return _running(name, members, command)

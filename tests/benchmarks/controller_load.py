@@ -108,9 +108,13 @@ def pybernetes_controller(env: BenchEnv, controllers: str) -> tuple[list[str], i
     tls = env.server.certificates["kube-apiserver"]
     return [
         str(Path(sys.executable).with_name("pybernetes-controller")),
-        *(f"--listen=127.0.0.1:{port}", f"--apiserver=127.0.0.1:{env.server.grpc_port}"),
-        *("--leader-elect=false", f"--controllers={controllers}"),
-        *(f"--tls-ca={tls.ca}", f"--tls-cert={tls.cert}", f"--tls-key={tls.key}"),
+        f"--listen=127.0.0.1:{port}",
+        f"--apiserver=127.0.0.1:{env.server.grpc_port}",
+        "--leader-elect=false",
+        f"--controllers={controllers}",
+        f"--tls-ca={tls.ca}",
+        f"--tls-cert={tls.cert}",
+        f"--tls-key={tls.key}",
     ], port
 
 
@@ -130,9 +134,13 @@ def kube_controller_manager(program: str) -> Start:
         kubeconfig = env.server.environment()["KUBECONFIG"]
         return [
             program,
-            *(f"--kubeconfig={kubeconfig}", "--leader-elect=false", f"--controllers={controllers}"),
-            *("--kube-api-qps=100000", "--kube-api-burst=100000"),
-            *("--bind-address=127.0.0.1", f"--secure-port={port}"),
+            f"--kubeconfig={kubeconfig}",
+            "--leader-elect=false",
+            f"--controllers={controllers}",
+            "--kube-api-qps=100000",
+            "--kube-api-burst=100000",
+            "--bind-address=127.0.0.1",
+            f"--secure-port={port}",
             f"--cert-dir={env.directory / 'certificates'}",
         ], port
 

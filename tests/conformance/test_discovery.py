@@ -175,7 +175,13 @@ def test_statusz_and_flagz_negotiate_format_and_require_authorization(api: ApiSe
     status = api.get("/statusz", f"{structured}Statusz")
     assert (status["kind"], status["emulationVersion"]) == ("Statusz", "1.36")
     assert status["paths"] == [
-        *("/flagz", "/healthz", "/livez", "/metrics", "/readyz", "/statusz", "/version")
+        "/flagz",
+        "/healthz",
+        "/livez",
+        "/metrics",
+        "/readyz",
+        "/statusz",
+        "/version",
     ]
     assert api.get("/flagz", f"{structured}Flagz")["flags"]["enable-bootstrap-token-auth"] == "true"
     assert "\nmax-requests-inflight: 400\n" in api.get("/flagz", "application/json, */*")

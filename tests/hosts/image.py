@@ -22,19 +22,55 @@ CACHE = Path.home() / ".cache/pybernetes/hosts"
 SUITE = "trixie"
 PYTHON = "3.13"
 PACKAGES = (
-    *("linux-image-cloud-amd64", "systemd-sysv", "udev", "dbus-user-session", "libpam-systemd"),
-    *("polkitd", "openssh-server", "sudo", "apparmor", "ufw", "firewalld", "nftables", "iptables"),
-    *("docker.io", "docker-cli", "podman", "crun", "uidmap", "python3-venv", "busybox-static"),
-    *("curl", "jq", "make", "iproute2", "procps", "kmod"),
+    "linux-image-cloud-amd64",
+    "systemd-sysv",
+    "udev",
+    "dbus-user-session",
+    "libpam-systemd",
+    "polkitd",
+    "openssh-server",
+    "sudo",
+    "apparmor",
+    "ufw",
+    "firewalld",
+    "nftables",
+    "iptables",
+    "docker.io",
+    "docker-cli",
+    "podman",
+    "crun",
+    "uidmap",
+    "python3-venv",
+    "busybox-static",
+    "curl",
+    "jq",
+    "make",
+    "iproute2",
+    "procps",
+    "kmod",
 )
 OFF_AT_BOOT = (
-    *("docker", "docker.socket", "containerd", "firewalld", "nftables", "podman", "podman.socket"),
-    *("podman-restart", "podman-auto-update", "podman-auto-update.timer", "apt-daily.timer"),
+    "docker",
+    "docker.socket",
+    "containerd",
+    "firewalld",
+    "nftables",
+    "podman",
+    "podman.socket",
+    "podman-restart",
+    "podman-auto-update",
+    "podman-auto-update.timer",
+    "apt-daily.timer",
 )
 VENV = "opt/checkout/.venv"
 CHECKOUT_FILES = (
-    *("Makefile", "README.md", "pyproject.toml", "constraints.txt"),
-    *("tools", "examples", "kind-action"),
+    "Makefile",
+    "README.md",
+    "pyproject.toml",
+    "constraints.txt",
+    "tools",
+    "examples",
+    "kind-action",
 )
 PIP_CONF = "[global]\nno-index = true\nfind-links = /wheels\nbreak-system-packages = true\n"
 

@@ -93,8 +93,10 @@ class ApiServerProcess:
         else:
             command = [
                 "pybernetes-store",
-                *(f"--data-dir={data}", "--name=store-1"),
-                *(f"--listen={client}", f"--peer-listen={peer}"),
+                f"--data-dir={data}",
+                "--name=store-1",
+                f"--listen={client}",
+                f"--peer-listen={peer}",
                 f"--initial-cluster=store-1={peer}",
             ]
         self._start("store", [*command, *self.store_flags])
@@ -106,10 +108,14 @@ class ApiServerProcess:
         command = [
             "pybernetes-apiserver",
             f"--listen=127.0.0.1:{self.port}",
-            *(f"--grpc-listen=127.0.0.1:{self.grpc_port}", f"--token-file={self.tokens}"),
-            *(f"--etcd-servers=127.0.0.1:{self.store_port}", f"--advertise-port={self.port}"),
+            f"--grpc-listen=127.0.0.1:{self.grpc_port}",
+            f"--token-file={self.tokens}",
+            f"--etcd-servers=127.0.0.1:{self.store_port}",
+            f"--advertise-port={self.port}",
             f"--disable-admission-plugins={self.disabled_plugins}",
-            *(f"--tls-ca={tls.ca}", f"--tls-cert={tls.cert}", f"--tls-key={tls.key}"),
+            f"--tls-ca={tls.ca}",
+            f"--tls-cert={tls.cert}",
+            f"--tls-key={tls.key}",
             # APF creates objects that would skew tests' counts
             "--enable-priority-and-fairness=false",
             *self.flags,

@@ -21,11 +21,26 @@ from .machines.systemd_machine import SystemdMachine
 from .python_image import python_layer, shared_libraries
 
 PROGRAMS = (
-    *("sh", "cat", "chown", "dirname", "flock", "mkdir", "mv", "rm", "sed", "sleep", "test"),
-    *("touch", "true"),
+    "sh",
+    "cat",
+    "chown",
+    "dirname",
+    "flock",
+    "mkdir",
+    "mv",
+    "rm",
+    "sed",
+    "sleep",
+    "test",
+    "touch",
+    "true",
 )
 LIBRARIES = (
-    *("libseccomp.so.2", "libstdc++.so.6", "libpthread.so.0", "libdl.so.2", "librt.so.1"),
+    "libseccomp.so.2",
+    "libstdc++.so.6",
+    "libpthread.so.0",
+    "libdl.so.2",
+    "librt.so.1",
     "libutil.so.1",
 )
 """With PROGRAMS, the parts of Debian's slim image that Pybernetes and the entrypoint use."""
@@ -65,8 +80,13 @@ def start_docker(machine: SystemdMachine) -> None:
     runtimes = {"runtimes": {"lab": {"path": str(runc)}}, "default-runtime": "lab"}
     settings.write_text(json.dumps(runtimes))
     machine.run(
-        *("systemd-run", "--unit=docker", "--service-type=notify", "--property=Delegate=yes"),
-        *("dockerd", f"--data-root={machine.directory}/docker", f"--config-file={settings}"),
+        "systemd-run",
+        "--unit=docker",
+        "--service-type=notify",
+        "--property=Delegate=yes",
+        "dockerd",
+        f"--data-root={machine.directory}/docker",
+        f"--config-file={settings}",
         "--exec-opt=native.cgroupdriver=cgroupfs",
     )
     write(base := machine.directory / "base.tar")

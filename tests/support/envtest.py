@@ -73,10 +73,14 @@ class Environment:
     def start_apiserver(self, *flags: str, **environ: str) -> None:
         assert not self.has_flag("kube-apiserver", "insecure-port")
         defaults = (
-            *("--allow-privileged=true", "--authorization-mode=RBAC", "--bind-address=127.0.0.1"),
-            *(f"--cert-dir={self.certs}", f"--client-ca-file={self._client_ca.file}"),
+            "--allow-privileged=true",
+            "--authorization-mode=RBAC",
+            "--bind-address=127.0.0.1",
+            f"--cert-dir={self.certs}",
+            f"--client-ca-file={self._client_ca.file}",
             "--disable-admission-plugins=ServiceAccount",
-            *(f"--etcd-servers=http://127.0.0.1:{self.etcd_port}", f"--secure-port={self.port}"),
+            f"--etcd-servers=http://127.0.0.1:{self.etcd_port}",
+            f"--secure-port={self.port}",
             f"--service-account-issuer=https://127.0.0.1:{self.port}/",
             f"--service-account-key-file={self.certs}/sa-signer.crt",
             f"--service-account-signing-key-file={self.certs}/sa-signer.key",

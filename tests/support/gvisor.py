@@ -27,8 +27,13 @@ def in_gvisor(*command: str | Path, as_root: bool, timeout_s: float = COMMAND_TI
         pytest.skip("an ordinary user cannot read this checkout")
     with tempfile.TemporaryDirectory() as state:
         return run(
-            *("runsc", f"--root={state}", "--network=none", "--ignore-cgroups"),
-            *("do", f"--cwd={ROOT}", *user),
+            "runsc",
+            f"--root={state}",
+            "--network=none",
+            "--ignore-cgroups",
+            "do",
+            f"--cwd={ROOT}",
+            *user,
             *("env", "-i", f"PATH={PYBERNETES.parent}:{os.environ['PATH']}", "LANG=C.UTF-8"),
             *("sh", "-c", NEW_HOME, "sh", *command),
             stdin="",  # runsc gives its streams to nobody, even if one is the host's /dev/null

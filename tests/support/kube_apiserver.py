@@ -26,10 +26,14 @@ def command(path: str, server: ApiServerProcess) -> list[str]:
     public_key.write_bytes(issuer.public_key(key))
     return [
         path,
-        *(f"--etcd-servers=http://127.0.0.1:{server.store_port}", f"--secure-port={server.port}"),
-        *("--bind-address=127.0.0.1", "--advertise-address=192.0.2.1"),
-        *(f"--tls-cert-file={tls.cert}", f"--tls-private-key-file={tls.key}"),
-        *(f"--client-ca-file={tls.ca}", "--authorization-mode=RBAC"),
+        f"--etcd-servers=http://127.0.0.1:{server.store_port}",
+        f"--secure-port={server.port}",
+        "--bind-address=127.0.0.1",
+        "--advertise-address=192.0.2.1",
+        f"--tls-cert-file={tls.cert}",
+        f"--tls-private-key-file={tls.key}",
+        f"--client-ca-file={tls.ca}",
+        "--authorization-mode=RBAC",
         f"--service-account-key-file={public_key}",
         f"--service-account-signing-key-file={key}",
         "--service-account-issuer=https://kubernetes.default.svc",

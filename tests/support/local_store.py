@@ -45,8 +45,11 @@ class Member:
         self.process = Forked(
             "pybernetes-store",
             (
-                *(f"--name={self.name}", f"--data-dir={self.directory}"),
-                *(f"--listen={self.listen}", f"--peer-listen={self.peer_listen}", *self.flags),
+                f"--name={self.name}",
+                f"--data-dir={self.directory}",
+                f"--listen={self.listen}",
+                f"--peer-listen={self.peer_listen}",
+                *self.flags,
                 *_tls_flags(self.tls),
             ),
             self.directory.parent / f"{self.name}.log",

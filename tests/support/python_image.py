@@ -33,7 +33,8 @@ def ensure_python_image() -> None:
         return
     subprocess.run(
         [
-            *("docker", "import"),
+            "docker",
+            "import",
             *(word for change in ENV for word in ("--change", f"ENV {change}")),
             *("--change", 'CMD ["python3"]', "-", IMAGE),
         ],

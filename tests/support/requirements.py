@@ -92,7 +92,8 @@ def _oracle(module: str) -> Requirement:
 
 UNSHARE = (
     *("unshare", "--map-root-user", "--net", "--mount-proc", "--pid", "--kill-child", "sh", "-c"),
-    *('mount -t tmpfs none /run && mount -t tmpfs none /sys/fs && exec "$@"', "sh"),
+    'mount -t tmpfs none /run && mount -t tmpfs none /sys/fs && exec "$@"',
+    "sh",
 )
 """A command prefix: run as root of new namespaces, without the host's /run and cgroups."""
 CLIENTS = "run `make clients` for kubectl 1.36 and helm 4"

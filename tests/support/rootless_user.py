@@ -68,10 +68,17 @@ class RootlessUser:
         """What precedes a command of this user."""
         return (
             *("unshare", "--mount", "sh", "-c", WITH_RANGES, str(self.home / "ranges")),
-            *("setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups"),
-            *("env", f"--chdir={self.home}", f"HOME={self.home}", f"XDG_STATE_HOME={self.home}"),
+            "setpriv",
+            f"--reuid={NOBODY}",
+            f"--regid={NOBODY}",
+            "--clear-groups",
+            "env",
+            f"--chdir={self.home}",
+            f"HOME={self.home}",
+            f"XDG_STATE_HOME={self.home}",
             f"XDG_CACHE_HOME={self.home}/cache",
-            *("XDG_DATA_HOME=", "PYBERNETES_IMAGE_STORE="),  # the default: in the home directory
+            "XDG_DATA_HOME=",
+            "PYBERNETES_IMAGE_STORE=",  # the default: in the home directory
             f"PYBERNETES_DATA_DIR={self.home}/data",
             f"PYBERNETES_PROXY_RESOLV_CONF={os.devnull}",  # no query leaves the machine
         )

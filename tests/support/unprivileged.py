@@ -51,9 +51,17 @@ def in_docker(*command: str | Path, options: tuple[str, ...], timeout_s: float) 
     name = f"test-{image[-12:]}"
     try:
         return run(
-            *("docker", "run", f"--name={name}", "--network=none", f"--workdir={ROOT}", *options),
+            "docker",
+            "run",
+            f"--name={name}",
+            "--network=none",
+            f"--workdir={ROOT}",
+            *options,
             *(f"--volume={each}:{each}:ro" for each in sorted(shared)),
-            *(f"--env=PATH={path}", "--env=HOME=/home", image, *command),
+            f"--env=PATH={path}",
+            "--env=HOME=/home",
+            image,
+            *command,
             timeout_s=timeout_s,
         )
     finally:

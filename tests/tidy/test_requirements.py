@@ -13,8 +13,22 @@ from tests.support.requirements import REQUIREMENTS, RUNTIMES
 
 TESTS = Path(__file__).parents[1]
 BASE_PROGRAMS = {
-    *("bash", "sh", "cat", "cp", "env", "sleep", "tar", "test", "true", "git", "make"),
-    *("mount", "umount", "losetup", "nsenter", "unshare"),
+    "bash",
+    "sh",
+    "cat",
+    "cp",
+    "env",
+    "sleep",
+    "tar",
+    "test",
+    "true",
+    "git",
+    "make",
+    "mount",
+    "umount",
+    "losetup",
+    "nsenter",
+    "unshare",
 }
 """Programs of a minimal Debian system with git and make."""
 SUBPROCESS_FUNCTIONS = {"run", "Popen", "check_output", "check_call", "create_subprocess_exec"}

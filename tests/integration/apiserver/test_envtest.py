@@ -217,7 +217,8 @@ def test_appended_flags_take_effect_or_are_named(unstarted: Environment) -> None
     plane.start_etcd()
     plane.start_apiserver(
         *("--audit-policy-file", str(policy), "--audit-log-path", "-", "-v", "4"),
-        *("--enable-admission-plugins=NamespaceAutoProvision", "--feature-gates=NoSuchGate=true"),
+        "--enable-admission-plugins=NamespaceAutoProvision",
+        "--feature-gates=NoSuchGate=true",
         "--runtime-config=apps/v1=true,api/alpha=true",
     )
     create(plane, "/api/v1/namespaces/new/configmaps", named("a"))

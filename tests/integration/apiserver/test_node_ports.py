@@ -49,7 +49,9 @@ def test_a_load_balancer_without_allocation_owns_its_node_ports(server: ApiServe
     server.request("POST", SERVICES, service("b", 30012, type="LoadBalancer"))
     assert server.request("PATCH", f"{SERVICES}/b", {"spec": MANUAL}, headers=MERGE)[0] == 200
     assert [refusal(server, port, **MANUAL) for port in (30011, 30012, 30013)] == [
-        *("already allocated", "already allocated", "")
+        "already allocated",
+        "already allocated",
+        "",
     ]
     outside = server.request("POST", SERVICES, service("c", 8099, **MANUAL))[1]
     assert "not in the valid range" in outside["message"]

@@ -103,8 +103,12 @@ def test_corrupt_object_is_reported_and_not_treated_as_deleted(
         assert (kind, changed["metadata"]["name"]) == ("MODIFIED", "good")
     body = {"metadata": {"name": "bad"}}
     for request in (
-        *(("GET", f"{path}/bad"), ("GET", path), ("GET", "/api/v1/configmaps")),
-        *(("DELETE", f"{path}/bad"), ("DELETE", path), ("PUT", f"{path}/bad", body)),
+        ("GET", f"{path}/bad"),
+        ("GET", path),
+        ("GET", "/api/v1/configmaps"),
+        ("DELETE", f"{path}/bad"),
+        ("DELETE", path),
+        ("PUT", f"{path}/bad", body),
         ("GET", f"{path}?watch=1"),
     ):
         assert key in read_error(kube, *request)

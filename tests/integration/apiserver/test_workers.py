@@ -46,9 +46,12 @@ def server(tmp_path):
     issuer.make_signing_key(tmp_path / "sa.key")
     (tmp_path / "policy.yaml").write_bytes(orjson.dumps(POLICY))
     server.flags = (
-        *("--workers=2", f"--service-account-key={tmp_path / 'sa.key'}"),
-        *(f"--audit-policy-file={tmp_path / 'policy.yaml'}", "--audit-log-compress"),
-        *(f"--audit-log-path={tmp_path / 'audit' / 'audit.log'}", "--audit-log-maxsize=1"),
+        "--workers=2",
+        f"--service-account-key={tmp_path / 'sa.key'}",
+        f"--audit-policy-file={tmp_path / 'policy.yaml'}",
+        "--audit-log-compress",
+        f"--audit-log-path={tmp_path / 'audit' / 'audit.log'}",
+        "--audit-log-maxsize=1",
     )
     with server.running():
         yield server

@@ -130,8 +130,13 @@ async def test_a_no_op_is_a_write_that_changes_nothing(proxy: FaultProxy, operat
     with pytest.raises(errors.NotFound):
         await operator.delete("a")
     assert [(each.verb, each.occurrence, each.changed) for each in proxy.requests] == [
-        *(("create", 1, True), ("patch", 1, True), ("patch", 2, False)),
-        *(("delete", 1, True), ("delete", 2, False), ("patch", 3, True), ("delete", 3, False)),
+        ("create", 1, True),
+        ("patch", 1, True),
+        ("patch", 2, False),
+        ("delete", 1, True),
+        ("delete", 2, False),
+        ("patch", 3, True),
+        ("delete", 3, False),
     ]
     assert proxy.requests[-1].message == 'configmaps "a" not found'
 

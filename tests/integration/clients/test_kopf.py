@@ -34,7 +34,8 @@ def with_operator(
     port = free_port()
     command = [
         *(sys.executable, "-m", "kopf", "run", "--standalone", f"--namespace={NAMESPACE}"),
-        *(f"--liveness=http://127.0.0.1:{port}/healthz", str(script)),
+        f"--liveness=http://127.0.0.1:{port}/healthz",
+        str(script),
     ]
     log = directory / "log"
     with log.open("wb") as output:

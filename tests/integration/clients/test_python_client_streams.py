@@ -80,7 +80,8 @@ def collect_garbage() -> Iterator[None]:
 def test_exec_returns_stdout_stderr_and_the_exit_code(api: Any) -> None:
     session = stream(
         api.connect_get_namespaced_pod_exec,
-        *("web", "default"),
+        "web",
+        "default",
         command=["sh", "-c", "read x; echo got $x; echo bad >&2; exit 7"],
         stdin=True,
         stdout=True,
@@ -135,7 +136,8 @@ def test_an_oversized_message_fails_the_exec_and_names_the_limit(api: Any) -> No
 def test_exec_with_preloaded_content_returns_the_whole_output(api: Any) -> None:
     output = stream(
         api.connect_post_namespaced_pod_exec,
-        *("web", "default"),
+        "web",
+        "default",
         command=["echo", "hello"],
         stdout=True,
         stderr=True,

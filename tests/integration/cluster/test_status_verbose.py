@@ -65,7 +65,10 @@ async def test_status_shows_a_failing_controller_and_an_unresponsive_service(
     [
         ("controller", ControllersStub, ListControllersRequest(), "*.*", (["*"], ["*"])),
         (
-            *("proxy", RoutesStub, ListRoutesRequest(), "services"),
+            "proxy",
+            RoutesStub,
+            ListRoutesRequest(),
+            "services",
             (["", "discovery.k8s.io"], ["services", "endpointslices", "pods"]),
         ),
     ],

@@ -209,8 +209,14 @@ def test_logs_keep_readable_colours_and_drop_other_escapes(
     page.goto("#/object/pods/default/colours?tab=logs")
     expect(page.get_by_role("log")).to_contain_text(re.compile(r"bright link end\n$"))
     assert styled(page, ".log span span") == [
-        *(["red bold", MARKUP], ["red", "two"], ["red", "lines"], ["green", "200"]),
-        *(["gray", "debug"], ["yellow bold", "indexed"], ["blue", "rgb"], ["cyan", "colons"]),
+        ["red bold", MARKUP],
+        ["red", "two"],
+        ["red", "lines"],
+        ["green", "200"],
+        ["gray", "debug"],
+        ["yellow bold", "indexed"],
+        ["blue", "rgb"],
+        ["cyan", "colons"],
         ["magenta", "bright"],
     ]
     for scheme in ("light", "dark"):
@@ -228,9 +234,18 @@ def test_yaml_is_highlighted_and_its_text_is_unchanged(page: Page, cluster: Loca
     cluster.kubectl("create", "-f", "-", stdin=json.dumps(tree | {"immutable": True}))
     page.goto("#/object/configmaps/default/text?tab=yaml")
     assert styled(page, "pre span")[3:15] == [
-        *(["blue", "a"], ["green", "|"], ["green", "b: 1"], ["green", "- c"]),
-        *(["blue", "d"], ["green", "'e: f'"], ["blue", "g"], ["green", MARKUP]),
-        *(["blue", "h"], ["green", "'1'"], ["blue", "immutable"], ["magenta", "true"]),
+        ["blue", "a"],
+        ["green", "|"],
+        ["green", "b: 1"],
+        ["green", "- c"],
+        ["blue", "d"],
+        ["green", "'e: f'"],
+        ["blue", "g"],
+        ["green", MARKUP],
+        ["blue", "h"],
+        ["green", "'1'"],
+        ["blue", "immutable"],
+        ["magenta", "true"],
     ]
     shown = yaml.safe_load(page.locator("pre").inner_text())
     assert shown == cluster.kubectl_json("get", "configmap", "text")

@@ -90,7 +90,8 @@ async def shell(directory: Path) -> AsyncIterator[Shell]:
     }
     with stderr_path.open("wb") as stderr:
         bash = await asyncio.create_subprocess_exec(
-            *("bash", "--norc"),
+            "bash",
+            "--norc",
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,
             stderr=stderr,

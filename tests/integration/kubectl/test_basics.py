@@ -68,8 +68,14 @@ def test_wide_output_has_the_same_columns_as_kubernetes(api: ApiServerProcess) -
     api.kubectl("create", "deployment", "wide", "--image=nginx:1")
     header, *rows = api.kubectl("get", "deploy", "wide", "-o", "wide").splitlines()
     assert header.split() == [
-        *("NAME", "READY", "UP-TO-DATE", "AVAILABLE", "AGE"),
-        *("CONTAINERS", "IMAGES", "SELECTOR"),
+        "NAME",
+        "READY",
+        "UP-TO-DATE",
+        "AVAILABLE",
+        "AGE",
+        "CONTAINERS",
+        "IMAGES",
+        "SELECTOR",
     ]
     assert rows[0].split()[:2] == ["wide", "0/1"]
     assert (

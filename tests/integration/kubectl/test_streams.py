@@ -389,7 +389,11 @@ def test_ephemeral_containers_cannot_be_changed_or_removed(cluster: LocalCluster
     ):
         code, _, err = kubectl(
             cluster,
-            *("patch", "pod", "kept", "--subresource=ephemeralcontainers", "--type=json"),
+            "patch",
+            "pod",
+            "kept",
+            "--subresource=ephemeralcontainers",
+            "--type=json",
             *("-p", json.dumps(patch)),
         )
         assert code == 1

@@ -46,8 +46,13 @@ def start_docker(machine: Machine) -> None:
     machine.env |= {"DOCKER_HOST": "unix:///run/docker.sock", "DOCKER_CONTEXT": "default"}
     (settings := machine.directory / "daemon.json").write_text("{}")
     machine.run(
-        *("systemd-run", "--unit=docker", "--service-type=notify", "--property=Delegate=yes"),
-        *("dockerd", f"--data-root={machine.directory}/docker", f"--config-file={settings}"),
+        "systemd-run",
+        "--unit=docker",
+        "--service-type=notify",
+        "--property=Delegate=yes",
+        "dockerd",
+        f"--data-root={machine.directory}/docker",
+        f"--config-file={settings}",
         "--exec-opt=native.cgroupdriver=cgroupfs",
     )
 

@@ -20,8 +20,11 @@ PARTITION_S = 8
 
 def start(machine: Machine, *flags: str) -> None:
     machine.start(
-        *(STORE, f"--name={machine.name}", f"--data-dir={machine.directory / 'store'}"),
-        *(f"--peer-listen={machine.address}:2380", *flags),
+        STORE,
+        f"--name={machine.name}",
+        f"--data-dir={machine.directory / 'store'}",
+        f"--peer-listen={machine.address}:2380",
+        *flags,
     )
 
 

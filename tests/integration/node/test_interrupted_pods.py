@@ -41,8 +41,10 @@ TRACED_FILES = {
         *(f"runtime/process/{name}" for name in RUNTIME),
     ),
     "docker": (
-        *("runtime/docker/runtime.py", "runtime/docker/sandboxes.py"),
-        *("runtime/docker/containers.py", "runtime/process/network.py"),
+        "runtime/docker/runtime.py",
+        "runtime/docker/sandboxes.py",
+        "runtime/docker/containers.py",
+        "runtime/process/network.py",
     ),
     "cri": ("runtime/cri/runtime.py", "runtime/cri/sandboxes.py", "runtime/cri/network.py"),
 }

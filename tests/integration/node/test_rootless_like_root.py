@@ -103,7 +103,9 @@ def actions(rng: random.Random, mounts: list[dict[str, Any]]) -> str:
     for path in (f"{each}/{rng.choice(('a', 'b', 'sub'))}" for each in rng.sample(places, 8)):
         create = rng.choice(("mkdir", "echo text >", "su app -c 'touch $0'"))
         verbs = (
-            *("cat", "rm -r", "echo more >>"),
+            "cat",
+            "rm -r",
+            "echo more >>",
             f"chown {rng.choice(IDS)}:{rng.choice(IDS)}",
             f"chgrp {rng.choice(IDS)}",
             f"chmod {rng.choice((700, 770, 775, 1777))}",

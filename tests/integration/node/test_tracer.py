@@ -161,11 +161,20 @@ def test_without_a_chroot_a_layer_cannot_escape_its_directory(public_path: Path)
     before = snapshot(public_path)
     up = "../" * 20
     entries = (
-        *(Entry(f"{up}{outside}/made"), link("way", str(outside)), link("up", f"{up}{outside}")),
-        *(Entry("way/victim", mode=0o777), Entry("up/.wh.victim"), Entry("up/.wh...")),
-        *(Entry("file"), Entry("file/.wh..wh..opq"), link("file", str(outside)), Entry("file/x")),
+        Entry(f"{up}{outside}/made"),
+        link("way", str(outside)),
+        link("up", f"{up}{outside}"),
+        Entry("way/victim", mode=0o777),
+        Entry("up/.wh.victim"),
+        Entry("up/.wh..."),
+        Entry("file"),
+        Entry("file/.wh..wh..opq"),
+        link("file", str(outside)),
+        Entry("file/x"),
         Entry("twin", kind=tarfile.LNKTYPE, link="way/victim"),
-        *(folder("swapped/outside"), link("swapped", str(public_path)), Entry("swapped/outside/x")),
+        folder("swapped/outside"),
+        link("swapped", str(public_path)),
+        Entry("swapped/outside/x"),
     )
     with ImageRegistry() as registry:
         name = registry.add("app:1", image(layer(*entries)))

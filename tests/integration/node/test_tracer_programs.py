@@ -229,7 +229,10 @@ for path in ("/a", "/etc/b", "/a/sub", "/c"):
 print([x.split()[4:6] for x in open("/proc/self/mountinfo") if "/volume" in x])
 """
     assert container.run(code).splitlines() == [
-        *("/a None False", "/etc/b None True", "/a/sub None False", "/c None False"),
+        "/a None False",
+        "/etc/b None True",
+        "/a/sub None False",
+        "/c None False",
         str([["/a", "rw"], ["/c", "ro"], ["/etc/b", "rw"]]),
     ]
     assert container.run("os.chdir('/c'); print(attempt(os.mkdir, 'z'))") == "EROFS"

@@ -59,9 +59,13 @@ def etcd_with_tls(directory):
     files = issuer.issue(ca, "etcd", (), ("127.0.0.1",), directory)
     url = f"https://127.0.0.1:{free_port()}"
     flags = (
-        *(f"--listen-client-urls={url}", f"--advertise-client-urls={url}"),
-        *(f"--cert-file={files.cert}", f"--key-file={files.key}", f"--trusted-ca-file={ca.file}"),
-        *("--client-cert-auth", f"--listen-peer-urls=http://127.0.0.1:{free_port()}"),
+        f"--listen-client-urls={url}",
+        f"--advertise-client-urls={url}",
+        f"--cert-file={files.cert}",
+        f"--key-file={files.key}",
+        f"--trusted-ca-file={ca.file}",
+        "--client-cert-auth",
+        f"--listen-peer-urls=http://127.0.0.1:{free_port()}",
     )
     with subprocess.Popen(("etcd", *flags), cwd=directory, stderr=subprocess.DEVNULL) as process:
         try:
@@ -99,8 +103,10 @@ def test_the_documented_migration_to_etcd_and_back_works(tmp_path):
         data_dir_flag = f"--data-dir={cluster.data_dir}"
         cluster.kubectl("create", "configmap", "before")
         as_reader = (
-            *(f"--etcd-servers={url}", f"--etcd-cafile={tmp_path}/etcd-ca.crt"),
-            *(f"--etcd-certfile={tmp_path}/reader.crt", f"--etcd-keyfile={tmp_path}/reader.key"),
+            f"--etcd-servers={url}",
+            f"--etcd-cafile={tmp_path}/etcd-ca.crt",
+            f"--etcd-certfile={tmp_path}/reader.crt",
+            f"--etcd-keyfile={tmp_path}/reader.key",
         )
         assert etcd.PERMISSION_ADVICE in failing(
             "up", f"--data-dir={tmp_path / 'other'}", *as_reader

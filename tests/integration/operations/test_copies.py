@@ -34,7 +34,9 @@ IMAGE = "localhost:1/writer:dev"
 LAYERS = (
     layer(folder("old"), Entry("old/file"), Entry("removed"), Entry("private", b"own", mode=0o600)),
     layer(
-        *(Entry("old/.wh..wh..opq"), Entry("old/new"), Entry(".wh.removed")),
+        Entry("old/.wh..wh..opq"),
+        Entry("old/new"),
+        Entry(".wh.removed"),
         *(link("bin/" + name, "busybox") for name in ("wc", "dd", "ln", "chmod", "mkdir", "seq")),
     ),
 )

@@ -70,8 +70,12 @@ UNIT_TESTED_ALERT = "StoreSlowDisk"
 """The alert that only unit tests cover, because this test cannot slow down fsync."""
 
 PLANTED = (
-    *("crash-loop", "oom-kill", "unschedulable"),
-    *("missing-configmap", "failing-probe", "unbound-pvc"),
+    "crash-loop",
+    "oom-kill",
+    "unschedulable",
+    "missing-configmap",
+    "failing-probe",
+    "unbound-pvc",
 )
 SLOW_WEBHOOK_S = 3
 QUOTA_BYTES = 20_000_000
@@ -185,8 +189,11 @@ def baseline_rules(healthy: Shop) -> list[Any]:
     rules = []
     prometheus.wait_for_targets(
         [
-            *(("apiserver", "apiserver"), ("kube-scheduler", "scheduler"), ("kube-proxy", "proxy")),
-            *(("kube-controller-manager", "controller"), ("kube-state-metrics", "controller")),
+            ("apiserver", "apiserver"),
+            ("kube-scheduler", "scheduler"),
+            ("kube-proxy", "proxy"),
+            ("kube-controller-manager", "controller"),
+            ("kube-state-metrics", "controller"),
             *(("etcd", f"store-{number}") for number in (1, 2, 3)),
             ("kubelet", "node-1"),
         ]

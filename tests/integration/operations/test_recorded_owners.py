@@ -26,7 +26,9 @@ NET_RAW = struct.pack("<5I", 0x2000001, 1 << 13, 0, 0, 0)
 LAYERS = (
     layer(
         *(link(f"bin/{name}", "busybox") for name in ("chmod", "chown", "find", "ln", "mkdir")),
-        *(folder("t/home", 0o550, 999), Entry("t/shadow", mode=0, owner=42), Entry("t/removed")),
+        folder("t/home", 0o550, 999),
+        Entry("t/shadow", mode=0, owner=42),
+        Entry("t/removed"),
         Entry("t/ping", mode=0o4711, xattrs={CAPABILITY: NET_RAW.decode()}),
     ),
     layer(Entry("t/home/file", mode=0o400, owner=999), Entry("t/.wh.removed")),

@@ -34,8 +34,14 @@ ISSUERS = [(), *Random(SEED).sample(edits({"provider": PROVIDER, "set": KEY_SET}
 CONFIGMAPS = "/api/v1/namespaces/default/configmaps?dryRun=All"
 NUMBERS = count()
 OPENSSL_REFUSES = {
-    *("leaf:issuers-subject", "leaf:wrong-key-id", "leaf:any-usage", "leaf:rsa-1024"),
-    *("leaf:signs-only-certificates", "ca:rsa-1024", "ca:any-usage", "bundle:namesake-first"),
+    "leaf:issuers-subject",
+    "leaf:wrong-key-id",
+    "leaf:any-usage",
+    "leaf:rsa-1024",
+    "leaf:signs-only-certificates",
+    "ca:rsa-1024",
+    "ca:any-usage",
+    "bundle:namesake-first",
 }
 
 
@@ -99,7 +105,8 @@ def servers(start, peer, tmp_path_factory):
         f"--authentication-config={directory}/oidc",
         f"--authentication-token-webhook-config-file={directory}/token",
         "--authentication-token-webhook-version=v1",
-        *("--authorization-mode=Webhook", "--authorization-webhook-version=v1"),
+        "--authorization-mode=Webhook",
+        "--authorization-webhook-version=v1",
         f"--authorization-webhook-config-file={directory}/access",
     )
     sessions = start(*flags, "--addons=false"), start(*flags, server=Reference(directory, "etcd"))

@@ -76,7 +76,12 @@ def test_restored_cluster_resumes_from_the_backup(
         restore(restored, backup)
         restored.start()
         assert restored.etcdctl("get", "", "--prefix", "--keys-only").split() == [
-            *("k0", "k2", "k3", "k4", "k5", "k6")
+            "k0",
+            "k2",
+            "k3",
+            "k4",
+            "k5",
+            "k6",
         ]
         assert restored.etcdctl("get", "k1", "--rev=20", "--print-value-only") == "15\n"
         original_status = store.members[0].status()
@@ -145,7 +150,10 @@ def test_corrupt_backup_is_rejected(backup: Path, tmp_path: Path, change: str) -
     assert str(damaged) in run_snapshot("status", str(damaged), code=1)
     target = tmp_path / "new"
     run_snapshot(
-        *("restore", str(damaged), "--name=a", "--initial-cluster=a=127.0.0.1:1"),
+        "restore",
+        str(damaged),
+        "--name=a",
+        "--initial-cluster=a=127.0.0.1:1",
         f"--data-dir={target}",
         code=1,
     )
@@ -157,7 +165,10 @@ def test_restore_does_not_overwrite_an_existing_data_directory(
 ) -> None:
     target = store.members[0].directory
     output = run_snapshot(
-        *("restore", str(backup), "--name=a", "--initial-cluster=a=127.0.0.1:1"),
+        "restore",
+        str(backup),
+        "--name=a",
+        "--initial-cluster=a=127.0.0.1:1",
         f"--data-dir={target}",
         code=1,
     )

@@ -25,7 +25,9 @@ def test_browser_opens_the_guestbook_through_the_ingress_over_https(
     page = run(
         *("chromium", "--headless", "--no-proxy-server", only_localhost),
         *(["--no-sandbox"] if os.geteuid() == 0 else []),
-        *("--ignore-certificate-errors", f"--user-data-dir={tmp_path}", "--dump-dom"),
+        "--ignore-certificate-errors",
+        f"--user-data-dir={tmp_path}",
+        "--dump-dom",
         f"https://guestbook.localhost:{ingress_ports(guestbook)[443]}/",
     )
     assert "<h1>The Pybernetes guestbook</h1>" in page

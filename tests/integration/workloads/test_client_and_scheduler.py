@@ -79,14 +79,19 @@ class ControlPlane:
                 )
             case "store", _:
                 return (
-                    *(program, *tls, "--name=store-1", f"--listen={self.address('store')}"),
+                    program,
+                    *tls,
+                    "--name=store-1",
+                    f"--listen={self.address('store')}",
                     f"--peer-listen={self.address('peer')}",
                     f"--initial-cluster=store-1={self.address('peer')}",
                     f"--data-dir={self.directory / 'store'}",
                 )
             case "apiserver", engine:
                 return (
-                    *(program, *tls, f"--listen={self.address('rest')}"),
+                    program,
+                    *tls,
+                    f"--listen={self.address('rest')}",
                     f"--grpc-listen={self.address('apiserver')}",
                     f"--etcd-servers={self.address('store')}",
                     "--disable-admission-plugins=ServiceAccount,TaintNodesByCondition",

@@ -313,7 +313,8 @@ def store_leader(cluster: LocalCluster) -> str:
     endpoints = {f"127.0.0.1:{spec['ports'][f'store-{i}']}": f"store-{i}" for i in (1, 2, 3)}
     output = run(
         *("etcdctl", f"--endpoints={','.join(endpoints)}", "endpoint", "status", "-w", "json"),
-        *(f"--cacert={pki}/ca.crt", f"--cert={pki}/healthcheck-client.crt"),
+        f"--cacert={pki}/ca.crt",
+        f"--cert={pki}/healthcheck-client.crt",
         f"--key={pki}/healthcheck-client.key",
         env={**os.environ, "ETCDCTL_API": "3"},
     )

@@ -105,7 +105,9 @@ def test_object_count_quotas_cover_any_resource(pyb: Pyb) -> None:
     counts = {name: "1" for name in hard if "widgets" not in name}
     assert used(pyb) == {**counts, "services.loadbalancers": "0"}
     for kind, name in (
-        *(("deployment", "web"), ("secret", "key"), ("service", "web")),
+        ("deployment", "web"),
+        ("secret", "key"),
+        ("service", "web"),
         ("replicationcontroller", "old"),
     ):
         pyb.delete(kind, name)

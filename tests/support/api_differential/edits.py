@@ -50,7 +50,11 @@ _NODE_LABELS: Json = {"beta.kubernetes.io/os": ("a",), "node-role.kubernetes.io/
 _WELL_KNOWN: dict[str, Json] = {
     "annotations": {
         "container.apparmor.security.beta.kubernetes.io/main": (
-            *("unconfined", "runtime/default", "localhost/a", "localhost/", ""),
+            "unconfined",
+            "runtime/default",
+            "localhost/a",
+            "localhost/",
+            "",
         ),
         "container.seccomp.security.alpha.kubernetes.io/main": ("unconfined", "a"),
         "seccomp.security.alpha.kubernetes.io/pod": ("runtime/default", "localhost/a"),

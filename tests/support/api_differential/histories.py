@@ -24,9 +24,15 @@ _OTHER_VERSIONS = {
     "Eviction": ("policy/v1beta1", "v1"),
 }
 _DELETE_OPTIONS = (
-    *(None, None, {"gracePeriodSeconds": 0}, {"gracePeriodSeconds": 7}, {"dryRun": ["All"]}),
+    None,
+    None,
+    {"gracePeriodSeconds": 0},
+    {"gracePeriodSeconds": 7},
+    {"dryRun": ["All"]},
     *({"propagationPolicy": policy} for policy in ("Foreground", "Orphan", "Background")),
-    *({"orphanDependents": False}, {"preconditions": {"uid": "a"}}, {"kind": "Options"}),
+    {"orphanDependents": False},
+    {"preconditions": {"uid": "a"}},
+    {"kind": "Options"},
 )
 _SERVICE_EDITS = (
     *((("spec", "type"), each) for each in ("NodePort", "LoadBalancer", "ClusterIP") * 3),
@@ -209,6 +215,8 @@ def _with_mistakes(kind: Kind, step: Step, random: Random) -> Step:
         *((("apiVersion",), other) for other in (REMOVE, "example.com/v9")),
         *((("metadata", "namespace"), other) for other in (NAMESPACE, "other")),
         *((("metadata", "resourceVersion"), other) for other in ("1", "0", REMOVE)),
-        *((("metadata", "uid"), "a"), (("metadata", "managedFields"), []), (("unknown",), 1)),
+        (("metadata", "uid"), "a"),
+        (("metadata", "managedFields"), []),
+        (("unknown",), 1),
     )
     return replace(step, query=query, edits=(*step.edits, Edit(*random.choice(mistakes))))

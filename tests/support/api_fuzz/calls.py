@@ -35,8 +35,13 @@ class Caller:
         self._resources = list(scheme.resources())
         self._random = random
         self._kinds = (
-            *(self._get, self._list, self._create, self._update, self._patch),
-            *(self._delete, self._watch),
+            self._get,
+            self._list,
+            self._create,
+            self._update,
+            self._patch,
+            self._delete,
+            self._watch,
         )
 
     def draw(self) -> tuple[str, Any, Call]:

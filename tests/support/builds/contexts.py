@@ -20,8 +20,24 @@ NAMES = ("a.txt", "b.txt", "main.py", "run.sh", ".env", "two words", "é.txt", "
 FILE_MODES = (0o644, 0o644, 0o755, 0o600, 0o444, 0o666, 0o4755)
 LINKS = ("a.txt", "../a.txt", "src", "lib", "/docs", "/etc/passwd", "../../src", "missing", ".")
 PATTERNS = (
-    *("*.txt", "**/*.py", "docs", "docs/", "/src/lib", "src/*", "*/a.txt", "**/src", ".*", "?.txt"),
-    *("src/**", "**/lib/**", "[a-b].txt", "./run.sh", "!a.txt", "!src/lib", "!**/*.txt", "!docs/*"),
+    "*.txt",
+    "**/*.py",
+    "docs",
+    "docs/",
+    "/src/lib",
+    "src/*",
+    "*/a.txt",
+    "**/src",
+    ".*",
+    "?.txt",
+    "src/**",
+    "**/lib/**",
+    "[a-b].txt",
+    "./run.sh",
+    "!a.txt",
+    "!src/lib",
+    "!**/*.txt",
+    "!docs/*",
 )
 APPLETS = ("chmod", "chown", "cp", "find", "ln", "md5sum", "mkdir", "mkfifo", "mv", "rm", "sort")
 ARCHIVE = layer(
@@ -47,13 +63,16 @@ def base() -> Image:
         folder("bin"),
         *(link(f"bin/{name}", "busybox") for name in APPLETS),
         *map(folder, ("etc", "dev", "proc", "sys", "run", "root", "home", "srv", "srv/old")),
-        *(folder("tmp", 0o1777), folder("home/app", 0o750, 1000), folder("opt", 0o2775, 50)),
-        *(
-            Entry("etc/passwd", users),
-            Entry("etc/group", b"root:x:0:\napp:x:1001:\nops:x:50:app\n"),
-        ),
-        *(Entry("srv/old/a.txt", b"old", owner=1000), Entry("srv/b.txt", b"base")),
-        *(link("abs", "/srv"), link("home/rel", "../../srv/old"), link("dangling", "/made/here")),
+        folder("tmp", 0o1777),
+        folder("home/app", 0o750, 1000),
+        folder("opt", 0o2775, 50),
+        Entry("etc/passwd", users),
+        Entry("etc/group", b"root:x:0:\napp:x:1001:\nops:x:50:app\n"),
+        Entry("srv/old/a.txt", b"old", owner=1000),
+        Entry("srv/b.txt", b"base"),
+        link("abs", "/srv"),
+        link("home/rel", "../../srv/old"),
+        link("dangling", "/made/here"),
     )
     env = ["PATH=/bin", "A=base"]
     return image(busybox(), files, Env=env, Cmd=["sh"], Labels={"base": "1"}, WorkingDir="/srv")

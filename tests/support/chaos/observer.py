@@ -31,8 +31,16 @@ from .history import History, State, WatchLog
 from .load import NAMESPACE
 
 KINDS = (
-    *(Pod, ConfigMap, EndpointSlice, ControllerRevision, ReplicaSet),
-    *(Job, StatefulSet, Deployment, Service, Node),
+    Pod,
+    ConfigMap,
+    EndpointSlice,
+    ControllerRevision,
+    ReplicaSet,
+    Job,
+    StatefulSet,
+    Deployment,
+    Service,
+    Node,
 )
 """Resources in listing order: dependents come first, so that a new dependent's owner is also
 listed.

@@ -30,11 +30,24 @@ from .steps import RESOURCES, SHARED_NODE, Json, path_of, pod_template
 CONTROLLERS = ",".join(
     f"{name}-controller"
     for name in (
-        *("garbage-collector", "namespace", "deployment", "replicaset", "statefulset"),
-        *("daemonset", "job", "ttl-after-finished", "disruption", "resourcequota"),
-        *("endpointslice", "endpoints", "taint-eviction", "pod-garbage-collector"),
-        *("persistentvolume-binder", "persistentvolume-protection"),
-        *("persistentvolumeclaim-protection", "horizontal-pod-autoscaler"),
+        "garbage-collector",
+        "namespace",
+        "deployment",
+        "replicaset",
+        "statefulset",
+        "daemonset",
+        "job",
+        "ttl-after-finished",
+        "disruption",
+        "resourcequota",
+        "endpointslice",
+        "endpoints",
+        "taint-eviction",
+        "pod-garbage-collector",
+        "persistentvolume-binder",
+        "persistentvolume-protection",
+        "persistentvolumeclaim-protection",
+        "horizontal-pod-autoscaler",
     )
 )
 RESYNC_S = 3
@@ -171,20 +184,29 @@ def _ours(server: ApiServerProcess, version: str) -> list[str]:
     tls = server.certificates["kube-apiserver"]
     return [
         str(Path(sys.executable).with_name("pybernetes-controller")),
-        *(f"--listen=127.0.0.1:{free_port()}", f"--apiserver=127.0.0.1:{server.grpc_port}"),
-        *("--leader-elect=false", f"--controllers={CONTROLLERS}", f"--emulated-version={version}"),
+        f"--listen=127.0.0.1:{free_port()}",
+        f"--apiserver=127.0.0.1:{server.grpc_port}",
+        "--leader-elect=false",
+        f"--controllers={CONTROLLERS}",
+        f"--emulated-version={version}",
         f"--node-monitor-grace-s={NODE_GRACE_S}",
         f"--horizontal-pod-autoscaler-sync-period-s={RESYNC_S}",
-        *(f"--tls-ca={tls.ca}", f"--tls-cert={tls.cert}", f"--tls-key={tls.key}"),
+        f"--tls-ca={tls.ca}",
+        f"--tls-cert={tls.cert}",
+        f"--tls-key={tls.key}",
     ]
 
 
 def _reference(server: ApiServerProcess, manager: Path) -> list[str]:
     return [
         str(manager),
-        *(f"--kubeconfig={server.environment()['KUBECONFIG']}", f"--controllers={CONTROLLERS}"),
-        *("--leader-elect=false", "--secure-port=0"),
-        *("--kube-api-qps=100000", "--kube-api-burst=100000"),
-        *(f"--pvclaimbinder-sync-period={RESYNC_S}s", f"--resource-quota-sync-period={RESYNC_S}s"),
+        f"--kubeconfig={server.environment()['KUBECONFIG']}",
+        f"--controllers={CONTROLLERS}",
+        "--leader-elect=false",
+        "--secure-port=0",
+        "--kube-api-qps=100000",
+        "--kube-api-burst=100000",
+        f"--pvclaimbinder-sync-period={RESYNC_S}s",
+        f"--resource-quota-sync-period={RESYNC_S}s",
         f"--horizontal-pod-autoscaler-sync-period={RESYNC_S}s",
     ]

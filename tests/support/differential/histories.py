@@ -478,6 +478,16 @@ def _impatient() -> list[Json]:
 
 
 THEMES = (
-    *(garbage, namespaces, replicasets, deployments, statefulsets, daemonsets),
-    *(jobs, budgets, quotas, endpoints, volumes, versions),
+    garbage,
+    namespaces,
+    replicasets,
+    deployments,
+    statefulsets,
+    daemonsets,
+    jobs,
+    budgets,
+    quotas,
+    endpoints,
+    volumes,
+    versions,
 )

@@ -23,7 +23,11 @@ _VARIABLE = re.compile(
 )
 _IGNORED = frozenset(
     {
-        *("resourceVersion", "managedFields", "generation", "observedGeneration", POKE),
+        "resourceVersion",
+        "managedFields",
+        "generation",
+        "observedGeneration",
+        POKE,
         "endpoints.kubernetes.io/last-change-trigger-time",
         "deployment.kubernetes.io/max-replicas",  # Kubernetes refreshes it only when it scales
     }

@@ -13,8 +13,20 @@ from .machine import Machine, Word
 IMAGE = "busybox:lab"
 """The image is never pulled. Needs Debian's busybox-static."""
 EXTRA_APPLETS = (
-    *("date", "grep", "head", "hostname", "httpd", "ip", "mkdir", "nc", "nslookup", "ping"),
-    *("tail", "timeout", "wc", "wget"),
+    "date",
+    "grep",
+    "head",
+    "hostname",
+    "httpd",
+    "ip",
+    "mkdir",
+    "nc",
+    "nslookup",
+    "ping",
+    "tail",
+    "timeout",
+    "wc",
+    "wget",
 )
 RUNTIME = "--runtime=process"
 READY_TIMEOUT = "--timeout=90s"

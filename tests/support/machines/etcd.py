@@ -50,14 +50,21 @@ class Etcd:
         peer = _url(machine, PEER_PORT)
         members = ",".join(f"{each.name}={_url(each, PEER_PORT)}" for each in self._members)
         tls = (
-            *(f"cert-file={files.cert}", f"key-file={files.key}"),
-            *(f"trusted-ca-file={files.ca}", "client-cert-auth"),
+            f"cert-file={files.cert}",
+            f"key-file={files.key}",
+            f"trusted-ca-file={files.ca}",
+            "client-cert-auth",
         )
         machine.start(
-            *("etcd", f"--name={machine.name}", f"--data-dir={machine.directory / 'etcd'}"),
-            *(f"--listen-client-urls={client}", f"--advertise-client-urls={client}"),
-            *(f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"),
-            *(f"--initial-cluster={members}", f"--initial-cluster-state={state}"),
+            "etcd",
+            f"--name={machine.name}",
+            f"--data-dir={machine.directory / 'etcd'}",
+            f"--listen-client-urls={client}",
+            f"--advertise-client-urls={client}",
+            f"--listen-peer-urls={peer}",
+            f"--initial-advertise-peer-urls={peer}",
+            f"--initial-cluster={members}",
+            f"--initial-cluster-state={state}",
             *(f"--{prefix}{flag}" for prefix in ("", "peer-") for flag in tls),
             "--pre-vote",
             # otherwise no member can be added for 5 s after a fault

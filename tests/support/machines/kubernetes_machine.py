@@ -98,13 +98,17 @@ class KubernetesMachine(Machine):
         self.start("etcd", f"--data-dir={self.directory}/etcd")
         self.start(
             bin / "kube-apiserver",
-            *(f"--etcd-servers={peer}", f"--service-cluster-ip-range={SERVICE_CIDR}"),
-            *(f"--tls-cert-file={pki}/admin.crt", f"--tls-private-key-file={pki}/admin.key"),
+            f"--etcd-servers={peer}",
+            f"--service-cluster-ip-range={SERVICE_CIDR}",
+            f"--tls-cert-file={pki}/admin.crt",
+            f"--tls-private-key-file={pki}/admin.key",
             f"--kubelet-client-certificate={pki}/admin.crt",
             f"--kubelet-client-key={pki}/admin.key",
             "--kubelet-preferred-address-types=InternalIP",
-            *(f"--client-ca-file={pki}/ca.crt", "--authorization-mode=Node,RBAC"),
-            *(f"--service-account-key-file={pki}/sa.pub", "--allow-privileged"),
+            f"--client-ca-file={pki}/ca.crt",
+            "--authorization-mode=Node,RBAC",
+            f"--service-account-key-file={pki}/sa.pub",
+            "--allow-privileged",
             f"--service-account-signing-key-file={pki}/sa.key",
             "--service-account-issuer=https://kubernetes.default.svc",
         )
@@ -116,13 +120,20 @@ class KubernetesMachine(Machine):
         self.start(bin / "kube-controller-manager", *controller, f"--root-ca-file={pki}/ca.crt")
         self.start(bin / "kube-scheduler", *controller)
         self.start(
-            *(bin / "kubelet", config, f"--hostname-override={NODE}", "--config=kubelet.json"),
+            bin / "kubelet",
+            config,
+            f"--hostname-override={NODE}",
+            "--config=kubelet.json",
             f"--root-dir={self.directory}/kubelet",
             f"--node-ip={self.address}",  # or each node status would wait for a DNS lookup
         )
         self.start(
-            *(bin / "kube-proxy", config, f"--hostname-override={NODE}", "--oom-score-adj=0"),
-            *("--conntrack-max-per-core=0", "--conntrack-tcp-timeout-established=0"),
+            bin / "kube-proxy",
+            config,
+            f"--hostname-override={NODE}",
+            "--oom-score-adj=0",
+            "--conntrack-max-per-core=0",
+            "--conntrack-tcp-timeout-established=0",
             "--conntrack-tcp-timeout-close-wait=0",
         )
 

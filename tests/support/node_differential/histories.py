@@ -15,8 +15,24 @@ NAME = "$NAME"
 """Stands for the name of the pod, its ConfigMap and its Secret."""
 OTHER_THEME_CHANCE = 0.15
 WORDS = (
-    *("$(A)", "$(B)", "$(UNSET)", "$$(A)", "$$$(A)", "$$", "$", "$(", "$()", ")", "$A", "a é"),
-    *("$(seq $(A))", "$(( $$ + 1 ))", "$(A)$(B)", "$(FROM_IMAGE)", "$(key)", "$(HOSTNAME)"),
+    "$(A)",
+    "$(B)",
+    "$(UNSET)",
+    "$$(A)",
+    "$$$(A)",
+    "$$",
+    "$",
+    "$(",
+    "$()",
+    ")",
+    "$A",
+    "a é",
+    "$(seq $(A))",
+    "$(( $$ + 1 ))",
+    "$(A)$(B)",
+    "$(FROM_IMAGE)",
+    "$(key)",
+    "$(HOSTNAME)",
 )
 DATA = {"key": "value", "other": "two\nlines\n", "with-dash.txt": ""}
 STREAMS = ("exec", "exec", "cp", "port-forward", "port-forward", "logs", "debug")
@@ -88,7 +104,8 @@ class Draft:
         resource = self.pick("limits.memory", "requests.cpu", "requests.memory")
         self.main["resources"] = {"limits": {"memory": "64Mi"}, "requests": {"cpu": "1m"}}
         for source in self.some(
-            *({"configMapKeyRef": key}, {"secretKeyRef": key}),
+            {"configMapKeyRef": key},
+            {"secretKeyRef": key},
             {"fieldRef": {"fieldPath": self.pick(*fields)}},
             {"resourceFieldRef": {"resource": resource, "divisor": "1"}},
         ):
@@ -98,10 +115,14 @@ class Draft:
         aliases = [{"ip": "192.0.2.1", "hostnames": ["one", "two"]}]
         dns = {"nameservers": ["192.0.2.53"], "searches": ["example.com"]}
         for each in self.some(
-            *({"hostname": "host"}, {"subdomain": "domain"}, {"hostAliases": aliases}),
+            {"hostname": "host"},
+            {"subdomain": "domain"},
+            {"hostAliases": aliases},
             {"subdomain": "domain", "setHostnameAsFQDN": True},
-            *({"dnsConfig": dns}, {"dnsPolicy": "None", "dnsConfig": dns}),
-            *({"shareProcessNamespace": True}, {"automountServiceAccountToken": False}),
+            {"dnsConfig": dns},
+            {"dnsPolicy": "None", "dnsConfig": dns},
+            {"shareProcessNamespace": True},
+            {"automountServiceAccountToken": False},
         ):
             self.spec |= each
 
@@ -136,8 +157,11 @@ class Draft:
         self.mount(self.main, self.pick({"emptyDir": {}}, {"secret": {"secretName": NAME}}))
         self.spec["securityContext"] = dict(
             self.some(
-                *(("runAsUser", self.pick(1000, 1234)), ("runAsGroup", 3000), ("fsGroup", 2000)),
-                *(("supplementalGroups", [4000]), ("seccompProfile", {"type": "RuntimeDefault"})),
+                ("runAsUser", self.pick(1000, 1234)),
+                ("runAsGroup", 3000),
+                ("fsGroup", 2000),
+                ("supplementalGroups", [4000]),
+                ("seccompProfile", {"type": "RuntimeDefault"}),
             )
         )
         if "runAsGroup" in self.spec["securityContext"]:  # or containerd 1.6 refuses the sandbox
@@ -145,8 +169,11 @@ class Draft:
         capabilities = self.pick({"drop": ["ALL"]}, {"add": ["NET_ADMIN"], "drop": ["CHOWN"]})
         self.main["securityContext"] = dict(
             self.some(
-                *(("runAsUser", self.pick(0, 1000)), ("runAsGroup", 55), ("runAsNonRoot", True)),
-                *(("readOnlyRootFilesystem", True), ("allowPrivilegeEscalation", False)),
+                ("runAsUser", self.pick(0, 1000)),
+                ("runAsGroup", 55),
+                ("runAsNonRoot", True),
+                ("readOnlyRootFilesystem", True),
+                ("allowPrivilegeEscalation", False),
                 ("capabilities", capabilities),
             )
         )
@@ -219,10 +246,16 @@ class Draft:
         set_env(self.spec["initContainers"][-1], EXIT=0)
         key = {"name": "A", "valueFrom": {"secretKeyRef": {"name": NAME, "key": "absent"}}}
         changes: list[Json] = [
-            *({"command": ["absent"]}, {"command": ["/etc/passwd"]}, {"command": ["false"]}),
-            *({"image": MISSING}, {"image": MISSING, "imagePullPolicy": "Never"}, {"image": "A"}),
-            *({"env": [key]}, {"envFrom": [{"configMapRef": {"name": "absent"}}]}),
-            *({"resources": {"requests": {"cpu": "999"}}}, {"workingDir": "/etc/passwd"}),
+            {"command": ["absent"]},
+            {"command": ["/etc/passwd"]},
+            {"command": ["false"]},
+            {"image": MISSING},
+            {"image": MISSING, "imagePullPolicy": "Never"},
+            {"image": "A"},
+            {"env": [key]},
+            {"envFrom": [{"configMapRef": {"name": "absent"}}]},
+            {"resources": {"requests": {"cpu": "999"}}},
+            {"workingDir": "/etc/passwd"},
             {"securityContext": {"runAsNonRoot": True}},
         ]
         match self.pick(
@@ -268,9 +301,18 @@ class Draft:
 THEMES: dict[str, Callable[[Draft], None]] = {
     each.__name__: each
     for each in (
-        *(Draft.sidecars, Draft.commands, Draft.environment, Draft.volumes, Draft.users),
-        *(Draft.hooks, Draft.streams, Draft.probes, Draft.restarts, Draft.failures),
-        *(Draft.reboots, Draft.deadlines),
+        Draft.sidecars,
+        Draft.commands,
+        Draft.environment,
+        Draft.volumes,
+        Draft.users,
+        Draft.hooks,
+        Draft.streams,
+        Draft.probes,
+        Draft.restarts,
+        Draft.failures,
+        Draft.reboots,
+        Draft.deadlines,
     )
 }
 

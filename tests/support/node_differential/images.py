@@ -69,12 +69,16 @@ def archives() -> list[bytes]:
     applets = subprocess.check_output([busybox_program(), "--list"], text=True).split()
     scripts = {"app": APP, "look": LOOK, "serve": SERVE}
     files = layer(
-        *(folder("bin"), folder("etc"), folder("tmp", 0o1777), folder("home")),
+        folder("bin"),
+        folder("etc"),
+        folder("tmp", 0o1777),
+        folder("home"),
         folder("home/app", 0o750, 1000),
         Entry("bin/busybox", busybox_program().read_bytes(), mode=0o755),
         *(link(f"bin/{name}", "busybox") for name in applets if name != "busybox"),
         *(Entry(f"bin/{name}", text.encode(), mode=0o755) for name, text in scripts.items()),
-        *(Entry("etc/passwd", PASSWD.encode()), Entry("etc/group", GROUP.encode())),
+        Entry("etc/passwd", PASSWD.encode()),
+        Entry("etc/group", GROUP.encode()),
     )
     config = {"User": "app", "WorkingDir": "/home/app", "StopSignal": "SIGUSR1"}
     env = ["PATH=/bin", "FROM_IMAGE=image", "A=image"]

@@ -54,8 +54,12 @@ class Side:
             self.machine.up()
         else:
             self.machine.pybernetes(
-                *("up", "--nodes=1", "--runtime=process", "--images=always"),
-                *(f"--kubernetes-version={self._release}", f"--service-cidr={SERVICE_CIDR}"),
+                "up",
+                "--nodes=1",
+                "--runtime=process",
+                "--images=always",
+                f"--kubernetes-version={self._release}",
+                f"--service-cidr={SERVICE_CIDR}",
             )
         for kind in self._resource_versions:
             threading.Thread(target=self._watch, args=(kind,), daemon=True).start()

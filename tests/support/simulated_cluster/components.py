@@ -38,8 +38,12 @@ from .api import Api, LoopClock
 CLOCK = LoopClock()
 POLICY = Policy(delay_s=10, threshold=0.5)
 CONTROLLERS = (
-    *("replicaset", "statefulset", "daemonset"),
-    *("disruption", "node-lifecycle", "pod-garbage-collector"),
+    "replicaset",
+    "statefulset",
+    "daemonset",
+    "disruption",
+    "node-lifecycle",
+    "pod-garbage-collector",
 )
 
 

@@ -31,8 +31,13 @@ from .api import Api, LoopClock
 
 SETTLE_S = 1.0
 _METADATA = (
-    *("namespace", "labels", "annotations"),
-    *("finalizers", "creationTimestamp", "deletionTimestamp", "ownerReferences"),
+    "namespace",
+    "labels",
+    "annotations",
+    "finalizers",
+    "creationTimestamp",
+    "deletionTimestamp",
+    "ownerReferences",
 )
 
 

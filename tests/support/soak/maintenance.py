@@ -68,7 +68,9 @@ class Maintenance:
         homes = {f"HELM_{each}_HOME": str(self._directory / "helm") for each in ("CACHE", "CONFIG")}
         output = run(
             *("helm", "upgrade", "--install", "web", self._directory / "chart", "--output=json"),
-            *("--wait", "--history-max=3", f"--timeout={STALL_S:.0f}s"),
+            "--wait",
+            "--history-max=3",
+            f"--timeout={STALL_S:.0f}s",
             env={**self._cluster.environment, **homes},
         )
         revision = str(orjson.loads(output)["version"]).encode()
@@ -91,7 +93,8 @@ class Maintenance:
         for each in self._api.get(self._notes)["items"]:
             self._api.put(self._notes, each)
         self._api.send(
-            *("PATCH", f"{DEFINITIONS}/notes.{GROUP}/status"),
+            "PATCH",
+            f"{DEFINITIONS}/notes.{GROUP}/status",
             {"status": {"storedVersions": [f"v{new}"]}},
             Content_Type="application/merge-patch+json",
         )

@@ -111,7 +111,9 @@ class Pods:
             "volumeMounts": mounts,
         }
         path = self._create(
-            *("pulls", self._programs.shell(main, volumeMounts=mounts), pulled),
+            "pulls",
+            self._programs.shell(main, volumeMounts=mounts),
+            pulled,
             volumes=[{"name": "data", "emptyDir": {}}],
         )
 

@@ -6,7 +6,12 @@ from collections.abc import Iterator, Sequence
 from pybernetes.primitives.dataclass import dataclass
 
 KILL, FREEZE, ISOLATE, CUT, ONE_WAY, REPLACE = KINDS = (
-    *("kill", "freeze", "isolate", "cut", "cut one way", "replace"),
+    "kill",
+    "freeze",
+    "isolate",
+    "cut",
+    "cut one way",
+    "replace",
 )
 DURATIONS_S = (0.5, 1.5, 1.5, 2.5, 5.0)
 """Fault durations: shorter than a Raft election, longer than one, and long enough for pod

@@ -15,7 +15,12 @@ def cluster() -> Processes:
 
 def test_processes_with_the_slowest_startup_start_first() -> None:
     assert [child.plan.name for child in cluster().to_start()] == [
-        *("store-1", "apiserver", "node-1", "proxy", "controller", "scheduler"),
+        "store-1",
+        "apiserver",
+        "node-1",
+        "proxy",
+        "controller",
+        "scheduler",
     ]
 
 

@@ -105,8 +105,15 @@ def test_every_process_has_a_unique_name_and_health_address() -> None:
     cluster_spec = spec(stores=3, nodes=2)
     plan = processes(cluster_spec)
     assert [process.name for process in plan] == [
-        *("store-1", "store-2", "store-3", "apiserver", "scheduler", "controller", "proxy"),
-        *("node-1", "node-2"),
+        "store-1",
+        "store-2",
+        "store-3",
+        "apiserver",
+        "scheduler",
+        "controller",
+        "proxy",
+        "node-1",
+        "node-2",
     ]
     assert len({process.health for process in plan}) == len(plan)
 

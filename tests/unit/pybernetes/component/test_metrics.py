@@ -41,8 +41,11 @@ def test_metrics_are_collected_at_scrape_time() -> None:
     assert "writes_total 0.0" in before
     assert "# TYPE proposals_total gauge" in after
     for line in (
-        *("writes_total 7.0", "proposals_total 14.0", 'id{server="a"} 1.0'),
-        *('taken_seconds_bucket{le="0.5"} 1.0', "taken_seconds_count 1.0"),
+        "writes_total 7.0",
+        "proposals_total 14.0",
+        'id{server="a"} 1.0',
+        'taken_seconds_bucket{le="0.5"} 1.0',
+        "taken_seconds_count 1.0",
         "taken_seconds_sum 0.25",
     ):
         assert line in after

@@ -16,9 +16,15 @@ OBJECT = {
 @pytest.mark.parametrize(
     "until",
     [
-        *("Ready", "condition=ready", "--for=condition=a.io/b=false", "--for create"),
-        *("jsonpath={.status.phase}=Running", "--for=jsonpath='{.status.phase}'='Running'"),
-        *("jsonpath=status.count=2", "jsonpath={.status.up}=true", "jsonpath={.status}"),
+        "Ready",
+        "condition=ready",
+        "--for=condition=a.io/b=false",
+        "--for create",
+        "jsonpath={.status.phase}=Running",
+        "--for=jsonpath='{.status.phase}'='Running'",
+        "jsonpath=status.count=2",
+        "jsonpath={.status.up}=true",
+        "jsonpath={.status}",
         'jsonpath={.status.conditions[?(@.type=="Ready")].status}=True',
         "jsonpath=.status.conditions[?(@.type=='Ready')].status=True",
         r"jsonpath={.metadata.labels.a\.io/b}=c=d",
@@ -50,9 +56,19 @@ def test_an_unmet_goal_says_what_the_object_has_instead(until: str, instead: str
 @pytest.mark.parametrize(
     "until",
     [
-        *("", None, "phase=Running", "status.phase=Running", "{.status.phase}=Running"),
-        *("jsonpath=", "jsonpath={.a", "jsonpath={.a[}", "jsonpath={.a}=", "jsonpath={.a}==1"),
-        *("jsonpath={.status}=a", "jsonpath={.status.conditions[*].type}=Ready", "Ready -n a"),
+        "",
+        None,
+        "phase=Running",
+        "status.phase=Running",
+        "{.status.phase}=Running",
+        "jsonpath=",
+        "jsonpath={.a",
+        "jsonpath={.a[}",
+        "jsonpath={.a}=",
+        "jsonpath={.a}==1",
+        "jsonpath={.status}=a",
+        "jsonpath={.status.conditions[*].type}=Ready",
+        "Ready -n a",
     ],
 )
 def test_another_goal_shows_the_right_form(until: object) -> None:

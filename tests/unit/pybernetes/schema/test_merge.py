@@ -203,8 +203,16 @@ ANY_PATCH_VALUE = st.recursive(
         | st.dictionaries(
             st.sampled_from(
                 (
-                    *("$patch", "$retainKeys", "$setElementOrder/containers", "name", "ports"),
-                    *("containers", "$deleteFromPrimitiveList/finalizers", "env", "volumes", "x"),
+                    "$patch",
+                    "$retainKeys",
+                    "$setElementOrder/containers",
+                    "name",
+                    "ports",
+                    "containers",
+                    "$deleteFromPrimitiveList/finalizers",
+                    "env",
+                    "volumes",
+                    "x",
                 )
             ),
             inner,

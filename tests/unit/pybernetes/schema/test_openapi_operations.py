@@ -23,8 +23,13 @@ _CLIENT_ONLY_PARAMETERS = {
     "path2",
 }
 _METHODS = (
-    *("connect_", "create_", "delete_", "list_"),
-    *("patch_", "read_", "replace_"),
+    "connect_",
+    "create_",
+    "delete_",
+    "list_",
+    "patch_",
+    "read_",
+    "replace_",
 )
 _NEWER_KINDS = re.compile("cluster_trust_bundle|pod_certificate_request|device_taint_rule")
 """Kinds that the client has from a later Kubernetes version than the supported one."""
@@ -123,5 +128,7 @@ def test_operations_have_the_right_action_and_kind() -> None:
     assert by_id["createCoreV1NamespacedPodBinding"].group_version_kind == ("", "v1", "Binding")
     assert by_id["connectCoreV1PostNamespacedPodExec"].action == "connect"
     assert by_id["createCoreV1NamespacedPodEviction"].group_version_kind == (
-        *("policy", "v1", "Eviction"),
+        "policy",
+        "v1",
+        "Eviction",
     )

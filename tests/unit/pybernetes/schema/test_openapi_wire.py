@@ -10,8 +10,12 @@ from pybernetes.schema import openapi, openapi_v2, openapi_wire, scheme
 LOADED = scheme.load()
 V2 = openapi_v2.document(LOADED)
 NAMED = {
-    *("additional_properties", "path", "response_code", "response_or_reference"),
-    *("vendor_extension", "specification_extension"),
+    "additional_properties",
+    "path",
+    "response_code",
+    "response_or_reference",
+    "vendor_extension",
+    "specification_extension",
 }
 
 

@@ -32,8 +32,13 @@ def test_everything_is_installed_except_the_pod_and_its_webhooks() -> None:
     deploy = deployed()
     objects = {each["kind"]: each for each in deploy.objects}
     assert list(objects) == [
-        *("Namespace", "CustomResourceDefinition", "ServiceAccount", "ConfigMap", "Deployment"),
-        *("ClusterRoleBinding", "Service"),
+        "Namespace",
+        "CustomResourceDefinition",
+        "ServiceAccount",
+        "ConfigMap",
+        "Deployment",
+        "ClusterRoleBinding",
+        "Service",
     ]
     assert objects["Deployment"]["spec"]["replicas"] == 0
     assert "conversion" not in objects["CustomResourceDefinition"]["spec"]

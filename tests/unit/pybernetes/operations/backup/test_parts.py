@@ -57,7 +57,11 @@ def described(root: Path, *, holes: bool) -> dict[Path, object]:
             info = path.lstat()
             content = path.read_bytes() if stat.S_ISREG(info.st_mode) else None
             found[path.relative_to(root)] = (
-                *(info.st_mode, info.st_uid, info.st_gid, int(info.st_mtime), info.st_nlink),
+                info.st_mode,
+                info.st_uid,
+                info.st_gid,
+                int(info.st_mtime),
+                info.st_nlink,
                 path.readlink() if path.is_symlink() else hash(content),
                 holes and content is not None and info.st_blocks * 512 < info.st_size // 2,
             )

@@ -101,8 +101,11 @@ def test_every_unsaved_pv_is_named() -> None:
         *(stored(f"pods/shop/{it}", it, spec={"volumes": [share, share]}) for it in "ef"),
     ]
     assert outside.volumes(keys, NEW) == [
-        *("nfs 'nas:/a' (PV a)", "nfs 'nas:/a' (PV b)", "csi 'ebs:1' (PV c)"),
-        *("an external volume (PV d)", "nfs 'nas:/a' (pod shop/e and 1 more)"),
+        "nfs 'nas:/a' (PV a)",
+        "nfs 'nas:/a' (PV b)",
+        "csi 'ebs:1' (PV c)",
+        "an external volume (PV d)",
+        "nfs 'nas:/a' (pod shop/e and 1 more)",
     ]
 
 
@@ -161,6 +164,9 @@ def test_shared_volumes_and_fixed_ports_are_named() -> None:
     ]
     assert outside.volumes(keys, NEW) == ["csi 'ebs' (PV csi)", "hostPath '/srv' (pod shop/web)"]
     assert outside.host_ports(keys, replace(NEW, ingress="81,444")) == [
-        *("81 (--ingress)", "444 (--ingress)", "8080 (pod shop/web)"),
-        *("9000 (published Service shop/web)", "30080 (NodePort of Service shop/web)"),
+        "81 (--ingress)",
+        "444 (--ingress)",
+        "8080 (pod shop/web)",
+        "9000 (published Service shop/web)",
+        "30080 (NodePort of Service shop/web)",
     ]

@@ -52,15 +52,21 @@ HISTORIES = [
         )
     ),
     (
-        *("PodCrashLooping", "a Job succeeds at the third attempt", False),
+        "PodCrashLooping",
+        "a Job succeeds at the third attempt",
+        False,
         {WAITING: "1 1 stale", READY: "0x80", RUNNING: "1x3 0x76"},
     ),
     (
-        *("PodCrashLooping", "recovers", False),
+        "PodCrashLooping",
+        "recovers",
+        False,
         {WAITING: "1 1 stale", READY: "0 0 1x78", RUNNING: "1x80"},
     ),
     (
-        *("PodCrashLooping", "is Ready for 30 s before each crash", True),
+        "PodCrashLooping",
+        "is Ready for 30 s before each crash",
+        True,
         {WAITING: "1x3 stale _ " * 14, READY: "0x3 1 1 " * 14, RUNNING: "1x80"},
     ),
     *(

@@ -112,8 +112,11 @@ async def test_certificate_stays_without_a_signer_and_is_reported_once(bench):
     overdue = ("CertificateOverdueForRefresh", 1)
     expired = ("CertificateExpired", 1)
     for minutes, requests, events in (
-        *((25, 0, []), (1, 1, []), (11, 1, [overdue])),
-        *((20, 1, [overdue, expired]), (1, 1, [overdue, expired])),
+        (25, 0, []),
+        (1, 1, []),
+        (11, 1, [overdue]),
+        (20, 1, [overdue, expired]),
+        (1, 1, [overdue, expired]),
     ):
         bench.clock.advance(minutes * 60)
         assert await bench.sync() == first

@@ -59,7 +59,11 @@ def test_corrupt_alarm_rejects_all_key_writes() -> None:
     state = with_alarm(AlarmType.CORRUPT)
     errors = result_types(
         state,
-        *(PUT, DeleteRange(b"k"), Txn((), (PUT,), ()), Compact(2), LeaseGrant(3, 60)),
+        PUT,
+        DeleteRange(b"k"),
+        Txn((), (PUT,), ()),
+        Compact(2),
+        LeaseGrant(3, 60),
         LeaseRevoke(1),
     )
     assert errors == {CorruptCluster}

@@ -51,7 +51,11 @@ def test_fields_are_looked_up_by_escaped_name() -> None:
     fields = declared.type.fields
     names = ("a__dash__b", "namespace", "__namespace__", "kind", "open", "none")
     assert [(field.key if field else None) for field in map(fields, names)] == [
-        *("a-b", "namespace", "namespace", "kind"),
-        *(None, None),
+        "a-b",
+        "namespace",
+        "namespace",
+        "kind",
+        None,
+        None,
     ]
     assert declared.bytes_min == 2 + 3 + 1 + 4

@@ -139,8 +139,15 @@ def test_generated_claim_name_is_written_to_the_pod_status(status: dict[str, Any
         (pod(FROM_TEMPLATE, status={"phase": "Failed"}, node="n"), claim("gpu", allocated=True)),
     ],
     ids=[
-        *("existing", "not needed", "going", "ended"),
-        *("not allocated", "reserved", "the scheduler reserves", "claim going", "over"),
+        "existing",
+        "not needed",
+        "going",
+        "ended",
+        "not allocated",
+        "reserved",
+        "the scheduler reserves",
+        "claim going",
+        "over",
     ],
 )
 def test_pod_that_needs_no_claim_or_reservation_yields_no_action(
@@ -200,8 +207,14 @@ FINALIZER_REMOVED = {"metadata": {"finalizers": ["other"]}}
         (claim("c", **WITH_FINALIZER, **TERMINATING), (), [FINALIZER_REMOVED]),
     ],
     ids=[
-        *("used", "one user less", "last user", "last user, devices of a stranger"),
-        *("allocated in advance", "deleted", "deleted while used", "about to be allocated"),
+        "used",
+        "one user less",
+        "last user",
+        "last user, devices of a stranger",
+        "allocated in advance",
+        "deleted",
+        "deleted while used",
+        "about to be allocated",
         "deleted and free",
     ],
 )

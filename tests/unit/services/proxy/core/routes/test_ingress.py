@@ -276,7 +276,8 @@ def test_invalid_backends_paths_and_secrets_are_reported_and_isolated() -> None:
     ]
     assert [each.reason for each in result.problems] == [
         *["InvalidBackend"] * 3,
-        *("InvalidPath", "InvalidSecret"),
+        "InvalidPath",
+        "InvalidSecret",
     ]
     assert "loopback" in result.problems[1].message
 

@@ -82,7 +82,8 @@ def test_node_affinity_and_taints_policies_select_the_eligible_domains() -> None
     pinned = {"nodeSelector": {ZONE: "a"}}
     assert reasons(cache, web(zone, **pinned)) == {}
     assert set(reasons(cache, web(zone | {"nodeAffinityPolicy": "Ignore"}, **pinned))) == {
-        *("a1", "a2")
+        "a1",
+        "a2",
     }
     tainted = cluster("a1", b1={"taints": ["gpu=yes:NoSchedule"]})
     assert set(reasons(tainted, web(zone))) == {"a1", "a2"}
