@@ -20,7 +20,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 
-from .core.findings import Finding, Ref, resource_name
+from .core.findings import Finding, Ref, resource_name, singular_name
 from .core.inquiry import abbreviate, pluralize
 from .core.snapshot import BY_RESOURCE, LOOKUPS_MAX, Lookup, Snapshot
 from .evidence import FORBIDDEN, Gap
@@ -125,7 +125,7 @@ def _is_searched(lookup: Lookup, resource: Resource) -> bool:
     if lookup.dependents_of:
         is_custom = "." in resource.group and not resource.group.endswith(".k8s.io")
         return is_custom and resource.namespaced
-    singular = f"{resource.kind.lower()}.{resource.group}".rstrip(".")
+    singular = singular_name(resource.kind, resource.group)
     return lookup.ref.resource in (resource_name(resource), singular)
 
 

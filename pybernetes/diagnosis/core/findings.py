@@ -32,6 +32,11 @@ def resource_name(resource: Resource) -> str:
     return f"{resource.plural}.{resource.group}" if resource.group else resource.plural
 
 
+def singular_name(kind: str, group: str) -> str:
+    """Return the singular and group, which kubectl accepts too: `pod`, `deployment.apps`."""
+    return f"{kind.lower()}.{group}".rstrip(".")
+
+
 class Ref(NamedTuple):
     """Names an object, which need not exist."""
 

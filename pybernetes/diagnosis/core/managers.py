@@ -22,7 +22,7 @@ from pybernetes.machinery import names
 from pybernetes.machinery.resource import Json
 
 from . import steps
-from .findings import Ref
+from .findings import Ref, singular_name
 from .gateway_objects import objects_in
 from .snapshot import BY_KIND, BY_RESOURCE, Lookup, Snapshot, metadata_of
 from .steps import Field, Step, Steps
@@ -163,10 +163,9 @@ def _manager_from_owner(managed: Ref, owner: OwnerReference) -> Manager:
     """Return the manager that an owner reference names."""
     if kind := BY_KIND.get((owner.api_version, owner.kind)):
         ref = Ref.to(kind.resource, managed.namespace, owner.name)
-    else:  # kubectl also accepts the singular
+    else:  # an owner reference does not have the plural
         group, _, _ = owner.api_version.rpartition("/")
-        resource = f"{owner.kind.lower()}.{group}".rstrip(".")
-        ref = Ref(resource, owner.kind, managed.namespace, owner.name)
+        ref = Ref(singular_name(owner.kind, group), owner.kind, managed.namespace, owner.name)
     # An invalid name must not get into a command, where kubectl could parse it as an option.
     name_errors = names.dns1123_subdomain(ref.resource)
     return Manager(ref.title, managed, None if name_errors else ref)
