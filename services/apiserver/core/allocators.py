@@ -41,9 +41,9 @@ class ClusterIps:
             raise ValueError(f"expected a service CIDR with room for services, got {cidr}")
         self._static_size = static_band(
             self.network.num_addresses,
-            _BAND_ADDRESSES_MIN,
-            _BAND_ADDRESSES_MAX,
-            _BAND_ADDRESSES_STEP,
+            minimum=_BAND_ADDRESSES_MIN,
+            maximum=_BAND_ADDRESSES_MAX,
+            step=_BAND_ADDRESSES_STEP,
         )
 
     def allocate(
@@ -96,7 +96,7 @@ class NodePorts:
         self.last = last
         self._size = last - first + 1
         self._static_size = static_band(
-            self._size, _BAND_PORTS_MIN, _BAND_PORTS_MAX, _BAND_PORTS_STEP
+            self._size, minimum=_BAND_PORTS_MIN, maximum=_BAND_PORTS_MAX, step=_BAND_PORTS_STEP
         )
 
     def allocate(self, used: Container[int], rng: random.Random) -> int:
@@ -118,7 +118,7 @@ class NodePorts:
 def static_band(size: int, minimum: int, maximum: int, step: int) -> int:
     """Return the size of the static band at the start of the range.
 
-    It is 1/16 of the range (1/32 for ports), clamped to the limits, and 0 for a tiny range.
+    It is 1/`step` of the range, clamped to the limits, and 0 for a tiny range.
     """
     if size <= minimum:
         return 0

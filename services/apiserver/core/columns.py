@@ -103,17 +103,17 @@ def age(timestamp: str, now: datetime) -> str:
 
 def human_duration(seconds: float) -> str:
     """Return a duration as kubectl prints it, to two units at most: `95s`, `5m3s`, `2d4h`, `3y`."""
-    total = int(seconds)
-    if total < 0:
+    whole_s = int(seconds)
+    if whole_s < 0:
         # A timestamp just in the future is tolerated, because the clocks of machines differ.
-        return "0s" if total == -1 else "<invalid>"
-    if total < 2 * _MINUTE_S:
-        return f"{total}s"
-    minutes = total // _MINUTE_S
-    hours = total // _HOUR_S
-    days = total // _DAY_S
+        return "0s" if whole_s == -1 else "<invalid>"
+    if whole_s < 2 * _MINUTE_S:
+        return f"{whole_s}s"
+    minutes = whole_s // _MINUTE_S
+    hours = whole_s // _HOUR_S
+    days = whole_s // _DAY_S
     if minutes < 10:
-        return _in_two_units(minutes, "m", total % _MINUTE_S, "s")
+        return _in_two_units(minutes, "m", whole_s % _MINUTE_S, "s")
     if minutes < 3 * 60:
         return f"{minutes}m"
     if hours < 8:

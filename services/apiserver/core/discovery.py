@@ -22,6 +22,7 @@ from .aggregation.registration import VERSION_PRIORITY, group_priority
 from .custom.kind import CustomResource
 from .writing import convert
 
+_CORE_GROUP = ""
 _STORED_AS = {
     "CustomResourceDefinition": "v1beta1",
     "MutatingAdmissionPolicy": "v1beta1",
@@ -92,32 +93,33 @@ class Discovery:
     """Builds all discovery documents. A change only invalidates its own group."""
 
     def __init__(self, served: Iterable[Served]) -> None:
-        self._groups: dict[str, dict[str, dict[str, Served]]] = {}
+        self._local: dict[str, dict[str, dict[str, Served]]] = {}
         """The resources of this server, by group, version and plural."""
-        self._aggregates: dict[str, orjson.Fragment] = {}
+        self._aggregated_json: dict[str, orjson.Fragment] = {}
         """The cached aggregated discovery JSON of each group."""
         self._remote: dict[str, GroupVersionDiscovery] = {}
         """Group versions of extension API servers, by APIService name."""
         self.add(served)
 
-    def add(self, served: Iterable[Served]) -> None:
+    def add(self, resource_types: Iterable[Served]) -> None:
         """Add resources to discovery."""
-        for resource_type in served:
+        for resource_type in resource_types:
             resource = resource_type.resource
-            versions = self._groups.setdefault(resource.group, {})
+            versions = self._local.setdefault(resource.group, {})
             versions.setdefault(resource.version, {})[resource.plural] = resource_type
-            self._aggregates.pop(resource.group, None)
+            self._aggregated_json.pop(resource.group, None)
 
     def remove(self, group: str, plural: str) -> None:
         """Remove a resource from discovery, in all its versions."""
-        versions = self._groups.get(group, {})
-        for version in [version for version, resources in versions.items() if plural in resources]:
+        versions = self._local.get(group, {})
+        serving = [version for version, resources in versions.items() if plural in resources]
+        for version in serving:
             del versions[version][plural]
             if not versions[version]:
                 del versions[version]
         if not versions:
-            self._groups.pop(group, None)
-        self._aggregates.pop(group, None)
+            self._local.pop(group, None)
+        self._aggregated_json.pop(group, None)
 
     def describe(self, name: str, version_discovery: GroupVersionDiscovery | None) -> None:
         """Set the discovery data of an APIService, or remove it if `version_discovery` is None."""
@@ -126,7 +128,7 @@ class Discovery:
             self._remote[name] = version_discovery
         for affected in (previous, version_discovery):
             if affected is not None:
-                self._aggregates.pop(affected.group, None)
+                self._aggregated_json.pop(affected.group, None)
 
     def schemas(self) -> Mapping[str, str]:
         """Return the OpenAPI URLs of extension API servers, by group version path."""
@@ -136,7 +138,7 @@ class Discovery:
         """Return `/api`: APIVersions. `server_address` is `host:port`, as clients reach it."""
         return {
             "kind": "APIVersions",
-            "versions": self._versions(""),
+            "versions": self._versions(_CORE_GROUP),
             "serverAddressByClientCIDRs": [
                 {"clientCIDR": "0.0.0.0/0", "serverAddress": server_address}
             ],
@@ -155,7 +157,7 @@ class Discovery:
 
     def resource_list(self, group: str, version: str) -> Json | None:
         """Return `/apis/<group>/<version>`: APIResourceList; None if there is no such version."""
-        resource_types = self._groups.get(group, {}).get(version)
+        resource_types = self._local.get(group, {}).get(version)
         if resource_types is None:
             return None
         resources: list[Json] = []
@@ -174,7 +176,7 @@ class Discovery:
 
     def aggregated_legacy(self, version: str = "v2") -> Json:
         """Return `/api` in the aggregated form: the core group's resources."""
-        return _discovery_list([self._aggregated_group("")], version)
+        return _discovery_list([self._aggregated_group(_CORE_GROUP)], version)
 
     def aggregated(self, version: str = "v2") -> Json:
         """Return `/apis` in the aggregated form: all groups with their resources."""
@@ -184,7 +186,7 @@ class Discovery:
     def _named_groups(self) -> list[str]:
         """Return all groups but the core group, highest priority first."""
         priorities = {remote.group: remote.group_priority for remote in self._remote.values()}
-        priorities |= {group: group_priority(group) for group in self._groups if group}
+        priorities |= {group: group_priority(group) for group in self._local if group}
         return sorted(priorities, key=lambda group: (-priorities[group], group))
 
     def _versions(self, group: str) -> list[str]:
@@ -193,7 +195,7 @@ class Discovery:
             version: remote.version_priority
             for version, remote in self._remote_versions(group).items()
         }
-        priorities |= dict.fromkeys(self._groups.get(group, {}), VERSION_PRIORITY)
+        priorities |= dict.fromkeys(self._local.get(group, {}), VERSION_PRIORITY)
         return sorted(
             priorities, key=lambda version: (-priorities[version], api_versions.rank(version))
         )
@@ -211,40 +213,41 @@ class Discovery:
 
     def _aggregated_group(self, group: str) -> orjson.Fragment:
         """Return a group's entry in aggregated discovery, as cached JSON."""
-        fragment = self._aggregates.get(group)
+        fragment = self._aggregated_json.get(group)
         if fragment is None:
             encoded = orjson.dumps(self._build_aggregated_group(group))
-            fragment = self._aggregates[group] = orjson.Fragment(encoded)
+            fragment = self._aggregated_json[group] = orjson.Fragment(encoded)
         return fragment
 
     def _build_aggregated_group(self, group: str) -> Json:
-        local = self._groups.get(group, {})
-        remote = self._remote_versions(group)
+        local_versions = self._local.get(group, {})
+        remote_versions = self._remote_versions(group)
         return {
             "metadata": {"name": group, "creationTimestamp": None},
             "versions": [
-                _aggregated_version(version, local[version])
-                if version in local
-                else remote[version].entry
+                _aggregated_version(version, local_versions[version])
+                if version in local_versions
+                else remote_versions[version].entry
                 for version in self._versions(group)
             ],
         }
 
 
-def _aggregated_version(version: str, served: Mapping[str, Served]) -> Json:
+def _aggregated_version(version: str, resource_types: Mapping[str, Served]) -> Json:
     return {
         "version": version,
         "resources": [
-            _aggregated_resource(resource_type) for _, resource_type in sorted(served.items())
+            _aggregated_resource(resource_type)
+            for _, resource_type in sorted(resource_types.items())
         ],
         "freshness": "Current",
     }
 
 
-def _discovery_list(groups: list[orjson.Fragment], version: str) -> Json:
+def _discovery_list(groups: list[orjson.Fragment], format_version: str) -> Json:
     return {
         "kind": "APIGroupDiscoveryList",
-        "apiVersion": f"apidiscovery.k8s.io/{version}",
+        "apiVersion": f"apidiscovery.k8s.io/{format_version}",
         "metadata": {},
         "items": groups,
     }
@@ -265,10 +268,10 @@ def _resource_entry(served: Served) -> Json:
         resource_entry["categories"] = list(served.categories)
     if "watch" in served.verbs:  # a resource that can be watched is a stored one
         resource = served.resource
-        stored = (
+        storage = (
             served.storage if isinstance(served, CustomResource) else convert.storage_of(resource)
         )
-        resource_entry["storageVersionHash"] = storage_version_hash(stored)
+        resource_entry["storageVersionHash"] = storage_version_hash(storage)
     return resource_entry
 
 
@@ -327,10 +330,10 @@ def _aggregated_resource(served: Served) -> Json:
 
 def _response_kind(served: Served, subresource: Subresource) -> Json:
     is_custom = isinstance(served, CustomResource)
-    names_group_version = is_custom or _has_other_group_version(served, subresource)
+    shows_group_version = is_custom or _has_other_group_version(served, subresource)
     return {
-        "group": subresource.group if names_group_version else "",
-        "version": subresource.version if names_group_version else "",
+        "group": subresource.group if shows_group_version else "",
+        "version": subresource.version if shows_group_version else "",
         "kind": subresource.kind,
     }
 

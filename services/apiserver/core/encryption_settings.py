@@ -21,14 +21,26 @@ from .rules import checks
 GROUP: Final = "apiserver.config.k8s.io"
 KIND: Final = "EncryptionConfiguration"
 VERSIONS: Final = ("v1",)
-_KEYS: Final = {"keys": [{"name": str, "secret": str}]}
-_KMS: Final = {"apiVersion": str, "name": str, "cachesize": int, "endpoint": str, "timeout": str}
+_KEYS_FIELDS: Final = {"keys": [{"name": str, "secret": str}]}
+_KMS_FIELDS: Final = {
+    "apiVersion": str,
+    "name": str,
+    "cachesize": int,
+    "endpoint": str,
+    "timeout": str,
+}
 FIELDS: Final = {
     "resources": [
         {
             "resources": [str],
             "providers": [
-                {"aesgcm": _KEYS, "aescbc": _KEYS, "secretbox": _KEYS, "identity": {}, "kms": _KMS}
+                {
+                    "aesgcm": _KEYS_FIELDS,
+                    "aescbc": _KEYS_FIELDS,
+                    "secretbox": _KEYS_FIELDS,
+                    "identity": {},
+                    "kms": _KMS_FIELDS,
+                }
             ],
         }
     ]
@@ -38,7 +50,7 @@ FIELDS: Final = {
 KEY_BYTES: Final = {"aesgcm": (16, 24, 32), "aescbc": (16, 24, 32), "secretbox": (32,)}
 """The key sizes that each provider accepts."""
 KMS_TIMEOUT_S: Final = 3.0
-_UNSERVED: Final = ("apiserveripinfo", "serviceipallocations", "servicenodeportallocations")
+_WITHOUT_REST_API: Final = ("apiserveripinfo", "serviceipallocations", "servicenodeportallocations")
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +95,7 @@ def check(tree: Json) -> Iterator[Cause]:
     """Validate an EncryptionConfiguration."""
     if not trees.items(tree, "resources"):
         yield checks.required("resources", "at least one resources is required")
-    kms_names: set[str] = set()
+    seen_kms_names: set[str] = set()
     for path, entry in trees.indexed(tree, "resources"):
         resources = trees.items(entry, "resources")
         field = f"{path}.resources"
@@ -97,7 +109,7 @@ def check(tree: Json) -> Iterator[Cause]:
             field = f"{path}.providers"
             yield checks.required(field, f"at least one {field} is required")
         for item_path, provider in trees.indexed(entry, "providers", f"{path}."):
-            yield from _validate_provider(item_path, provider, kms_names)
+            yield from _validate_provider(item_path, provider, seen_kms_names)
 
 
 def _parse_providers(provider_config: Json) -> Iterator[Provider]:
@@ -145,7 +157,7 @@ def _resource_name_error(name: str) -> str:
             "use '*.' to encrypt all the resources from core API group or *.* to encrypt all "
             "resources"
         )
-    if name in _UNSERVED:
+    if name in _WITHOUT_REST_API:
         return "resources which do not have REST API/s cannot be encrypted"
     if group == "events.k8s.io":
         return (
@@ -159,21 +171,24 @@ def _resource_name_error(name: str) -> str:
     return ""
 
 
-def _validate_provider(path: str, provider: Json, kms_names: set[str]) -> Iterator[Cause]:
+def _validate_provider(path: str, provider: Json, seen_kms_names: set[str]) -> Iterator[Cause]:
     provider_kinds = [kind for kind, settings in provider.items() if settings is not None]
     if len(provider_kinds) != 1:
-        detail = (
-            "more than one provider specified in a single element, should split into different "
-            "list elements"
-            if provider_kinds
-            else "provider does not contain any of the expected providers: KMS, AESGCM, AESCBC, "
-            "Secretbox, Identity"
-        )
+        if provider_kinds:
+            detail = (
+                "more than one provider specified in a single element, should split into different "
+                "list elements"
+            )
+        else:
+            detail = (
+                "provider does not contain any of the expected providers: KMS, AESGCM, AESCBC, "
+                "Secretbox, Identity"
+            )
         yield checks.invalid(path, sorted(provider_kinds), detail)
         return
     [kind] = provider_kinds
     if kind == "kms":
-        yield from _validate_kms(f"{path}.kms", provider[kind], kms_names)
+        yield from _validate_kms(f"{path}.kms", provider[kind], seen_kms_names)
     elif kind != "identity":
         field = f"{path}.{kind}.keys"
         if not trees.items(provider[kind], "keys"):

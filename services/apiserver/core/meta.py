@@ -1,7 +1,6 @@
 """ObjectMeta on writes: the fields that are filled in, preserved or rejected.
 
-`keep(new, old, key)` makes one key of `new` the same as in `old`, also if it is absent there. The
-validators yield field errors (`Causes`). A `Strategy` holds the rules of one kind.
+The validators yield field errors (`Causes`). A `Strategy` holds the rules of one kind.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/registry/rest/{create,update}.go and
 staging/src/k8s.io/apimachinery/pkg/api/validation/objectmeta.go.
@@ -17,7 +16,8 @@ from pybernetes.machinery.errors import BadRequest
 from pybernetes.machinery.resource import Json, Resource
 
 from . import trees
-from .resource import Strategy, keep
+from .resource import Strategy
+from .resource import keep as keep_old_value
 from .rules import checks
 from .rules.checks import Causes
 
@@ -83,13 +83,13 @@ def drop_duplicate_owners(obj: Json) -> list[str]:
     if len(references) < 2:
         return []
     unique: dict[tuple[Any, ...], Json] = {}
-    repeated = []
+    repeated_uids = []
     for reference in references:
         first = unique.setdefault(tuple(sorted(reference.items())), reference)
         if first is not reference:
-            repeated.append(reference.get("uid", ""))
+            repeated_uids.append(reference.get("uid", ""))
     obj["metadata"]["ownerReferences"] = list(unique.values())
-    return [_DUPLICATE_OWNERS + ", ".join(repeated)] if repeated else []
+    return [_DUPLICATE_OWNERS + ", ".join(repeated_uids)] if repeated_uids else []
 
 
 def prepare_metadata_for_update(
@@ -111,13 +111,13 @@ def prepare_metadata_for_update(
     # The UID and the deletion fields are not always overwritten, so that `validate_metadata_update`
     # can reject an attempt to change them.
     if not metadata.get("uid"):
-        keep(metadata, old_metadata, "uid")
+        keep_old_value(metadata, old_metadata, "uid")
     for key in ("creationTimestamp", "generation"):
-        keep(metadata, old_metadata, key)
+        keep_old_value(metadata, old_metadata, key)
     if "deletionTimestamp" in old_metadata:
-        keep(metadata, old_metadata, "deletionTimestamp")
+        keep_old_value(metadata, old_metadata, "deletionTimestamp")
     if "deletionGracePeriodSeconds" not in metadata:
-        keep(metadata, old_metadata, "deletionGracePeriodSeconds")
+        keep_old_value(metadata, old_metadata, "deletionGracePeriodSeconds")
     metadata["resourceVersion"] = old_metadata.get("resourceVersion", "")
 
 
@@ -194,12 +194,14 @@ def validate_metadata(obj: Json, resource: Resource, strategy: Strategy) -> Caus
 
 def validate_metadata_update(new: Json, old: Json, strategy: Strategy) -> Causes:
     """Forbid changing immutable metadata, and adding finalizers to a terminating object."""
-    after = trees.members(new, "metadata")
-    before = trees.members(old, "metadata")
+    new_metadata = trees.members(new, "metadata")
+    old_metadata = trees.members(old, "metadata")
     for key in ("name", "namespace", "uid", "creationTimestamp", *_DELETION_FIELDS):
-        yield from checks.immutable(f"metadata.{key}", after.get(key), before.get(key))
-    if before.get("deletionTimestamp"):
-        added = sorted(set(after.get("finalizers") or ()) - set(before.get("finalizers") or ()))
+        yield from checks.immutable(f"metadata.{key}", new_metadata.get(key), old_metadata.get(key))
+    if old_metadata.get("deletionTimestamp"):
+        added = sorted(
+            set(new_metadata.get("finalizers") or ()) - set(old_metadata.get("finalizers") or ())
+        )
         if added:
             finalizers_text = ", ".join(f'"{finalizer}"' for finalizer in added)
             yield checks.forbidden(

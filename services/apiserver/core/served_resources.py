@@ -37,7 +37,7 @@ _IMPLEMENTED_SUBRESOURCES = frozenset(
     }
 )
 
-_DEPRECATED = {
+_DEPRECATION_WARNINGS = {
     ("", "v1", "componentstatuses"): "v1 ComponentStatus is deprecated in v1.19+",
     ("", "v1", "endpoints"): (
         "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice"
@@ -76,6 +76,12 @@ class _TrimmedScheme(Scheme):
 
 def _group_version(served: ResourceType) -> tuple[str, str]:
     return served.resource.group, served.resource.version
+
+
+def _is_named_group(group_version: tuple[str, str]) -> bool:
+    """Return whether a group version lies outside the core group, whose name is empty."""
+    group, _ = group_version
+    return bool(group)
 
 
 class ServedResources:
@@ -118,7 +124,7 @@ class ServedResources:
             (resource_type.resource.group, resource_type.resource.version)
             for resource_type in self.all()
         )
-        return tuple(sorted(dict.fromkeys(pairs), key=lambda pair: pair[0] != ""))
+        return tuple(sorted(dict.fromkeys(pairs), key=_is_named_group))
 
     def adds(self, definition: Definition) -> bool:
         """Return whether a CRD defines a resource that is not built in."""
@@ -171,7 +177,7 @@ def deprecation_warning(served: ResourceType, release: Release) -> str:
     if isinstance(served, CustomResource):
         return deprecation.warning(served.definition, served.resource)
     resource = served.resource
-    text = _DEPRECATED.get((resource.group, resource.version, resource.plural), "")
+    text = _DEPRECATION_WARNINGS.get((resource.group, resource.version, resource.plural), "")
     if not text:
         return ""
     # The result is empty if the emulated release does not send this warning yet.

@@ -133,7 +133,7 @@ _GROUPS: dict[str, dict[str, Strategy]] = {
         "volumeattributesclasses": storageclasses.VolumeAttributesClasses(),
     },
 }
-_ON_FIRST_USE = {
+_LAZY_MODULES = {
     ("certificates.k8s.io", "clustertrustbundles"): "trust_bundles",
     ("certificates.k8s.io", "podcertificaterequests"): "pod_certificates",
     ("resource.k8s.io", "devicetaintrules"): "device_taint_rules",
@@ -157,6 +157,6 @@ def of(served: ResourceType) -> Strategy:
 def for_resource(group: str, plural: str) -> Strategy:
     """Return the strategy of a built-in resource, or the default strategy."""
     strategy = _GROUPS.get(group, {}).get(plural)
-    if strategy is None and (module := _ON_FIRST_USE.get((group, plural))):
+    if strategy is None and (module := _LAZY_MODULES.get((group, plural))):
         strategy = import_module(f".resources.{module}", __package__).STRATEGY
     return strategy or _GENERIC

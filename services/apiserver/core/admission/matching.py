@@ -53,12 +53,12 @@ class Matcher:
         # Without rules, matchResources matches every request, and a webhook none.
         is_webhook = "clientConfig" in config
         self._matches_all = not self._rules and not is_webhook
-        self._excluded = trees.items(config, "excludeResourceRules")
+        self._exclude_rules = trees.items(config, "excludeResourceRules")
         self._is_exact = config.get("matchPolicy") == EXACT
         self._object_selector = labels.from_label_selector(config.get("objectSelector") or {})
         self.namespaces = labels.from_label_selector(config.get("namespaceSelector") or {})
         """The namespaceSelector. Ignored for cluster-scoped resources other than namespaces."""
-        self.has_names = any(map(_resource_names, (*self._rules, *self._excluded)))
+        self.has_names = any(map(_resource_names, (*self._rules, *self._exclude_rules)))
         """Whether any rule has resourceNames, so that matching depends on the object's name."""
 
     def matched(
@@ -69,17 +69,17 @@ class Matcher:
         `equivalents` are the other versions and groups in which the same objects are served.
         Without `name`, the result tells whether the request could match for some name.
         """
-        others = () if self._is_exact else equivalents
+        allowed_equivalents = () if self._is_exact else equivalents
         # While the name is unknown, a rule that excludes only certain names cannot exclude the
         # request.
-        excluded = [
-            rule for rule in self._excluded if name is not None or not _resource_names(rule)
+        exclude_rules = [
+            rule for rule in self._exclude_rules if name is not None or not _resource_names(rule)
         ]
-        if _find_match(excluded, target, others, name) is not None:
+        if _find_match(exclude_rules, target, allowed_equivalents, name) is not None:
             return None
         if self._matches_all:
             return target.resource
-        return _find_match(self._rules, target, others, name)
+        return _find_match(self._rules, target, allowed_equivalents, name)
 
     def selects(self, *objects: Json | None) -> bool:
         """Return whether the objectSelector selects the new object or the old one."""
@@ -116,12 +116,12 @@ def _find_match(
 ) -> Resource | None:
     """Return the requested resource if a rule matches it, else an equivalent that does, or None."""
     for rule in rules:
-        if _matches_name(rule, name) and _matches(rule, target, target.resource):
+        if _matches_name(rule, name) and _matches_rule(rule, target, target.resource):
             return target.resource
     for rule in rules:
-        for other in equivalents:
-            if _matches_name(rule, name) and _matches(rule, target, other):
-                return other
+        for equivalent in equivalents:
+            if _matches_name(rule, name) and _matches_rule(rule, target, equivalent):
+                return equivalent
     return None
 
 
@@ -134,7 +134,7 @@ def _matches_name(rule: Json, name: str | None) -> bool:
     return name is None or not rule_names or name in rule_names
 
 
-def _matches(rule: Json, target: RequestTarget, resource: Resource) -> bool:
+def _matches_rule(rule: Json, target: RequestTarget, resource: Resource) -> bool:
     return (
         _matches_value(rule, "operations", target.verb.upper())
         and _matches_value(rule, "apiGroups", resource.group)

@@ -72,7 +72,8 @@ def merged(first: Sequence[Json], second: Sequence[Json]) -> list[Json]:
 def are_allowed(pod_tolerations: Sequence[Json], allowed: Sequence[Json]) -> bool:
     """Return whether every toleration is covered by an allowed one. An empty list allows all."""
     return not allowed or all(
-        any(covers(limit, toleration) for limit in allowed) for toleration in pod_tolerations
+        any(covers(allowed_toleration, toleration) for allowed_toleration in allowed)
+        for toleration in pod_tolerations
     )
 
 
@@ -82,8 +83,8 @@ def covers(wide: Json, narrow: Json) -> bool:
         return True
     key = wide.get("key") or ""
     effect = wide.get("effect") or ""
-    exists = wide.get("operator") == "Exists"
-    matches_any_key = exists and not key
+    uses_exists = wide.get("operator") == "Exists"
+    matches_any_key = uses_exists and not key
     if (narrow.get("key") or "") != key and not matches_any_key:
         return False
     if effect and (narrow.get("effect") or "") != effect:
@@ -93,7 +94,7 @@ def covers(wide: Json, narrow: Json) -> bool:
     narrow_s = narrow.get("tolerationSeconds", forever)
     if effect == _NO_EXECUTE and narrow_s > wide_s:
         return False
-    if exists:
+    if uses_exists:
         return True
     narrow_uses_equal = (narrow.get("operator") or "Equal") == "Equal"
     return narrow_uses_equal and (narrow.get("value") or "") == (wide.get("value") or "")

@@ -13,31 +13,28 @@ from pybernetes.primitives.dataclass import dataclass
 from .. import trees
 
 AGGREGATED: Final = "APIGroupDiscoveryList"
-ACCEPT: Final = ",".join(
-    [
-        *(
-            f"application/json;g=apidiscovery.k8s.io;v={version};as={AGGREGATED}"
-            for version in ("v2", "v2beta1")
-        ),
-        "application/json",
-    ]
+"""The kind of an aggregated discovery document."""
+ACCEPT: Final = (
+    f"application/json;g=apidiscovery.k8s.io;v=v2;as={AGGREGATED},"
+    f"application/json;g=apidiscovery.k8s.io;v=v2beta1;as={AGGREGATED},"
+    "application/json"
 )
 """The Accept header that asks for aggregated discovery, with the legacy format as a fallback."""
 CURRENT = "Current"
 STALE = "Stale"
-_EMPTY_KIND: Final[Json] = {"group": "", "version": "", "kind": ""}
+_EMPTY_GVK: Final[Json] = {"group": "", "version": "", "kind": ""}
 
 # The fields that we read from an extension API server's documents, as `unmarshal` takes them: `[T]`
 # is a list, `{str: T}` a map, and `{"name": T}` an object with that field. `unmarshal` checks the
 # types and drops all other fields. The public ones are for the code that fetches the documents.
 _GVK: Final = {"group": str, "version": str, "kind": str}
-_NAMES: Final = {"verbs": [str], "shortNames": [str], "categories": [str]}
+_VERBS_AND_ALIASES: Final = {"verbs": [str], "shortNames": [str], "categories": [str]}
 _RESOURCE: Final = {
     "resource": str,
     "responseKind": _GVK,
     "scope": str,
     "singularResource": str,
-    **_NAMES,
+    **_VERBS_AND_ALIASES,
     "subresources": [
         {"subresource": str, "responseKind": _GVK, "acceptedTypes": [_GVK], "verbs": [str]}
     ],
@@ -50,7 +47,9 @@ GROUP_LIST: Final = {"kind": str, "items": [_GROUP]}
 _RESOURCE_LIST: Final = {
     "kind": str,
     "apiVersion": str,
-    "resources": [{"name": str, "singularName": str, "namespaced": bool, **_GVK, **_NAMES}],
+    "resources": [
+        {"name": str, "singularName": str, "namespaced": bool, **_GVK, **_VERBS_AND_ALIASES}
+    ],
 }
 SWAGGER: Final = {part: {str: object} for part in ("paths", "definitions", "parameters")}
 OPENAPI_INDEX: Final = {"paths": {str: {"serverRelativeURL": str}}}
@@ -91,7 +90,7 @@ def of_version(document: Json, group: str, version: str) -> tuple[Json, ...]:
         if trees.name_of(group_entry) == group:
             for version_entry in trees.items(group_entry, "versions"):
                 if version_entry.get("version") == version:
-                    return tuple(map(_with_kinds, trees.items(version_entry, "resources")))
+                    return tuple(map(_with_response_kinds, trees.items(version_entry, "resources")))
     return ()
 
 
@@ -108,32 +107,35 @@ def of_list(document: Any) -> tuple[Json, ...]:
     listing = unmarshal(document, _RESOURCE_LIST)
     if listing.get("kind", "") not in ("", "APIResourceList"):
         raise ValueError(f"expected an APIResourceList, got {trees.gvk_text(listing)}")
-    by_name: dict[str, Json] = {}
-    # Subresources, whose names have a slash, come last, so that their parents exist by then.
-    entries = sorted(listing.get("resources", ()), key=lambda entry: "/" in entry.get("name", ""))
-    for entry in entries:
-        name, _, subresource = entry.get("name", "").partition("/")
-        scope = "Namespaced" if entry.get("namespaced") else "Cluster"
+    entries_by_name: dict[str, Json] = {}
+    # Subresources come last, so that their parents exist by then.
+    for api_resource in sorted(listing.get("resources", ()), key=_is_subresource):
+        name, _, subresource = api_resource.get("name", "").partition("/")
+        scope = "Namespaced" if api_resource.get("namespaced") else "Cluster"
         if not subresource:
-            by_name[name] = _resource_entry(entry, name, scope)
+            entries_by_name[name] = _resource_entry(api_resource, name, scope)
             continue
-        parent = by_name.setdefault(
-            name, {"resource": name, "scope": scope, "responseKind": _EMPTY_KIND}
+        parent = entries_by_name.setdefault(
+            name, {"resource": name, "scope": scope, "responseKind": _EMPTY_GVK}
         )
         if parent["scope"] != scope:
             raise ValueError(f"the scope of {name}/{subresource} differs from that of {name}")
         parent.setdefault("subresources", []).append(
             {
                 "subresource": subresource,
-                "responseKind": _response_kind(entry),
-                "verbs": entry.get("verbs") or [],
+                "responseKind": _response_kind(api_resource),
+                "verbs": api_resource.get("verbs") or [],
             }
         )
-    return tuple(by_name.values())
+    return tuple(entries_by_name.values())
+
+
+def _is_subresource(api_resource: Json) -> bool:
+    return "/" in api_resource.get("name", "")
 
 
 def _response_kind(api_resource: Json) -> Json:
-    return {key: api_resource.get(key) or "" for key in _EMPTY_KIND}
+    return {key: api_resource.get(key) or "" for key in ("group", "version", "kind")}
 
 
 def _resource_entry(api_resource: Json, name: str, scope: str) -> Json:
@@ -144,15 +146,17 @@ def _resource_entry(api_resource: Json, name: str, scope: str) -> Json:
         "singularResource": api_resource.get("singularName") or "",
         "verbs": api_resource.get("verbs") or [],
     }
-    optional: dict[str, Any] = {key: api_resource.get(key) for key in ("shortNames", "categories")}
-    return {**resource, **{key: value for key, value in optional.items() if value}}
+    for key in ("shortNames", "categories"):
+        if api_resource.get(key):
+            resource[key] = api_resource[key]
+    return resource
 
 
-def _with_kinds(api_resource: Json) -> Json:
+def _with_response_kinds(entry: Json) -> Json:
     """Fill in missing responseKind fields, without which some clients crash."""
     subresources = [
-        {**subresource, "responseKind": subresource.get("responseKind") or _EMPTY_KIND}
-        for subresource in trees.items(api_resource, "subresources")
+        {**subresource, "responseKind": subresource.get("responseKind") or _EMPTY_GVK}
+        for subresource in trees.items(entry, "subresources")
     ]
-    resource = {**api_resource, "responseKind": api_resource.get("responseKind") or _EMPTY_KIND}
+    resource = {**entry, "responseKind": entry.get("responseKind") or _EMPTY_GVK}
     return {**resource, "subresources": subresources} if subresources else resource

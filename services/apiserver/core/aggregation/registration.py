@@ -12,7 +12,8 @@ from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from .. import trees
-from .conditions import LOCAL, with_condition
+from .conditions import LOCAL as LOCALLY_AVAILABLE
+from .conditions import with_condition
 
 MANAGED: Final = "kube-aggregator.kubernetes.io/automanaged"
 """The label on auto-registered APIServices. Its value is one of the next two."""
@@ -86,15 +87,17 @@ def changes(
         for name, apiservice in existing.items()
         if name not in desired and trees.labels_of(apiservice).get(MANAGED) == ALWAYS
     ]
-    # An APIService without `spec.service` is local. LOCAL is the condition Available=True, and
-    # `with_condition` returns None if the APIService already has it.
+    # An APIService without `spec.service` is local. `with_condition` returns None if the
+    # APIService already has the condition.
     status_updates = [
-        with_condition(apiservice, LOCAL, now)
+        with_condition(apiservice, LOCALLY_AVAILABLE, now)
         for name, apiservice in existing.items()
         if trees.at(apiservice, "spec.service") is None and name not in obsolete
     ]
     return Changes(
-        tuple(missing), tuple(obsolete), tuple(update for update in status_updates if update)
+        missing=tuple(missing),
+        obsolete=tuple(obsolete),
+        status_updates=tuple(update for update in status_updates if update),
     )
 
 
@@ -112,6 +115,6 @@ def _local_api_service(name: str, group: str, version: str, managed: str, now: d
         "versionPriority": version_priority,
     }
     spec |= {"group": group, "version": version} if group else {"version": version}
-    apiservice = with_condition({"spec": spec}, LOCAL, now)
+    apiservice = with_condition({"spec": spec}, LOCALLY_AVAILABLE, now)
     assert apiservice is not None
     return {"metadata": {"name": name, "labels": {MANAGED: managed}}, **apiservice}

@@ -24,24 +24,24 @@ def merged(local: Json, others: Mapping[str, Json]) -> Json:
     result = {**local, "paths": dict(local["paths"])}
     for section in _SECTIONS:
         result[section] = dict(local.get(section) or {})
-    for root, document in others.items():
+    for prefix, document in others.items():
         paths = {
             path: item
             for path, item in (document.get("paths") or {}).items()
-            if f"{path}/".startswith(f"/{root}/") and path not in result["paths"]
+            if f"{path}/".startswith(f"/{prefix}/") and path not in result["paths"]
         }
-        names = _merged_names(result, document, _reachable_entries(document, paths))
-        for (section, name), new_name in names.items():
-            result[section][new_name] = _rewrite_references(document[section][name], names)
+        new_names = _merged_names(result, document, _reachable_entries(document, paths))
+        for (section, name), new_name in new_names.items():
+            result[section][new_name] = _rewrite_references(document[section][name], new_names)
         for path, item in paths.items():
-            result["paths"][path] = _rewrite_references(item, names)
+            result["paths"][path] = _rewrite_references(item, new_names)
     return result
 
 
-def _reachable_entries(document: Json, start: Any) -> list[_Entry]:
-    """Return the document's entries that the JSON `start` references, directly or indirectly."""
+def _reachable_entries(document: Json, tree: Any) -> list[_Entry]:
+    """Return the document's entries that the JSON `tree` references, directly or indirectly."""
     visited: dict[_Entry, None] = {}
-    pending = list(_references(start))
+    pending = list(_references(tree))
     while pending:
         reference = pending.pop()
         section, name = reference
@@ -107,15 +107,15 @@ def _free_name(existing: Mapping[str, Any], name: str) -> str:
     return new_name
 
 
-def _rewrite_references(tree: Any, names: Mapping[_Entry, str]) -> Any:
+def _rewrite_references(tree: Any, new_names: Mapping[_Entry, str]) -> Any:
     """Return a copy with every `$ref` rewritten to the new names."""
     if isinstance(tree, list):
-        return [_rewrite_references(child, names) for child in tree]
+        return [_rewrite_references(child, new_names) for child in tree]
     if not isinstance(tree, dict):
         return tree
-    renamed_tree = {key: _rewrite_references(value, names) for key, value in tree.items()}
+    renamed_tree = {key: _rewrite_references(value, new_names) for key, value in tree.items()}
     target = tree.get("$ref")
     if isinstance(target, str):
         section, name = _split(target)
-        renamed_tree["$ref"] = f"#/{section}/{names.get((section, name), name)}"
+        renamed_tree["$ref"] = f"#/{section}/{new_names.get((section, name), name)}"
     return renamed_tree

@@ -15,10 +15,9 @@ from ..auth.grants import Access
 from ..resource import Requester
 from .policy import LEVELS, Detail
 
-# The audit levels Metadata, Request and RequestResponse, as indexes into the names in LEVELS.
-METADATA = 1
-REQUEST = 2
-RESPONSE = 3
+METADATA = LEVELS.index("Metadata")
+REQUEST = LEVELS.index("Request")
+RESPONSE = LEVELS.index("RequestResponse")
 
 AGENT_CHARS_MAX: Final = 1024
 
@@ -69,7 +68,7 @@ class Event:
         self.detail = detail
         self.level = detail.level
         self.audit_id = request.audit_id
-        self._received = timestamps.format_micro(now)
+        self._received_timestamp = timestamps.format_micro(now)
         agent = request.agent
         if len(agent) > AGENT_CHARS_MAX:
             agent = agent[:AGENT_CHARS_MAX] + "...TRUNCATED"
@@ -80,27 +79,29 @@ class Event:
             "level": LEVELS[detail.level],
             "auditID": request.audit_id,
         }
-        self._request: Json = {
+        self._request_fields: Json = {
             "requestURI": request.uri,
             "verb": access.verb,
             "user": user_info(user) if user is not None else {},
         }
-        self._source: Json = {
+        self._client_fields: Json = {
             "sourceIPs": list(request.sources),
             **({"userAgent": agent} if agent else {}),
         }
         # Only a non-resource request, such as /healthz, has a `path`.
-        self._object_ref = {} if access.path else _reference(access, version)
-        self._impersonated: Json = {}
-        self._status: Json = {}
+        self._object_ref = {} if access.path else _object_ref_of(access, version)
+        self._impersonation_fields: Json = {}
+        self._response_status: Json = {}
         self._bodies: Json = {}
         self.annotations: dict[str, str] = {}
 
     def impersonate(self, user: AuditedUser, constraint: str) -> None:
         """Record the impersonated user and the impersonation constraint that allowed it."""
-        self._impersonated = {"impersonatedUser": user_info(user)}
+        self._impersonation_fields = {"impersonatedUser": user_info(user)}
         if constraint:
-            self._impersonated["authenticationMetadata"] = {"impersonationConstraint": constraint}
+            self._impersonation_fields["authenticationMetadata"] = {
+                "impersonationConstraint": constraint
+            }
 
     def record_request(self, body: Any) -> None:
         """Record the request body; its metadata completes the objectRef."""
@@ -114,16 +115,16 @@ class Event:
 
     def record_response(self, code: int, body: Any = None, message: str = "") -> None:
         """Record the response; `message` is used if the body is not a Status."""
-        self._status = {"metadata": {}, "code": code}
+        self._response_status = {"metadata": {}, "code": code}
         if isinstance(body, dict) and body.get("kind") == "Status":
             status_fields = {
                 key: body[key]
                 for key in ("status", "message", "reason", "details")
                 if body.get(key)
             }
-            self._status = {"metadata": {}, **status_fields, "code": code}
+            self._response_status = {"metadata": {}, **status_fields, "code": code}
         elif message:
-            self._status = {
+            self._response_status = {
                 "metadata": {},
                 "status": "Success" if code < 400 else "Failure",
                 "message": message,
@@ -135,12 +136,12 @@ class Event:
     @property
     def code(self) -> int:
         """The status code of the response; 0 before there is one."""
-        return int(self._status.get("code", 0))
+        return int(self._response_status.get("code", 0))
 
     @property
     def has_response(self) -> bool:
         """Whether a response has been recorded."""
-        return bool(self._status)
+        return bool(self._response_status)
 
     def at(self, stage: str, now: datetime) -> Json | None:
         """Return the event to log at a stage, or None if the policy omits that stage."""
@@ -149,13 +150,13 @@ class Event:
         return {
             **self._head,
             "stage": stage,
-            **self._request,
-            **self._impersonated,
-            **self._source,
+            **self._request_fields,
+            **self._impersonation_fields,
+            **self._client_fields,
             **({"objectRef": _format_object_ref(self._object_ref)} if self._object_ref else {}),
-            **({"responseStatus": self._status} if self._status else {}),
+            **({"responseStatus": self._response_status} if self._response_status else {}),
             **self._bodies,
-            "requestReceivedTimestamp": self._received,
+            "requestReceivedTimestamp": self._received_timestamp,
             "stageTimestamp": timestamps.format_micro(now),
             **({"annotations": dict(self.annotations)} if self.annotations else {}),
         }
@@ -198,7 +199,7 @@ _OBJECT_REF_FIELDS = (
 )
 
 
-def _reference(access: Access, version: str) -> Json:
+def _object_ref_of(access: Access, version: str) -> Json:
     return {
         "resource": access.resource,
         "namespace": access.namespace,

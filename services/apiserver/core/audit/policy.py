@@ -70,7 +70,7 @@ class GroupResources:
     resources: Sequence[str]
     names: Sequence[str]
 
-    def cover(self, access: Access) -> bool:
+    def covers(self, access: Access) -> bool:
         """Return whether the access matches one of these resources."""
         if self.group not in (access.group, "*"):
             return False
@@ -78,12 +78,15 @@ class GroupResources:
             return True
         if self.names and access.name not in self.names:
             return False
-        matching = {"*", f"{access.resource}/*"}
+        matching_patterns = {"*", f"{access.resource}/*"}
         if access.subresource:
-            matching |= {f"{access.resource}/{access.subresource}", f"*/{access.subresource}"}
+            matching_patterns |= {
+                f"{access.resource}/{access.subresource}",
+                f"*/{access.subresource}",
+            }
         else:
-            matching.add(access.resource)
-        return any(pattern in matching for pattern in self.resources)
+            matching_patterns.add(access.resource)
+        return any(pattern in matching_patterns for pattern in self.resources)
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,12 +112,12 @@ class Rule:
             return False
         if self.namespaces or self.resources:
             return self._covers_resource(access)
-        return not self.paths or any(_path_matches(access.path, path) for path in self.paths)
+        return not self.paths or any(_path_matches(access.path, url) for url in self.paths)
 
     def _covers_resource(self, access: Access) -> bool:
         if access.path or (self.namespaces and access.namespace not in self.namespaces):
             return False
-        return not self.resources or any(group.cover(access) for group in self.resources)
+        return not self.resources or any(group.covers(access) for group in self.resources)
 
 
 class Policy:
@@ -153,22 +156,21 @@ def check(tree: Json) -> Iterator[Cause]:
         yield from _validate_stages(rule, "omitStages", f"{path}.")
 
 
-def _parse_rule(tree: Json, omitted: Sequence[str], omits_managed_fields: bool) -> Rule:
-    """Parse one rule.
-
-    `omitted` (stages) and `omits_managed_fields` are the policy-wide settings.
-    """
+def _parse_rule(
+    tree: Json, policy_omitted_stages: Sequence[str], policy_omits_managed_fields: bool
+) -> Rule:
+    """Parse one rule, which inherits the omissions of its policy."""
     override = tree.get("omitManagedFields")
     detail = Detail(
-        LEVELS.index(tree["level"]),
-        frozenset((*omitted, *trees.items(tree, "omitStages"))),
-        omits_managed_fields if override is None else override,
+        level=LEVELS.index(tree["level"]),
+        omitted_stages=frozenset((*policy_omitted_stages, *trees.items(tree, "omitStages"))),
+        omits_managed_fields=policy_omits_managed_fields if override is None else override,
     )
     resources = [
         GroupResources(
-            trees.text(entry, "group"),
-            trees.items(entry, "resources"),
-            trees.items(entry, "resourceNames"),
+            group=trees.text(entry, "group"),
+            resources=trees.items(entry, "resources"),
+            names=trees.items(entry, "resourceNames"),
         )
         for entry in trees.items(tree, "resources")
     ]

@@ -16,8 +16,8 @@ from .grants import Access
 
 SELECTOR_VERBS = frozenset({"list", "watch", "deletecollection"})
 """Verbs whose selectors are part of the authorization attributes."""
-_NAME = "metadata.name"
-_IGNORED = "spec.resourceAttributes.{} ignored due to parse error"
+_NAME_FIELD = "metadata.name"
+_IGNORED_SELECTOR_ERROR = "spec.resourceAttributes.{} ignored due to parse error"
 
 
 def access_to(
@@ -66,14 +66,14 @@ def from_resource_attributes(attributes: Json) -> tuple[Access, list[str]]:
             terms = tuple(map(_parse_field_requirement, trees.items(selector, "requirements")))
             by_fields = fields.parse(raw) if raw else FieldSelector(terms)
         except (BadRequest, ValueError):
-            errors.append(_IGNORED.format("fieldSelector"))
+            errors.append(_IGNORED_SELECTOR_ERROR.format("fieldSelector"))
     if selector := trees.at(attributes, "labelSelector"):
         try:
             raw = trees.text(selector, "rawSelector")
             label_selector = {"matchExpressions": trees.items(selector, "requirements")}
             by_labels = labels.parse(raw) if raw else labels.from_label_selector(label_selector)
         except BadRequest:
-            errors.append(_IGNORED.format("labelSelector"))
+            errors.append(_IGNORED_SELECTOR_ERROR.format("labelSelector"))
     return replace(access, fields=by_fields, labels=by_labels), errors
 
 
@@ -96,5 +96,5 @@ def with_selectors(access: Access, label_selector: str, field_selector: str) -> 
     except BadRequest:  # the request handler reports the error
         pass
     # The field selector `metadata.name=web` makes this a request for the object named `web`.
-    name = access.name or by_fields.required(_NAME) or ""
+    name = access.name or by_fields.required(_NAME_FIELD) or ""
     return replace(access, labels=by_labels, fields=by_fields, name=name)

@@ -97,23 +97,23 @@ def read(tree: Json, compile_: Compile) -> tuple[list[Mode], list[Cause]]:
         causes.append(
             checks.required("authorizers", "at least one authorization mode must be defined")
         )
-    types: set[str] = set()
+    seen_types: set[str] = set()
     seen_names: set[str] = set()
     for path, authorizer in trees.indexed(tree, "authorizers"):
-        kind = trees.text(authorizer, "type")
+        authorizer_type = trees.text(authorizer, "type")
         name = trees.text(authorizer, "name")
-        if not kind:
+        if not authorizer_type:
             causes.append(checks.required(f"{path}.type"))
-        elif kind not in MODES:
-            causes.append(checks.not_supported(f"{path}.type", kind, MODES))
-        elif kind in types and kind != WEBHOOK:
-            causes.append(checks.duplicate(f"{path}.type", kind))
+        elif authorizer_type not in MODES:
+            causes.append(checks.not_supported(f"{path}.type", authorizer_type, MODES))
+        elif authorizer_type in seen_types and authorizer_type != WEBHOOK:
+            causes.append(checks.duplicate(f"{path}.type", authorizer_type))
         else:
-            types.add(kind)
+            seen_types.add(authorizer_type)
             causes += _validate_name(f"{path}.name", name, seen_names)
             seen_names.add(name)
-            webhook = _parse_webhook(path, authorizer, kind, compile_, causes)
-            modes.append(Mode(kind, name, webhook))
+            webhook = _parse_webhook(path, authorizer, authorizer_type, compile_, causes)
+            modes.append(Mode(authorizer_type, name, webhook))
     return modes, causes
 
 
@@ -127,11 +127,11 @@ def _validate_name(path: str, name: str, seen_names: set[str]) -> Iterator[Cause
 
 
 def _parse_webhook(
-    path: str, authorizer: Json, kind: str, compile_: Compile, causes: list[Cause]
+    path: str, authorizer: Json, authorizer_type: str, compile_: Compile, causes: list[Cause]
 ) -> Webhook | None:
     """Parse an authorizer's webhook settings; None if it is no webhook or they are invalid."""
     config = trees.at(authorizer, "webhook")
-    if kind != WEBHOOK:
+    if authorizer_type != WEBHOOK:
         if config is not None:
             detail = "may only be specified when type=Webhook"
             causes.append(checks.invalid(f"{path}.webhook", "non-null", detail))
@@ -139,30 +139,35 @@ def _parse_webhook(
     if config is None:
         causes.append(checks.required(f"{path}.webhook", "required when type=Webhook"))
         return None
-    earlier_errors = len(causes)
+    errors_before = len(causes)
     timeout_s = _parse_duration_s(f"{path}.timeout", trees.text(config, "timeout"), causes)
-    is_timeout_parsed = len(causes) == earlier_errors
+    is_timeout_parsed = len(causes) == errors_before
     if is_timeout_parsed and not 0 < timeout_s <= _TIMEOUT_MAX_S:
         detail = "must be > 0s and <= 30s"
         causes.append(checks.invalid(f"{path}.timeout", config["timeout"], detail))
     allowed_s = _parse_cache_ttl_s(
-        path, config, causes, field="authorizedTTL", default="5m", switch="cacheAuthorizedRequests"
+        path,
+        config,
+        causes,
+        ttl_field="authorizedTTL",
+        default="5m",
+        enabled_field="cacheAuthorizedRequests",
     )
     refused_s = _parse_cache_ttl_s(
         path,
         config,
         causes,
-        field="unauthorizedTTL",
+        ttl_field="unauthorizedTTL",
         default="30s",
-        switch="cacheUnauthorizedRequests",
+        enabled_field="cacheUnauthorizedRequests",
     )
     version = _parse_choice(path, config, "subjectAccessReviewVersion", REVIEWS, causes)
-    policy = _parse_choice(path, config, "failurePolicy", _FAILURE_POLICIES, causes)
+    failure_policy = _parse_choice(path, config, "failurePolicy", _FAILURE_POLICIES, causes)
     conditions = _compile_conditions(path, config, compile_, causes)
     file = _parse_kubeconfig_path(
         f"{path}.connectionInfo", trees.members(config, "connectionInfo"), causes
     )
-    if len(causes) > earlier_errors:
+    if len(causes) > errors_before:
         return None
     return Webhook(
         file=Path(file),
@@ -170,7 +175,7 @@ def _parse_webhook(
         allowed_s=allowed_s,
         refused_s=refused_s,
         timeout_s=timeout_s,
-        denies_on_failure=policy == "Deny",
+        denies_on_failure=failure_policy == "Deny",
         conditions=conditions,
     )
 
@@ -187,13 +192,21 @@ def _parse_duration_s(path: str, text: str, causes: list[Cause]) -> float:
 
 
 def _parse_cache_ttl_s(
-    path: str, config: Json, causes: list[Cause], *, field: str, default: str, switch: str
+    path: str,
+    config: Json,
+    causes: list[Cause],
+    *,
+    ttl_field: str,
+    default: str,
+    enabled_field: str,
 ) -> float:
-    """Parse the cache TTL in `field`; 0 if the field `switch` turns caching off."""
-    ttl_s = _parse_duration_s(f"{path}.{field}", trees.text(config, field) or default, causes)
+    """Parse the cache TTL in `ttl_field`; 0 if `enabled_field` is false."""
+    ttl_s = _parse_duration_s(
+        f"{path}.{ttl_field}", trees.text(config, ttl_field) or default, causes
+    )
     if ttl_s < 0:
-        causes.append(checks.invalid(f"{path}.{field}", config[field], "must be > 0s"))
-    return 0.0 if trees.at(config, switch) is False else ttl_s
+        causes.append(checks.invalid(f"{path}.{ttl_field}", config[ttl_field], "must be > 0s"))
+    return 0.0 if trees.at(config, enabled_field) is False else ttl_s
 
 
 def _parse_choice(
@@ -205,14 +218,15 @@ def _parse_choice(
 
 
 def _parse_kubeconfig_path(path: str, connection: Json, causes: list[Cause]) -> str:
-    kind = trees.text(connection, "type")
+    connection_type = trees.text(connection, "type")
     file = trees.text(connection, "kubeConfigFile")
-    if not kind:
+    if not connection_type:
         causes.append(checks.required(f"{path}.type"))
-    elif (
-        kind != _KUBECONFIG_CONNECTION
-    ):  # InClusterConfig is unsupported: this server never runs as a pod
-        causes.append(checks.not_supported(f"{path}.type", kind, (_KUBECONFIG_CONNECTION,)))
+    elif connection_type != _KUBECONFIG_CONNECTION:
+        # InClusterConfig is unsupported: this server never runs as a pod.
+        causes.append(
+            checks.not_supported(f"{path}.type", connection_type, (_KUBECONFIG_CONNECTION,))
+        )
     elif not file:
         causes.append(checks.required(f"{path}.kubeConfigFile"))
     elif not file.startswith("/"):

@@ -10,8 +10,7 @@ collects such rules. For example:
       read core pods,pods/log
       get /healthz
 
-The name of a namespaced Role is written as `namespace/name`. "Differs:" marks a deliberate
-difference from Kubernetes.
+The name of a namespaced Role is written as `namespace/name`.
 
 Source: Kubernetes plugin/pkg/auth/authorizer/rbac/bootstrappolicy and
 staging/src/k8s.io/component-helpers/auth/rbac/reconciliation.
@@ -40,7 +39,7 @@ _SYSTEM_NAMESPACE: Final = "kube-system"
 _CONTROLLER_PREFIX: Final = "system:controller:"
 
 # The subjects that each ClusterRole is bound to.
-_TO_USERS: Final = {
+_USERS_BY_ROLE: Final = {
     # The proxies of machines that have joined the cluster do not get this first role.
     "system:pybernetes-gateway": ("system:kube-proxy",),
     "system:auth-delegator": ("system:kube-proxy",),  # Differs: its metrics need authorization
@@ -49,7 +48,7 @@ _TO_USERS: Final = {
     "system:node-proxier": ("system:kube-proxy",),
     "system:volume-scheduler": ("system:kube-scheduler",),
 }
-_TO_GROUPS: Final = {
+_GROUPS_BY_ROLE: Final = {
     "cluster-admin": ("system:masters",),
     "system:basic-user": ("system:authenticated",),
     "system:cluster-trust-bundle-discovery": ("system:serviceaccounts",),
@@ -58,7 +57,7 @@ _TO_GROUPS: Final = {
     "system:public-info-viewer": ("system:authenticated", "system:unauthenticated"),
     "system:service-account-issuer-discovery": ("system:serviceaccounts",),
 }
-_TO_ACCOUNTS: Final = {"system:kube-dns": ("kube-dns",)}
+_ACCOUNTS_BY_ROLE: Final = {"system:kube-dns": ("kube-dns",)}
 _NODE_ROLE: Final = "system:node"
 """This role is bound without subjects: the Node authorizer grants access based on a node's pods."""
 _AUTHENTICATION_READER_ROLE: Final = "extension-apiserver-authentication-reader"
@@ -71,7 +70,6 @@ class DefaultObject:
 
     plural: str
     tree: Json
-    """The object as JSON. The module `trees` reads fields of such objects."""
 
 
 def default_objects(release: Release = DEFAULT) -> Iterator[DefaultObject]:
@@ -79,22 +77,25 @@ def default_objects(release: Release = DEFAULT) -> Iterator[DefaultObject]:
     from .cluster_roles import CLUSTER_ROLES, GATED_CLUSTER_ROLES
     from .controller_roles import CONTROLLER_ROLES, GATED_CONTROLLER_ROLES, NAMESPACED_ROLES
 
-    cluster_roles = _roles_in(release, CLUSTER_ROLES, GATED_CLUSTER_ROLES)
-    controller_roles = _roles_in(release, CONTROLLER_ROLES, GATED_CONTROLLER_ROLES).values()
+    cluster_roles = _parse_gated_roles(release, CLUSTER_ROLES, GATED_CLUSTER_ROLES)
+    controller_roles = _parse_gated_roles(
+        release, CONTROLLER_ROLES, GATED_CONTROLLER_ROLES
+    ).values()
     namespaced_roles = list(roles_of(NAMESPACED_ROLES))
     for role in (*controller_roles, *namespaced_roles):
         _allow_patch(role)
     roles = [*cluster_roles.values(), *controller_roles]
-    _aggregate(roles)
+    _fill_aggregated_rules(roles)
     for role in roles:
         yield DefaultObject("clusterroles", role)
     for role in namespaced_roles:
         yield DefaultObject("roles", role)
-    for name in sorted({*_TO_USERS, *_TO_GROUPS, *_TO_ACCOUNTS, _NODE_ROLE} & cluster_roles.keys()):
+    bound_roles = {*_USERS_BY_ROLE, *_GROUPS_BY_ROLE, *_ACCOUNTS_BY_ROLE, _NODE_ROLE}
+    for name in sorted(bound_roles & cluster_roles.keys()):
         subjects = [
-            *(_subject("User", user) for user in _TO_USERS.get(name, ())),
-            *(_subject("Group", group) for group in _TO_GROUPS.get(name, ())),
-            *(_account_subject(account_name) for account_name in _TO_ACCOUNTS.get(name, ())),
+            *(_subject("User", user) for user in _USERS_BY_ROLE.get(name, ())),
+            *(_subject("Group", group) for group in _GROUPS_BY_ROLE.get(name, ())),
+            *(_account_subject(account_name) for account_name in _ACCOUNTS_BY_ROLE.get(name, ())),
         ]
         yield DefaultObject("clusterrolebindings", _binding("ClusterRole", name, subjects))
     for role in controller_roles:
@@ -103,7 +104,7 @@ def default_objects(release: Release = DEFAULT) -> Iterator[DefaultObject]:
         yield DefaultObject("clusterrolebindings", _binding("ClusterRole", name, [account]))
     for role in namespaced_roles:
         yield DefaultObject(
-            "rolebindings", _role_binding(trees.name_of(role), trees.namespace_of(role))
+            "rolebindings", _namespaced_binding(trees.name_of(role), trees.namespace_of(role))
         )
 
 
@@ -111,7 +112,8 @@ def node_rules(release: Release = DEFAULT) -> list[Json]:
     """Return the rules of the system:node role, which apply to all nodes."""
     from .cluster_roles import CLUSTER_ROLES, GATED_CLUSTER_ROLES
 
-    rules: list[Json] = _roles_in(release, CLUSTER_ROLES, GATED_CLUSTER_ROLES)[_NODE_ROLE]["rules"]
+    roles = _parse_gated_roles(release, CLUSTER_ROLES, GATED_CLUSTER_ROLES)
+    rules: list[Json] = roles[_NODE_ROLE]["rules"]
     return rules
 
 
@@ -135,14 +137,15 @@ def reconciled(stored: Json, desired: Json) -> Json | None:
     immutable, so if that differs, `desired` itself is returned. It has no uid, which tells the
     caller to replace the stored object instead of updating it.
     """
-    metadata = stored["metadata"]
-    expected = desired["metadata"]
-    if (metadata.get("annotations") or {}).get(AUTOUPDATE) == "false":
+    stored_metadata = stored["metadata"]
+    desired_metadata = desired["metadata"]
+    if (stored_metadata.get("annotations") or {}).get(AUTOUPDATE) == "false":
         return None
     merged_metadata = {
-        key: {**expected[key], **(metadata.get(key) or {})} for key in ("annotations", "labels")
+        key: {**desired_metadata[key], **(stored_metadata.get(key) or {})}
+        for key in ("annotations", "labels")
     }
-    new = {**stored, "metadata": {**metadata, **merged_metadata}}
+    new = {**stored, "metadata": {**stored_metadata, **merged_metadata}}
     if "roleRef" not in desired:  # a role, not a binding
         _reconcile_rules(new, desired)
     elif stored["roleRef"] != desired["roleRef"]:
@@ -155,7 +158,7 @@ def reconciled(stored: Json, desired: Json) -> Json | None:
     return new if new != stored else None
 
 
-def _roles_in(release: Release, text: str, gated: Mapping[str, str]) -> dict[str, Json]:
+def _parse_gated_roles(release: Release, text: str, gated: Mapping[str, str]) -> dict[str, Json]:
     """Parse the ClusterRoles in `text`, and return them by name.
 
     `gated` maps a feature gate to more roles and rules, which are added unless the release disables
@@ -184,7 +187,7 @@ def _allow_patch(role: Json) -> None:
             rule["verbs"] = sorted([*rule["verbs"], "patch"])
 
 
-def _aggregate(roles: list[Json]) -> None:
+def _fill_aggregated_rules(roles: list[Json]) -> None:
     """Fill in the rules of aggregated roles up front, as the aggregation controller would."""
     by_name = {trees.name_of(role): role for role in roles}
     for name in _AGGREGATED:
@@ -204,9 +207,9 @@ def _reconcile_rules(role: Json, desired: Json) -> None:
     if current != required and (missing := list(_missing_grants(current, required))):
         role["rules"] = [*current, *map(grants.rule, missing)]
     selectors = trees.items(role, "aggregationRule.clusterRoleSelectors")
-    expected = trees.items(desired, "aggregationRule.clusterRoleSelectors")
-    missing_selectors = [selector for selector in expected if selector not in selectors]
-    if role.get("aggregationRule") is not None and not expected:
+    desired_selectors = trees.items(desired, "aggregationRule.clusterRoleSelectors")
+    missing_selectors = [selector for selector in desired_selectors if selector not in selectors]
+    if role.get("aggregationRule") is not None and not desired_selectors:
         del role["aggregationRule"]
     elif missing_selectors:
         role["aggregationRule"] = {"clusterRoleSelectors": [*selectors, *missing_selectors]}
@@ -228,8 +231,8 @@ def _parse_role_header(line: str) -> Json:
         **({"namespace": namespace} if namespace else {}),
     }
     role: Json = {"metadata": metadata, "rules": []}
-    for mark, other in zip(marks[::2], marks[1::2], strict=True):
-        label = {_AGGREGATE_TO + other: "true"}
+    for mark, aggregated_role in zip(marks[::2], marks[1::2], strict=True):
+        label = {_AGGREGATE_TO + aggregated_role: "true"}
         if mark == ">":
             metadata["labels"] |= label
         else:
@@ -253,32 +256,32 @@ def _parse_rule(words: list[str]) -> Json:
     }
 
 
-def _role_binding(role: str, namespace: str) -> Json:
+def _namespaced_binding(role_name: str, namespace: str) -> Json:
     """Return the RoleBinding for a namespaced default Role."""
-    name = role
-    subjects = [_account_subject(role.removeprefix(_CONTROLLER_PREFIX))]
-    if role == _AUTHENTICATION_READER_ROLE:
-        name = f"system::{role}"
+    name = role_name
+    subjects = [_account_subject(role_name.removeprefix(_CONTROLLER_PREFIX))]
+    if role_name == _AUTHENTICATION_READER_ROLE:
+        name = f"system::{role_name}"
         users = ("system:kube-controller-manager", "system:kube-scheduler")
         subjects = [_subject("User", user) for user in users]
-    elif role.startswith(_LEADER_LOCKING_PREFIX):
-        component = role.removeprefix(_LEADER_LOCKING_PREFIX)
+    elif role_name.startswith(_LEADER_LOCKING_PREFIX):
+        component = role_name.removeprefix(_LEADER_LOCKING_PREFIX)
         subjects = [_subject("User", f"system:{component}"), _account_subject(component)]
         if component == "kube-controller-manager":
             subjects.append(_account_subject("leader-election-controller"))
-    binding = _binding("Role", role, subjects)
+    binding = _binding("Role", role_name, subjects)
     binding["metadata"] |= {"name": name, "namespace": namespace}
     return binding
 
 
-def _binding(kind: str, role: str, subjects: list[Json]) -> Json:
+def _binding(role_kind: str, role_name: str, subjects: list[Json]) -> Json:
     return {
         "metadata": {
-            "name": role,
+            "name": role_name,
             "labels": dict(_LABELS),
             "annotations": {AUTOUPDATE: "true"},
         },
-        "roleRef": {"apiGroup": GROUP, "kind": kind, "name": role},
+        "roleRef": {"apiGroup": GROUP, "kind": role_kind, "name": role_name},
         **({"subjects": subjects} if subjects else {}),
     }
 

@@ -37,12 +37,14 @@ def _split(grant: Grant) -> Iterator[Grant]:
         yield from (PathGrant((verb,), (path,)) for path in grant.paths for verb in grant.verbs)
         return
     # A grant without resourceNames applies to all objects, and its parts have no names either.
-    names: list[tuple[str, ...]] = [(name,) for name in grant.names] or [()]
+    name_lists: list[tuple[str, ...]] = [(name,) for name in grant.names] or [()]
     for group in grant.groups:
         for resource in grant.resources:
             for verb in grant.verbs:
-                for name in names:
-                    yield ResourceGrant((verb,), (group,), (resource,), name)
+                for names in name_lists:
+                    yield ResourceGrant(
+                        verbs=(verb,), groups=(group,), resources=(resource,), names=names
+                    )
 
 
 def _covers(held_grant: Grant, part: Grant) -> bool:
@@ -68,13 +70,14 @@ def _covers(held_grant: Grant, part: Grant) -> bool:
 
 def _merge_verbs(parts: Iterable[Grant]) -> Iterator[Grant]:
     """Merge the verbs of grants on the same resource."""
-    verbs: dict[tuple[Sequence[str], ...], list[str]] = {}
+    verbs_by_target: dict[tuple[Sequence[str], ...], list[str]] = {}
     for part in parts:
         if isinstance(part, PathGrant):
             yield part
         else:
-            verbs.setdefault((part.groups, part.resources, part.names), []).extend(part.verbs)
-    for (groups, resources, names), merged_verbs in verbs.items():
+            target = (part.groups, part.resources, part.names)
+            verbs_by_target.setdefault(target, []).extend(part.verbs)
+    for (groups, resources, names), merged_verbs in verbs_by_target.items():
         yield ResourceGrant(merged_verbs, groups, resources, names)
 
 

@@ -81,8 +81,8 @@ def modes(
         # The requester's token must name exactly this node. The values may be a tuple or a list.
         is_own_node = dict(requester_extra).get(NODE_NAME) in ((node,), [node])
         if account_of(requester) and is_own_node:
-            yield _constrained_mode("associated-node", requested, access, node=ALL)
-        yield _constrained_mode("arbitrary-node", requested, access, node=node)
+            yield _constrained_mode("associated-node", requested, access, node_name=ALL)
+        yield _constrained_mode("arbitrary-node", requested, access, node_name=node)
     if requested.is_name_only and account:
         yield _constrained_mode("serviceaccount", requested, access)
     if not node and not account:
@@ -97,22 +97,22 @@ def modes(
 def node_of(user: str) -> str:
     """Return the node name of a `system:node:` user, or "" for other users."""
     name = user.removeprefix(NODE_PREFIX)
-    is_node = name != user and not list(names.dns1123_subdomain(name))
+    is_node = user.startswith(NODE_PREFIX) and not list(names.dns1123_subdomain(name))
     return name if is_node else ""
 
 
 def _constrained_mode(
-    kind: str, requested: ImpersonatedUser, access: Access, node: str = ""
+    kind: str, requested: ImpersonatedUser, access: Access, node_name: str = ""
 ) -> Mode:
     """Return the constrained mode of a `kind` of identity, such as `user-info`.
 
-    If a node is impersonated, `node` is the resource name that the requester needs permission for.
+    To impersonate a node, the requester needs permission for the resource name `node_name`.
     """
     verb = f"impersonate:{kind}"
     request_access = replace(access, verb=f"impersonate-on:{kind}:{access.verb}")
     needs = [
         Requirement([request_access]),
-        *_identity_requirements(verb, requested, is_constrained=True, node=node),
+        *_identity_requirements(verb, requested, is_constrained=True, node=node_name),
     ]
     return Mode(verb, needs, _effective_groups(requested, is_constrained=True))
 
@@ -152,30 +152,30 @@ def _identity_requirements(
         yield _extra_requirement(verb, requested.extra, is_constrained=is_constrained)
 
 
-def _groups_requirement(
-    verb: str, requested: Sequence[str], *, is_constrained: bool
-) -> Requirement:
-    base = Access(verb=verb, group=AUTHENTICATION if is_constrained else "", resource="groups")
-    if is_constrained and "" in requested:
-        return Requirement([base], refusal="impersonating the empty string group is not allowed")
-    if is_constrained and MASTERS in requested:
+def _groups_requirement(verb: str, groups: Sequence[str], *, is_constrained: bool) -> Requirement:
+    template = Access(verb=verb, group=AUTHENTICATION if is_constrained else "", resource="groups")
+    if is_constrained and "" in groups:
+        return Requirement(
+            [template], refusal="impersonating the empty string group is not allowed"
+        )
+    if is_constrained and MASTERS in groups:
         reason = "impersonating the system:masters group is not allowed"
-        return Requirement([replace(base, name=MASTERS)], refusal=reason)
-    is_many = len(requested) >= WILDCARD_CHECK_MIN
-    wildcard = replace(base, name=ALL) if is_constrained and is_many else None
-    return Requirement([replace(base, name=name) for name in requested], wildcard)
+        return Requirement([replace(template, name=MASTERS)], refusal=reason)
+    has_many = len(groups) >= WILDCARD_CHECK_MIN
+    wildcard = replace(template, name=ALL) if is_constrained and has_many else None
+    return Requirement([replace(template, name=name) for name in groups], instead=wildcard)
 
 
 def _extra_requirement(verb: str, extra: Extra, *, is_constrained: bool) -> Requirement:
-    base = Access(verb=verb, group=AUTHENTICATION, resource="userextras")
+    template = Access(verb=verb, group=AUTHENTICATION, resource="userextras")
     if is_constrained and (reason := next(_extra_errors(extra), "")):
-        return Requirement([base], refusal=reason)
+        return Requirement([template], refusal=reason)
     accesses = [
-        replace(base, subresource=key, name=value) for key, values in extra for value in values
+        replace(template, subresource=key, name=value) for key, values in extra for value in values
     ]
-    is_many = len(extra) >= WILDCARD_CHECK_MIN or len(accesses) >= WILDCARD_CHECK_MIN
-    wildcard = replace(base, subresource=ALL, name=ALL) if is_constrained and is_many else None
-    return Requirement(accesses, wildcard)
+    has_many = len(extra) >= WILDCARD_CHECK_MIN or len(accesses) >= WILDCARD_CHECK_MIN
+    wildcard = replace(template, subresource=ALL, name=ALL) if is_constrained and has_many else None
+    return Requirement(accesses, instead=wildcard)
 
 
 def _extra_errors(extra: Extra) -> Iterator[str]:

@@ -113,14 +113,14 @@ class _Parser:
     """Parses an issuer's settings and collects validation errors in `causes`.
 
     In its methods, `tree` is a part of the file as JSON, and `path` is that part's field path for
-    errors, such as `jwt[0].claimMappings.uid`. Methods that parse a list take it with a final dot.
+    errors, such as `jwt[0].claimMappings.uid`.
     """
 
     def __init__(self, compile_: Compile) -> None:
         self._compile = compile_
         self.causes: list[Cause] = []
 
-    def expression(self, path: str, text: str, variable: str, *, is_boolean: bool) -> Any:
+    def compile_expression(self, path: str, text: str, variable: str, *, is_boolean: bool) -> Any:
         """Compile an expression, or record the error and return None."""
         try:
             return self._compile(text, variable, is_boolean)
@@ -128,8 +128,8 @@ class _Parser:
             self.causes.append(checks.invalid(path, text, str(error)))
             return None
 
-    def mapping(self, tree: Json, path: str, *, has_prefix: bool) -> Mapping:
-        """Parse a claim mapping. `has_prefix` says that a mapped claim needs a `prefix`."""
+    def parse_mapping(self, tree: Json, path: str, *, needs_prefix: bool) -> Mapping:
+        """Parse a claim mapping."""
         claim = trees.text(tree, "claim")
         text = trees.text(tree, "expression")
         prefix = tree.get("prefix")
@@ -139,9 +139,11 @@ class _Parser:
             if prefix is not None:
                 detail = "may not be specified when expression is set"
                 self.causes.append(checks.invalid(f"{path}.prefix", prefix, detail))
-            compiled = self.expression(f"{path}.expression", text, "claims", is_boolean=False)
+            compiled = self.compile_expression(
+                f"{path}.expression", text, "claims", is_boolean=False
+            )
             return Mapping(expression=compiled)
-        elif claim and has_prefix and prefix is None:
+        elif claim and needs_prefix and prefix is None:
             detail = (
                 "prefix is required when claim is set. It can be set to an empty string to disable "
                 "prefixing"
@@ -149,11 +151,11 @@ class _Parser:
             self.causes.append(checks.required(f"{path}.prefix", detail))
         return Mapping(claim, prefix or "")
 
-    def claim_rules(self, tree: Json, path: str) -> tuple[dict[str, str], list[Rule]]:
+    def parse_claim_rules(self, tree: Json, path: str) -> tuple[dict[str, str], list[Rule]]:
         """Parse claimValidationRules into the required claim values and the CEL rules."""
         required: dict[str, str] = {}
         rules: dict[str, Rule] = {}
-        for rule_path, rule in trees.indexed(tree, "claimValidationRules", path):
+        for rule_path, rule in trees.indexed(tree, "claimValidationRules", f"{path}."):
             claim = trees.text(rule, "claim")
             text = trees.text(rule, "expression")
             message = trees.text(rule, "message")
@@ -177,9 +179,9 @@ class _Parser:
                 self.causes.append(checks.required(rule_path, "claim or expression is required"))
         return required, list(rules.values())
 
-    def user_rules(self, tree: Json, path: str) -> list[Rule]:
+    def parse_user_rules(self, tree: Json, path: str) -> list[Rule]:
         rules: dict[str, Rule] = {}
-        for rule_path, rule in trees.indexed(tree, "userValidationRules", path):
+        for rule_path, rule in trees.indexed(tree, "userValidationRules", f"{path}."):
             text = trees.text(rule, "expression")
             message = trees.text(rule, "message")
             if text:
@@ -188,10 +190,10 @@ class _Parser:
                 self.causes.append(checks.required(f"{rule_path}.expression"))
         return list(rules.values())
 
-    def extra(self, tree: Json, path: str) -> list[tuple[str, Expression]]:
+    def parse_extra(self, tree: Json, path: str) -> list[tuple[str, Expression]]:
         """Parse `claimMappings.extra` into pairs of a key and the expression for its value."""
         expressions: dict[str, Expression] = {}
-        for item_path, item in trees.indexed(tree, "extra", path):
+        for item_path, item in trees.indexed(tree, "extra", f"{path}."):
             key = trees.text(item, "key")
             text = trees.text(item, "valueExpression")
             self.causes += _validate_extra_key(f"{item_path}.key", key)
@@ -200,7 +202,7 @@ class _Parser:
             elif not text:
                 self.causes.append(checks.required(f"{item_path}.valueExpression"))
             else:
-                expressions[key] = self.expression(
+                expressions[key] = self.compile_expression(
                     f"{item_path}.valueExpression", text, "claims", is_boolean=False
                 )
         return list(expressions.items())
@@ -212,7 +214,7 @@ class _Parser:
             self.causes.append(checks.duplicate(path, text))
         else:
             rules[text] = Rule(
-                text, self.expression(path, text, variable, is_boolean=True), message
+                text, self.compile_expression(path, text, variable, is_boolean=True), message
             )
 
 
@@ -225,14 +227,14 @@ def read(
     """
     parser = _Parser(compile_)
     issuers: list[Issuer] = []
-    seen: dict[str, set[str]] = {"url": set(), "discoveryURL": set()}
+    seen_urls_by_field: dict[str, set[str]] = {"url": set(), "discoveryURL": set()}
     for path, authenticator in trees.indexed(tree, "jwt"):
         issuers.append(_parse_issuer(authenticator, path, parser, own_issuers))
-        for name, urls in seen.items():
-            if url := trees.text(authenticator, f"issuer.{name}"):
-                if url in urls:
-                    parser.causes.append(checks.duplicate(f"{path}.issuer.{name}", url))
-                urls.add(url)
+        for url_field, seen_urls in seen_urls_by_field.items():
+            if url := trees.text(authenticator, f"issuer.{url_field}"):
+                if url in seen_urls:
+                    parser.causes.append(checks.duplicate(f"{path}.issuer.{url_field}", url))
+                seen_urls.add(url)
     anonymous = trees.members(tree, "anonymous")
     if not anonymous.get("enabled") and (conditions := trees.items(anonymous, "conditions")):
         detail = "enabled should be set to true when conditions are defined"
@@ -254,41 +256,42 @@ def _parse_issuer(tree: Json, path: str, parser: _Parser, own_issuers: Sequence[
             )
         parser.causes += _validate_url(f"{issuer_path}.discoveryURL", discovery_url, own_issuers=())
     parser.causes += _validate_audiences(issuer_path, issuer)
-    required, claim_rules = parser.claim_rules(tree, f"{path}.")
+    required, claim_rules = parser.parse_claim_rules(tree, path)
     mappings = trees.members(tree, "claimMappings")
     mappings_path = f"{path}.claimMappings"
     username_config = trees.members(mappings, "username")
-    username = parser.mapping(username_config, f"{mappings_path}.username", has_prefix=True)
+    username = parser.parse_mapping(username_config, f"{mappings_path}.username", needs_prefix=True)
     if not trees.text(username_config, "claim") and not trees.text(username_config, "expression"):
         detail = "claim or expression is required"
         parser.causes.append(checks.required(f"{mappings_path}.username", detail))
-    extra = parser.extra(mappings, f"{mappings_path}.")
+    extra = parser.parse_extra(mappings, mappings_path)
     other_expressions = [expression for _, expression in extra]
     other_expressions += [rule.expression for rule in claim_rules]
-    _check_email(username, mappings, other_expressions, mappings_path, parser)
+    _require_email_verified(username, mappings, other_expressions, mappings_path, parser)
+    groups_config = trees.members(mappings, "groups")
+    groups = parser.parse_mapping(groups_config, f"{mappings_path}.groups", needs_prefix=True)
+    uid_config = trees.members(mappings, "uid")
+    uid = parser.parse_mapping(uid_config, f"{mappings_path}.uid", needs_prefix=False)
+    user_rules = parser.parse_user_rules(tree, path)
     return Issuer(
         url=url,
         audiences=tuple(trees.items(issuer, "audiences")),
         username=username,
-        groups=parser.mapping(
-            trees.members(mappings, "groups"), f"{mappings_path}.groups", has_prefix=True
-        ),
-        uid=parser.mapping(
-            trees.members(mappings, "uid"), f"{mappings_path}.uid", has_prefix=False
-        ),
+        groups=groups,
+        uid=uid,
         extra=extra,
         required=required,
         claim_rules=claim_rules,
-        user_rules=parser.user_rules(tree, f"{path}."),
+        user_rules=user_rules,
         discovery_url=discovery_url,
         authority=trees.text(issuer, "certificateAuthority"),
     )
 
 
-def _check_email(
+def _require_email_verified(
     username: Mapping,
     mappings: Json,
-    others: Sequence[Expression | None],
+    other_expressions: Sequence[Expression | None],
     path: str,
     parser: _Parser,
 ) -> None:
@@ -298,7 +301,7 @@ def _check_email(
         return
     if not any(
         candidate and candidate.mentions("claims", "email_verified")
-        for candidate in (expression, *others)
+        for candidate in (expression, *other_expressions)
     ):
         detail = (
             "claims.email_verified must be used in claimMappings.username.expression or "

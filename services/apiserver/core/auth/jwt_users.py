@@ -73,10 +73,10 @@ def _claim_strings(value: Any) -> list[str]:
 def user_of(issuer: Issuer, claims: Json) -> JwtUser:
     """Map claims to a user. Raises ValueError if a mapping or validation rule fails."""
     user = JwtUser(
-        _username(issuer, claims),
-        _uid(issuer, claims),
-        _groups(issuer, claims),
-        _extra(issuer, claims),
+        name=_username(issuer, claims),
+        uid=_uid(issuer, claims),
+        groups=_groups(issuer, claims),
+        extra=_extra(issuer, claims),
     )
     for claim, expected in issuer.required.items():
         if claim not in claims:
@@ -104,14 +104,19 @@ def groups_source(issuer: Issuer, claims: Json) -> tuple[str, str] | None:
     if the token has the claim itself, or names no endpoint for it. Raises ValueError.
     """
     claim = issuer.groups.claim
-    names = claims.get("_claim_names")
-    if not claim or claim in claims or not isinstance(names, dict) or claim not in names:
+    source_names = claims.get("_claim_names")
+    if (
+        not claim
+        or claim in claims
+        or not isinstance(source_names, dict)
+        or claim not in source_names
+    ):
         return None
     sources = claims.get("_claim_sources")
-    source = sources.get(str(names[claim])) if isinstance(sources, dict) else None
+    source = sources.get(str(source_names[claim])) if isinstance(sources, dict) else None
     if not isinstance(source, dict):
         raise ValueError(
-            f"oidc: the source {names[claim]} of _claim_names is not in _claim_sources"
+            f"oidc: the source {source_names[claim]} of _claim_names is not in _claim_sources"
         )
     if not source.get("endpoint"):  # an aggregated claim, which Kubernetes ignores too
         return None

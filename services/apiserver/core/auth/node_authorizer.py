@@ -1,6 +1,6 @@
 """Node authorizer rules: a node's access to its own objects and to those its pods reference.
 
-`_RULES` has a function for each resource with rules of its own. It returns None to allow the
+`_AUTHORIZERS` has a function for each resource that needs one. It returns None to allow the
 request, and otherwise the reason for the refusal, which may be empty. The NodeRestriction admission
 plugin further limits the writes that are allowed here.
 
@@ -25,7 +25,7 @@ from .pod_references import ACCOUNTS, CLAIMS, CONFIG_MAPS, RESOURCE_CLAIMS, SECR
 LEASE_NAMESPACE = "kube-node-lease"
 _ALLOWED = Verdict(allowed=True)
 _NO_REASON = ""
-"""The result of a rule that refuses a request without giving a reason."""
+"""The result of an authorizer that refuses a request without giving a reason."""
 _READ_VERBS = ("get", "list", "watch")
 _UPDATE_VERBS = ("update", "patch")
 _OWN_OBJECT_VERBS = ("get", "create", "update", "patch", "delete")
@@ -34,14 +34,14 @@ _OWN_OBJECT_VERBS = ("get", "create", "update", "patch", "delete")
 def authorize(
     node: str, access: Access, graph: NodeGraph, rules: Sequence[Grant], release: Release = DEFAULT
 ) -> Verdict:
-    """Authorize a node's request; `rules` are the static rules that apply to every node."""
+    """Authorize a node's request. The RBAC `rules` decide for resources without an authorizer."""
     # Only a non-resource request, such as one for /healthz, has a `path`.
-    rule = _RULES.get((access.group, access.resource)) if not access.path else None
-    # Only this rule depends on a feature gate. While that is off, the static rules decide.
-    if rule is _authorize_pod_certificate and release.disables("PodCertificateRequest"):
-        rule = None
-    if rule is not None:
-        denial_reason = rule(node, access, graph)
+    authorizer = _AUTHORIZERS.get((access.group, access.resource)) if not access.path else None
+    # Only this authorizer depends on a feature gate.
+    if authorizer is _authorize_pod_certificate and release.disables("PodCertificateRequest"):
+        authorizer = None
+    if authorizer is not None:
+        denial_reason = authorizer(node, access, graph)
     else:
         denial_reason = None if grants.covers(rules, access) else _NO_REASON
     return _ALLOWED if denial_reason is None else Verdict(allowed=False, reason=denial_reason)
@@ -55,7 +55,7 @@ def _require_related(node: str, access: Access, graph: NodeGraph) -> str | None:
     return f"no relationship found between node '{node}' and this object"
 
 
-def _authorize_read(node: str, access: Access, graph: NodeGraph) -> str | None:
+def _authorize_namespaced_read(node: str, access: Access, graph: NodeGraph) -> str | None:
     if access.verb not in _READ_VERBS:
         return "can only read resources of this type"
     if access.subresource:
@@ -69,7 +69,7 @@ def _authorize_config_map(node: str, access: Access, graph: NodeGraph) -> str | 
     is_read = access.verb in _READ_VERBS and not access.subresource
     if is_read and access.name == pod_rules.CONFIG_MAP:
         return None
-    return _authorize_read(node, access, graph)
+    return _authorize_namespaced_read(node, access, graph)
 
 
 def _authorize_get(node: str, access: Access, graph: NodeGraph) -> str | None:
@@ -101,7 +101,7 @@ def _authorize_pv(node: str, access: Access, graph: NodeGraph) -> str | None:
 
 def _authorize_service_account(node: str, access: Access, graph: NodeGraph) -> str | None:
     if access.verb == "get" and not access.subresource:
-        return _authorize_read(node, access, graph)
+        return _authorize_namespaced_read(node, access, graph)
     if access.verb != "create" or not access.name:
         return "can only create tokens for individual service accounts"
     if access.subresource != "token":
@@ -190,8 +190,8 @@ def _authorize_pod(node: str, access: Access, graph: NodeGraph) -> str | None:
     return _NO_REASON
 
 
-_RULES: Mapping[tuple[str, str], Callable[[str, Access, NodeGraph], str | None]] = {
-    ("", SECRETS): _authorize_read,
+_AUTHORIZERS: Mapping[tuple[str, str], Callable[[str, Access, NodeGraph], str | None]] = {
+    ("", SECRETS): _authorize_namespaced_read,
     ("", CONFIG_MAPS): _authorize_config_map,
     ("", CLAIMS): _authorize_pvc,
     ("", VOLUMES): _authorize_pv,
@@ -205,4 +205,4 @@ _RULES: Mapping[tuple[str, str], Callable[[str, Access, NodeGraph], str | None]]
     ("certificates.k8s.io", "podcertificaterequests"): _authorize_pod_certificate,
     ("coordination.k8s.io", "leases"): _authorize_lease,
 }
-"""The rule for each API group and resource."""
+"""The authorizer for each API group and resource."""

@@ -41,11 +41,11 @@ class NodeGraph:
     def __init__(self) -> None:
         self._pods: dict[tuple[str, str], _Pod] = {}
         self._volumes: dict[str, _Volume] = {}
-        self._nodes_of: dict[Object, Counter[str]] = {}
+        self._pod_counts: dict[Object, Counter[str]] = {}
         """For each object, the number of pods per node that reference it."""
         self._volumes_by_secret: dict[Object, set[str]] = {}
         """For each Secret, the PVs that reference it."""
-        self._owned: dict[Object, str] = {}
+        self._owner_nodes: dict[Object, str] = {}
         """The node of each object that names its node directly, such as a VolumeAttachment."""
 
     def node_of(self, namespace: str, pod: str) -> str:
@@ -58,11 +58,13 @@ class NodeGraph:
         if resource == PODS:
             return self.node_of(namespace, name) == node
         if resource == VOLUMES:
-            return self._mounts(node, name) or self.hosts_volume(node, name)
+            return self._mounts_volume(node, name) or self.hosts_volume(node, name)
         key = (resource, namespace, name)
-        if self._owned.get(key) == node or self._has_pod_referencing(node, key):
+        if self._owner_nodes.get(key) == node or self._has_pod_referencing(node, key):
             return True
-        return any(self._mounts(node, volume) for volume in self._volumes_by_secret.get(key, ()))
+        return any(
+            self._mounts_volume(node, volume) for volume in self._volumes_by_secret.get(key, ())
+        )
 
     def hosts_volume(self, node: str, volume: str) -> bool:
         """Return whether a PV is a local directory on the node."""
@@ -82,16 +84,16 @@ class NodeGraph:
         referenced_keys = () if is_mirror else _object_keys(namespace, pod_references.of_pod(pod))
         self._pods[namespace, name] = _Pod(node, referenced_keys)
         for key in referenced_keys:
-            self._nodes_of.setdefault(key, Counter())[node] += 1
+            self._pod_counts.setdefault(key, Counter())[node] += 1
 
     def set_volume(self, name: str, volume: Json | None) -> None:
         """Add or update a PV, or remove it if `volume` is None."""
         old = self._volumes.pop(name, None)
         if old is not None:
             for key in old.secrets:
-                volumes = self._volumes_by_secret[key]
-                volumes.discard(name)
-                if not volumes:
+                volume_names = self._volumes_by_secret[key]
+                volume_names.discard(name)
+                if not volume_names:
                     del self._volumes_by_secret[key]
         if volume is None:
             return
@@ -114,25 +116,25 @@ class NodeGraph:
     def set_owned(self, resource: str, name: str, node: str, namespace: str = "") -> None:
         """Record the node that an object names; "" removes the entry."""
         if node:
-            self._owned[resource, namespace, name] = node
+            self._owner_nodes[resource, namespace, name] = node
         else:
-            self._owned.pop((resource, namespace, name), None)
+            self._owner_nodes.pop((resource, namespace, name), None)
 
     def _remove_references(self, pod: _Pod) -> None:
         for key in pod.refers_to:
-            nodes = self._nodes_of[key]
-            nodes[pod.node] -= 1
-            if not nodes[pod.node]:
-                del nodes[pod.node]
-            if not nodes:
-                del self._nodes_of[key]
+            pods_by_node = self._pod_counts[key]
+            pods_by_node[pod.node] -= 1
+            if not pods_by_node[pod.node]:
+                del pods_by_node[pod.node]
+            if not pods_by_node:
+                del self._pod_counts[key]
 
     def _has_pod_referencing(self, node: str, key: Object) -> bool:
         """Return whether a pod on the node references an object."""
-        nodes = self._nodes_of.get(key)
-        return nodes is not None and node in nodes
+        pods_by_node = self._pod_counts.get(key)
+        return pods_by_node is not None and node in pods_by_node
 
-    def _mounts(self, node: str, volume: str) -> bool:
+    def _mounts_volume(self, node: str, volume: str) -> bool:
         """Return whether a pod on the node uses the PVC that is bound to the PV."""
         volume_entry = self._volumes.get(volume)
         return volume_entry is not None and self._has_pod_referencing(node, volume_entry.claim)

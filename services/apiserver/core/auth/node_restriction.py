@@ -49,43 +49,45 @@ class NodeWrite:
 
 def pod(write: NodeWrite) -> str | None:
     """Allow a node to create only its own mirror pods, and delete only its own pods."""
-    node = f'node "{write.node}"'
+    subject = f'node "{write.node}"'
     if write.verb == "delete":
         if trees.text(write.old or write.pod, "spec.nodeName") != write.node:
-            return f"{node} can only delete pods with spec.nodeName set to itself"
+            return f"{subject} can only delete pods with spec.nodeName set to itself"
         return None
     if write.verb != "create":
         operation = write.verb.upper()
-        return f'unexpected operation "{operation}", {node} can only create and delete mirror pods'
+        return (
+            f'unexpected operation "{operation}", {subject} can only create and delete mirror pods'
+        )
     new = write.new or {}
     if well_known.MIRROR_POD not in trees.annotations_of(new):
         return (
             f'pod does not have "{well_known.MIRROR_POD}" annotation, '
-            f"{node} can only create mirror pods"
+            f"{subject} can only create mirror pods"
         )
     if trees.text(new, "spec.nodeName") != write.node:
-        return f"{node} can only create pods with spec.nodeName set to itself"
+        return f"{subject} can only create pods with spec.nodeName set to itself"
     if (fault := _check_owner(write, trees.items(new, "metadata.ownerReferences"))) is not None:
         return fault
     referenced = _referenced_resource(new)
-    return f"{node} can not create pods that reference {referenced}" if referenced else None
+    return f"{subject} can not create pods that reference {referenced}" if referenced else None
 
 
 def pod_status(write: NodeWrite) -> str | None:
     """Allow a node to update the status of its own pods, except labels and claim statuses."""
     new = write.new or {}
     old = write.old or {}
-    node = f'node "{write.node}"'
+    subject = f'node "{write.node}"'
     if trees.text(old, "spec.nodeName") != write.node:
-        return f"{node} can only update pod status for pods with spec.nodeName set to itself"
+        return f"{subject} can only update pod status for pods with spec.nodeName set to itself"
     if trees.labels_of(new) != trees.labels_of(old):
-        return f"{node} cannot update labels through pod status"
+        return f"{subject} cannot update labels through pod status"
     for field, description in (
         ("resourceClaimStatuses", "resource claim statues"),  # the typo is Kubernetes'
         ("extendedResourceClaimStatus", "extended resource claim status"),
     ):
         if (trees.at(new, f"status.{field}") or None) != (trees.at(old, f"status.{field}") or None):
-            return f"{node} cannot update {description}"
+            return f"{subject} cannot update {description}"
     return None
 
 
@@ -106,19 +108,19 @@ def node(write: NodeWrite) -> str | None:
     old = write.old
     if write.verb == "delete":
         return None
-    source = trees.at(new, "spec.configSource")
+    config_source = trees.at(new, "spec.configSource")
     if old is None:  # the Node is being created
-        if source is not None:
+        if config_source is not None:
             return f"{subject} is not allowed to create pods with a non-nil configSource"
         if labels := _forbidden_labels(trees.labels_of(new), {}):
             return f"{subject} is not allowed to set the following labels: {labels}"
         return None
-    if source is not None and source != trees.at(old, "spec.configSource"):
+    if config_source is not None and config_source != trees.at(old, "spec.configSource"):
         return f"{subject} is not allowed to update configSource to a new non-nil configSource"
     if trees.items(new, "spec.taints") != trees.items(old, "spec.taints"):
         return f"{subject} is not allowed to modify taints"
-    owners = "metadata.ownerReferences"
-    if trees.items(new, owners) != trees.items(old, owners):
+    owners_path = "metadata.ownerReferences"
+    if trees.items(new, owners_path) != trees.items(old, owners_path):
         return f"{subject} is not allowed to modify ownerReferences"
     if labels := _forbidden_labels(trees.labels_of(new), trees.labels_of(old)):
         return f"is not allowed to modify labels: {labels}"
@@ -154,15 +156,16 @@ def volume(write: NodeWrite) -> str | None:
 def token(write: NodeWrite) -> str | None:
     """Allow a node to request only ServiceAccount tokens that are bound to its own pods."""
     spec = trees.members(write.new, "spec")
-    bound = spec.get("boundObjectRef") or {}
-    if (bound.get("apiVersion"), bound.get("kind")) != ("v1", "Pod") or not bound.get("name"):
+    bound_ref = spec.get("boundObjectRef") or {}
+    is_pod = (bound_ref.get("apiVersion"), bound_ref.get("kind")) == ("v1", "Pod")
+    if not is_pod or not bound_ref.get("name"):
         return "node requested token not bound to a pod"
-    if not bound.get("uid"):
+    if not bound_ref.get("uid"):
         return "node requested token with a pod binding without a uid"
     pod_uid = trees.text(write.pod, "metadata.uid")
-    if bound["uid"] != pod_uid:
+    if bound_ref["uid"] != pod_uid:
         return (
-            f"the UID in the bound object reference ({bound['uid']}) does not match the UID in "
+            f"the UID in the bound object reference ({bound_ref['uid']}) does not match the UID in "
             "record. The object might have been deleted and then recreated"
         )
     if trees.text(write.pod, "spec.nodeName") != write.node:

@@ -14,7 +14,7 @@ CONFIG_MAPS = "configmaps"
 ACCOUNTS = "serviceaccounts"
 CLAIMS = "persistentvolumeclaims"
 RESOURCE_CLAIMS = "resourceclaims"
-_CONTAINERS = ("containers", "initContainers", "ephemeralContainers")
+_CONTAINER_LISTS = ("containers", "initContainers", "ephemeralContainers")
 
 
 def of_pod(pod: Json) -> Iterator[tuple[str, str]]:
@@ -23,8 +23,8 @@ def of_pod(pod: Json) -> Iterator[tuple[str, str]]:
     yield ACCOUNTS, spec.get("serviceAccountName") or ""
     for reference in spec.get("imagePullSecrets") or ():
         yield SECRETS, reference.get("name") or ""
-    for kind in _CONTAINERS:
-        for container in spec.get(kind) or ():
+    for list_name in _CONTAINER_LISTS:
+        for container in spec.get(list_name) or ():
             yield from _of_container(container)
     for volume in spec.get("volumes") or ():
         yield from _of_volume(volume)

@@ -19,8 +19,8 @@ from pybernetes.rules import service_accounts
 
 from .. import trees
 from ..resource import Requester
-from . import grants
 from .grants import ALL, Access, Grant, PathGrant, Verdict, path_covers
+from .grants import of_rules as grants_of_rules
 
 ObjectKey = tuple[str, str]
 """Namespace and name; the namespace is empty for a ClusterRole or ClusterRoleBinding."""
@@ -57,8 +57,12 @@ class _Binding:
         return f'RBAC: allowed by {binding} of {kind} "{role_name}" to {subject.display_name}'
 
 
-_Rule = tuple[frozenset[str], frozenset[str], Verdict]
+_ResourceRule = tuple[frozenset[str], frozenset[str], Verdict]
 """Verbs, resourceNames (empty matches any name), and the resulting decision."""
+_RuleIndex = dict[str, dict[str, list[_ResourceRule]]]
+"""Rules by API group, then by resource."""
+_CLUSTER_WIDE = ""
+"""The namespace under which the rules of ClusterRoleBindings are kept."""
 
 
 @dataclass(slots=True)
@@ -66,14 +70,14 @@ class _SubjectRules:
     """One subject's bindings and indexed rules, in one namespace or cluster-wide."""
 
     bindings: dict[ObjectKey, tuple[_Binding, _Subject]] = field(default_factory=dict)
-    rules: dict[str, dict[str, list[_Rule]]] | None = None
-    """The rule index by API group and resource; None if it must be rebuilt."""
+    index: _RuleIndex | None = None
+    """None if it must be rebuilt."""
     paths: list[tuple[str, frozenset[str], Verdict]] = field(default_factory=list)
-    """The non-resource URLs, each with its verbs and decision; rebuilt with `rules`."""
+    """The non-resource URLs, each with its verbs and decision; rebuilt with `index`."""
 
 
 _RulesBySubject = dict[str, dict[str, _SubjectRules]]
-"""Rules indexed by subject name, then by namespace; "" is cluster-wide."""
+"""Rules indexed by subject name, then by namespace."""
 
 
 class Policy:
@@ -84,18 +88,18 @@ class Policy:
         self._bindings: dict[ObjectKey, _Binding] = {}
         self._bindings_by_role: dict[ObjectKey, set[ObjectKey]] = {}
         """The bindings of each role."""
-        self._users: _RulesBySubject = {}
-        self._groups: _RulesBySubject = {}
+        self._rules_by_user: _RulesBySubject = {}
+        self._rules_by_group: _RulesBySubject = {}
 
     def set_role(self, key: ObjectKey, role: Json | None) -> None:
         """Add or update a role, or remove it if `role` is None."""
         if role is None:
             self._roles.pop(key, None)
         else:
-            self._roles[key] = tuple(grants.of_rules(role.get("rules") or ()))
-        for binding in self._bindings_by_role.get(key, ()):
-            for subject_rules in self._rules_affected_by(self._bindings[binding]):
-                subject_rules.rules = None
+            self._roles[key] = tuple(grants_of_rules(role.get("rules") or ()))
+        for binding_key in self._bindings_by_role.get(key, ()):
+            for subject_rules in self._rules_affected_by(self._bindings[binding_key]):
+                subject_rules.index = None
 
     def set_binding(self, key: ObjectKey, binding: Json | None) -> None:
         """Add or update a binding, or remove it if `binding` is None."""
@@ -106,7 +110,7 @@ class Policy:
                 del self._bindings_by_role[old.role]
             for subject_rules in self._rules_affected_by(old):
                 subject_rules.bindings.pop(key, None)
-                subject_rules.rules = None
+                subject_rules.index = None
             self._drop_unbound(old)
         if binding is None:
             return
@@ -116,13 +120,13 @@ class Policy:
         for subject in reversed(new.subjects):
             subject_rules = self._ensure_subject(subject).setdefault(new.namespace, _SubjectRules())
             subject_rules.bindings[key] = (new, subject)
-            subject_rules.rules = None
+            subject_rules.index = None
 
     def authorize(self, user: Requester, access: Access) -> Verdict | None:
         """Return the allow decision for an access, or None if no role grants it."""
         namespace = access.namespace
         for by_namespace in self._rules_of_user(user):
-            cluster_rules = by_namespace.get("")
+            cluster_rules = by_namespace.get(_CLUSTER_WIDE)
             if cluster_rules is not None:
                 verdict = self._match(cluster_rules, access)
                 if verdict is not None:
@@ -157,7 +161,7 @@ class Policy:
         """Yield each binding of a user or its groups once, the ClusterRoleBindings first."""
         rules_of_subjects = list(self._rules_of_user(user))
         seen: set[ObjectKey] = set()
-        scopes = ("", namespace) if namespace else ("",)
+        scopes = (_CLUSTER_WIDE, namespace) if namespace else (_CLUSTER_WIDE,)
         for scope in scopes:
             for by_namespace in rules_of_subjects:
                 subject_rules = by_namespace.get(scope)
@@ -170,20 +174,18 @@ class Policy:
 
     def _rules_of_user(self, user: Requester) -> Iterator[Mapping[str, _SubjectRules]]:
         """Yield the rules by namespace of a user, and then of each of its groups."""
-        if (by_namespace := self._users.get(user.name)) is not None:
+        if (by_namespace := self._rules_by_user.get(user.name)) is not None:
             yield by_namespace
-        groups = self._groups
+        rules_by_group = self._rules_by_group
         for group in user.groups:
-            if (by_namespace := groups.get(group)) is not None:
+            if (by_namespace := rules_by_group.get(group)) is not None:
                 yield by_namespace
 
     def _match(self, subject_rules: _SubjectRules, access: Access) -> Verdict | None:
         """Return the decision of the first rule that allows an access; None if no rule does."""
-        rules = (
-            subject_rules.rules
-            if subject_rules.rules is not None
-            else self._build_index(subject_rules)
-        )
+        index = subject_rules.index
+        if index is None:
+            index = self._build_index(subject_rules)
         verb = access.verb
         if access.path:
             for path, verbs, verdict in subject_rules.paths:
@@ -193,8 +195,8 @@ class Policy:
         resources: tuple[str, ...] = (access.resource, ALL)
         if subresource := access.subresource:
             resources = (f"{access.resource}/{subresource}", ALL, f"*/{subresource}")
-        for group in (access.group, ALL):
-            by_resource = rules.get(group)
+        for api_group in (access.group, ALL):
+            by_resource = index.get(api_group)
             if by_resource is None:
                 continue
             for resource in resources:
@@ -203,9 +205,9 @@ class Policy:
                         return verdict
         return None
 
-    def _build_index(self, subject_rules: _SubjectRules) -> dict[str, dict[str, list[_Rule]]]:
-        """Rebuild a subject's `rules` and `paths` from its bindings, and return the `rules`."""
-        rules: dict[str, dict[str, list[_Rule]]] = {}
+    def _build_index(self, subject_rules: _SubjectRules) -> _RuleIndex:
+        """Rebuild a subject's `index` and `paths` from its bindings, and return the `index`."""
+        index: _RuleIndex = {}
         subject_rules.paths.clear()
         for binding, subject in subject_rules.bindings.values():
             verdict = Verdict(allowed=True, reason=binding.reason(subject))
@@ -215,16 +217,16 @@ class Policy:
                     subject_rules.paths += ((path, verbs, verdict) for path in grant.paths)
                     continue
                 rule = (verbs, frozenset(grant.names), verdict)
-                for group in grant.groups:
-                    by_resource = rules.setdefault(group, {})
+                for api_group in grant.groups:
+                    by_resource = index.setdefault(api_group, {})
                     for resource in grant.resources:
                         by_resource.setdefault(resource, []).append(rule)
-        subject_rules.rules = rules
-        return rules
+        subject_rules.index = index
+        return index
 
     def _ensure_subject(self, subject: _Subject) -> dict[str, _SubjectRules]:
         """Return a subject's rules by namespace, adding the subject if it is new."""
-        by_name = self._groups if subject.is_group else self._users
+        by_name = self._rules_by_group if subject.is_group else self._rules_by_user
         return by_name.setdefault(subject.name, {})
 
     def _rules_affected_by(self, binding: _Binding) -> Iterator[_SubjectRules]:
@@ -234,7 +236,7 @@ class Policy:
     def _drop_unbound(self, binding: _Binding) -> None:
         """Drop subjects that have no bindings left."""
         for subject in binding.subjects:
-            by_name = self._groups if subject.is_group else self._users
+            by_name = self._rules_by_group if subject.is_group else self._rules_by_user
             by_namespace = by_name.get(subject.name, {})
             subject_rules = by_namespace.get(binding.namespace)
             if subject_rules is not None and not subject_rules.bindings:

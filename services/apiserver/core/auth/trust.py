@@ -78,8 +78,9 @@ def combined(
     trust_data = {}
     for key in (CLIENT_CA, REQUEST_HEADER_CA):
         merged = [*certificates(data.get(key, "")), *certificates(local.get(key, ""))]
-        if valid := [certificate for certificate in dict.fromkeys(merged) if is_valid(certificate)]:
-            trust_data[key] = "".join(f"{certificate}\n" for certificate in valid)
+        valid_certificates = list(filter(is_valid, dict.fromkeys(merged)))
+        if valid_certificates:
+            trust_data[key] = "".join(f"{certificate}\n" for certificate in valid_certificates)
     if REQUEST_HEADER_CA in trust_data:
         for key in LISTS:
             merged = [*_parse_list(data.get(key, "")), *_parse_list(local.get(key, ""))]

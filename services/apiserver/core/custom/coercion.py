@@ -29,8 +29,7 @@ IDENTITY: Final = frozenset({"apiVersion", "kind", "metadata"})
 """The fields that every object has, regardless of its schema."""
 
 _SCALARS: Final = frozenset({"string", "integer", "number", "boolean"})
-_UNKNOWN: Final = object()
-"""The result of looking up the handler of a field that is not in `properties`."""
+_NOT_IN_PROPERTIES: Final = object()
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,9 +46,13 @@ class Violation:
     """A schema violation. Each nesting level prepends its segment to the path."""
 
     path: str
-    fault: str = ""
-    """The error message; empty if the field was unknown and has been pruned."""
+    message: str = ""
     value: Any = None
+
+    @property
+    def is_unknown_field(self) -> bool:
+        """Whether the field has been pruned. Only a malformed value has a message."""
+        return not self.message
 
 
 Coerce = Callable[[Any, list[Violation]], None]
@@ -121,12 +124,12 @@ def _compile_object(schema: Json, mode: Mode, *, preserves_unknown: bool, is_roo
     for name, child in properties.items():
         handlers[name] = _compile_lazily(handlers, name, child, mode)
     nullable = {name for name, child in properties.items() if child.get("nullable")}
-    factories = {
+    default_factories = {
         name: factory
         for name, child in properties.items()
         if (factory := _default_factory(child, mode))
     }
-    defaults = tuple(factories.items()) if mode.fills_defaults else ()
+    defaults_to_fill = tuple(default_factories.items()) if mode.fills_defaults else ()
     coerce_additional = _compile_additional_fields(
         schema, mode, preserves_unknown=preserves_unknown
     )
@@ -135,23 +138,24 @@ def _compile_object(schema: Json, mode: Mode, *, preserves_unknown: bool, is_roo
     def coerce(tree: Any, violations: list[Violation]) -> None:
         if tree.__class__ is not dict:
             return  # validation rejects it
-        dropped: list[str] | None = None
+        dropped: list[str] | None = None  # rarely needed, so it is allocated on demand
         for key, value in tree.items():
-            handle: Any = handlers.get(key, _UNKNOWN)
-            if value is None or handle is _UNKNOWN:
-                if handle is _UNKNOWN:
+            handler: Any = handlers.get(key, _NOT_IN_PROPERTIES)
+            may_be_dropped = value is None or handler is _NOT_IN_PROPERTIES
+            if may_be_dropped:
+                if handler is _NOT_IN_PROPERTIES:
                     is_identity = has_identity and key in IDENTITY
                     is_kept = is_identity or coerce_additional(tree, key, value, violations)
                 else:  # a null stays if it is allowed, or if a default can replace it below
-                    is_kept = key in nullable or key in factories
+                    is_kept = key in nullable or key in default_factories
                 if is_kept:
                     continue
                 if dropped is None:
                     dropped = []
                 dropped.append(key)
-            elif handle is not None:
+            elif handler is not None:
                 first_new = len(violations)
-                handle(value, violations)
+                handler(value, violations)
                 if len(violations) != first_new:
                     _prefix_paths(violations, first_new, key)
         if dropped is not None:
@@ -159,7 +163,7 @@ def _compile_object(schema: Json, mode: Mode, *, preserves_unknown: bool, is_roo
                 del tree[key]
         if is_embedded:
             _coerce_identity(tree, violations, mode)
-        for key, make_default in defaults:
+        for key, make_default in defaults_to_fill:
             # An explicit null stays in a nullable field.
             if tree.get(key) is None and (key not in tree or key not in nullable):
                 tree[key] = make_default()
@@ -174,41 +178,41 @@ def _compile_additional_fields(
     additional = schema.get("additionalProperties")
     if additional is None:
 
-        def unknown(tree: Json, key: str, value: Any, violations: list[Violation]) -> bool:
+        def coerce_unknown(tree: Json, key: str, value: Any, violations: list[Violation]) -> bool:
             if not preserves_unknown:
                 violations.append(Violation(key))
             return preserves_unknown
 
-        return unknown
+        return coerce_unknown
     if not isinstance(additional, dict):
         # `additionalProperties: true` allows any value. That value has no schema, so Kubernetes
         # prunes all fields of the objects in it.
 
-        def any_value(tree: Json, key: str, value: Any, violations: list[Violation]) -> bool:
+        def coerce_untyped(tree: Json, key: str, value: Any, violations: list[Violation]) -> bool:
             if not preserves_unknown:
                 first_new = len(violations)
                 _prune_all(value, violations)
                 _prefix_paths(violations, first_new, key)
             return True
 
-        return any_value
-    handle = compile_schema(additional, mode)
-    factory = _default_factory(additional, mode)
+        return coerce_untyped
+    value_handler = compile_schema(additional, mode)
+    make_default = _default_factory(additional, mode)
     is_nullable = bool(additional.get("nullable"))
 
-    def typed_value(tree: Json, key: str, value: Any, violations: list[Violation]) -> bool:
+    def coerce_typed(tree: Json, key: str, value: Any, violations: list[Violation]) -> bool:
         if value is None:
-            if factory is not None and not is_nullable and mode.fills_defaults:
-                tree[key] = factory()
-            return is_nullable or factory is not None
-        if handle is not None:
+            if make_default is not None and not is_nullable and mode.fills_defaults:
+                tree[key] = make_default()
+            return is_nullable or make_default is not None
+        if value_handler is not None:
             first_new = len(violations)
-            handle(value, violations)
+            value_handler(value, violations)
             if len(violations) != first_new:
                 _prefix_paths(violations, first_new, key)
         return True
 
-    return typed_value
+    return coerce_typed
 
 
 def _prune_all(value: Any, violations: list[Violation]) -> None:
@@ -223,30 +227,32 @@ def _prune_all(value: Any, violations: list[Violation]) -> None:
             _prefix_paths(violations, first_new, f"[{index}]")
 
 
-def _compile_list(items: Json | None, mode: Mode, *, preserves_unknown: bool) -> Coerce | None:
-    if items is not None and preserves_unknown:  # the items inherit PRESERVE from their list
-        items = {**items, PRESERVE: True}
-    handle = compile_schema(items, mode) if items is not None else None
-    factory = None
-    if items is not None and mode.fills_defaults and _fills_null(items):
-        factory = _default_factory(items, mode)
-    if items is not None and handle is None and factory is None:
+def _compile_list(
+    item_schema: Json | None, mode: Mode, *, preserves_unknown: bool
+) -> Coerce | None:
+    if item_schema is not None and preserves_unknown:  # the items inherit PRESERVE from their list
+        item_schema = {**item_schema, PRESERVE: True}
+    item_handler = compile_schema(item_schema, mode) if item_schema is not None else None
+    make_default = None
+    if item_schema is not None and mode.fills_defaults and _fills_null(item_schema):
+        make_default = _default_factory(item_schema, mode)
+    if item_schema is not None and item_handler is None and make_default is None:
         return None
 
     def coerce(value: Any, violations: list[Violation]) -> None:
         if value.__class__ is not list:
             return  # validation rejects it
-        if items is None:
+        if item_schema is None:
             if not preserves_unknown:
                 _prune_all(value, violations)
             return
         for index, item in enumerate(value):
             if item is None:
-                if factory is not None:
-                    value[index] = factory()
-            elif handle is not None:
+                if make_default is not None:
+                    value[index] = make_default()
+            elif item_handler is not None:
                 first_new = len(violations)
-                handle(item, violations)
+                item_handler(item, violations)
                 if len(violations) != first_new:
                     _prefix_paths(violations, first_new, f"[{index}]")
 
@@ -305,5 +311,5 @@ def _coerce_identity(tree: Json, violations: list[Violation], mode: Mode) -> Non
 
 def format_violation(violation: Violation) -> str:
     """Format the error for a malformed embedded resource."""
-    cause = checks.invalid(violation.path, violation.value, violation.fault)
+    cause = checks.invalid(violation.path, violation.value, violation.message)
     return f"{cause.field}: {cause.message}"

@@ -16,9 +16,10 @@ from pybernetes.machinery.resource import Json
 from pybernetes.schema import golang
 
 from ..columns import AGE, NAME, Cell, Column, human_duration
-from .jsonpath import JsonPath, JsonPathError, parse
+from . import jsonpath
+from .jsonpath import JsonPath, JsonPathError
 
-_AGE: Final[Json] = {
+_DEFAULT_SPEC: Final[Json] = {
     "name": "Age",
     "type": "date",
     "jsonPath": ".metadata.creationTimestamp",
@@ -32,25 +33,25 @@ def of(specs: Iterable[Json]) -> tuple[Column, ...]:
 
     An entry with an invalid JSONPath is left out, and so are all entries after it.
     """
-    return (NAME, *_columns(list(specs) or [_AGE]))
+    return (NAME, *_columns(list(specs) or [_DEFAULT_SPEC]))
 
 
 def _columns(specs: Iterable[Json]) -> Iterator[Column]:
-    for column in specs:
-        json_path = column["jsonPath"]
-        type_ = column["type"]
+    for spec in specs:
+        path_text = spec["jsonPath"]
+        type_ = spec["type"]
         try:
-            path = parse(json_path)
+            path = jsonpath.parse(path_text)
         except JsonPathError:
             return
         yield Column(
-            column["name"],
+            spec["name"],
             partial(_cell, path, type_),
             type=type_,
-            format=column.get("format") or "",
-            priority=column.get("priority") or 0,
-            description=column.get("description")
-            or f"Custom resource definition column (in JSONPath format): {json_path}",
+            format=spec.get("format") or "",
+            priority=spec.get("priority") or 0,
+            description=spec.get("description")
+            or f"Custom resource definition column (in JSONPath format): {path_text}",
         )
 
 

@@ -54,19 +54,21 @@ def converted(
     `subject` names their kind in errors, as for `failed`. Raises Unexplained.
     """
     request = request_review["request"]
-    converted_objects = _converted_objects(request_review, response_review, subject)
+    converted_objects = _objects_in_response(request_review, response_review, subject)
     originals = request["objects"]
     desired = request["desiredAPIVersion"]
     if len(converted_objects) != len(originals):
         count = f"returned {len(converted_objects)} objects, expected {len(originals)}"
         raise Unexplained(f"conversion webhook for {subject} {count}")
-    for index, (before, after) in enumerate(zip(originals, converted_objects, strict=True)):
-        if problem := _check_object(before, after, desired, index, is_list=is_list):
+    for index, original in enumerate(originals):
+        converted_object = converted_objects[index]
+        problem = _validate_and_restore(original, converted_object, desired, index, is_list=is_list)
+        if problem:
             raise Unexplained(f"conversion webhook for {subject} returned invalid {problem}")
     return converted_objects
 
 
-def _converted_objects(request_review: Json, response_review: Json, subject: str) -> list[Json]:
+def _objects_in_response(request_review: Json, response_review: Json, subject: str) -> list[Json]:
     try:
         response_review = replies.parse(response_review, _KIND)
     except ValueError as error:
@@ -75,9 +77,9 @@ def _converted_objects(request_review: Json, response_review: Json, subject: str
     is_strict = request_review["apiVersion"].endswith("/v1")  # v1beta1 needs no kind or UID
     if is_strict:
         actual = trees.gvk_text(response_review)
-        desired = trees.gvk_text(request_review)
-        if actual != desired:
-            raise failed(subject, f"expected webhook response of {desired}, got {actual}")
+        expected = trees.gvk_text(request_review)
+        if actual != expected:
+            raise failed(subject, f"expected webhook response of {expected}, got {actual}")
     if response is None:
         raise failed(subject, "no response provided")
     request_uid = request_review["request"]["uid"]
@@ -91,44 +93,46 @@ def _converted_objects(request_review: Json, response_review: Json, subject: str
     return trees.items(response, "convertedObjects")
 
 
-def _check_object(before: Json, after: Any, desired: str, index: int, *, is_list: bool) -> str:
+def _validate_and_restore(
+    original_object: Json, converted_object: Any, desired: str, index: int, *, is_list: bool
+) -> str:
     """Validate a converted object and restore its metadata. Return the error, or ""."""
     item = f"{'converted ' if is_list else ''}object at index {index}"
-    if not isinstance(after, dict):
-        return f"{item}: Object 'Kind' is missing in '{golang.text(after)}'"
-    if (version := trees.text(after, "apiVersion")) != desired:
+    if not isinstance(converted_object, dict):
+        return f"{item}: Object 'Kind' is missing in '{golang.text(converted_object)}'"
+    if (version := trees.text(converted_object, "apiVersion")) != desired:
         return f"{item}: invalid groupVersion (expected {desired}, received {version})"
-    if (kind := trees.text(after, "kind")) != before["kind"]:
-        return f"{item}: invalid kind (expected {before['kind']}, received {kind})"
+    if (kind := trees.text(converted_object, "kind")) != original_object["kind"]:
+        return f"{item}: invalid kind (expected {original_object['kind']}, received {kind})"
     for name in ("name", "namespace", "UID"):
-        old = trees.text(before, f"metadata.{name.lower()}")
-        new = trees.text(after, f"metadata.{name.lower()}")
+        old = trees.text(original_object, f"metadata.{name.lower()}")
+        new = trees.text(converted_object, f"metadata.{name.lower()}")
         if old != new:
             where = item if is_list else "object"
             return f"{where}: must have the same {name}: {old} != {new}"
-    if problem := _restore_metadata(before, after):
+    if problem := _restore_metadata(original_object, converted_object):
         where = f"metadata in object at index {index}" if is_list else "metadata"
         return f"{where}: {problem}"
     return ""
 
 
-def _restore_metadata(before: Json, after: Json) -> str:
+def _restore_metadata(original_object: Json, converted_object: Json) -> str:
     """Restore the original metadata, except labels and annotations. Return the error, or ""."""
-    if "metadata" not in after:
+    if "metadata" not in converted_object:
         return "missing metadata in converted object"
-    actual = after["metadata"]
-    original = before.get("metadata") or {}
-    if not isinstance(actual, dict):
-        return f"invalid metadata of type {golang.type_of(actual)} in converted object"
-    metadata = trees.without(original, *_MUTABLE_METADATA)
+    new_metadata = converted_object["metadata"]
+    old_metadata = original_object.get("metadata") or {}
+    if not isinstance(new_metadata, dict):
+        return f"invalid metadata of type {golang.type_of(new_metadata)} in converted object"
+    metadata = trees.without(old_metadata, *_MUTABLE_METADATA)
     for name in _MUTABLE_METADATA:
-        value = actual.get(name)
+        value = new_metadata.get(name)
         if value is None:
             continue
-        if problem := _check_string_map(name, value, original.get(name)):
+        if problem := _check_string_map(name, value, old_metadata.get(name)):
             return problem
         metadata[name] = value
-    after["metadata"] = metadata
+    converted_object["metadata"] = metadata
     return ""
 
 

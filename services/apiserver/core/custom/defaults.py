@@ -5,8 +5,6 @@ default within its apiVersion, kind or metadata (the IDENTITY fields) must also 
 resource. To check this, a `Wrap` function builds a minimal resource around the default: "web" for
 `metadata.name` becomes `{"apiVersion": ..., "kind": ..., "metadata": {"name": "web"}}`.
 
-A `Cause` is one validation error. `faults.faults` returns those of a value under a schema.
-
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/defaulting/
 validation.go.
 """
@@ -21,8 +19,9 @@ from pybernetes.machinery.resource import Json
 
 from ..rules import checks
 from ..rules.checks import Causes
-from . import coercion, faults, list_and_embedded_checks
+from . import coercion, list_and_embedded_checks
 from .coercion import EMBEDDED, IDENTITY, Mode, Violation
+from .faults import faults
 
 Wrap = Callable[[Any], Any]
 """Wraps a value in the embedded resource whose metadata it belongs to."""
@@ -66,19 +65,18 @@ def _field_wrapper(name: str, wrap_parent: Wrap) -> Wrap:
 def _validate_default(field: str, schema: Json, default: Any) -> Causes:
     """Validate a default: its unknown fields and metadata, and then its value by the schema."""
     violations = _pruning_violations(schema, default)
-    # A violation's `fault` is its error message, which is empty for an unknown field.
-    has_unknown_fields = any(not violation.fault for violation in violations)
+    has_unknown_fields = any(violation.is_unknown_field for violation in violations)
     if has_unknown_fields:
         yield checks.invalid(field, default, "must not have unknown fields")
     errors = [
-        checks.invalid(f"{field}.{violation.path}", violation.value, violation.fault)
+        checks.invalid(f"{field}.{violation.path}", violation.value, violation.message)
         for violation in violations
-        if violation.fault
+        if not violation.is_unknown_field
     ]
     if not errors:
         errors = _embedded_resource_errors(schema, default, field)
     if not errors:
-        errors = faults.faults(schema, default, at=field)
+        errors = faults(schema, default, root_field=field)
     yield from errors
 
 
@@ -87,14 +85,18 @@ def _validate_metadata_default(field: str, schema: Json, default: Any, wrap: Wra
     embedded_schema = {"type": "object", EMBEDDED: True, coercion.PRESERVE: True}
     obj = wrap(default)
     violations = _pruning_violations(embedded_schema, obj)
-    errors = [coercion.format_violation(violation) for violation in violations if violation.fault]
+    errors = [
+        coercion.format_violation(violation)
+        for violation in violations
+        if not violation.is_unknown_field
+    ]
     if not errors:
         causes = _embedded_resource_errors(embedded_schema, obj, "")
         errors = [f"{cause.field}: {cause.message}" for cause in causes]
     if errors:
         yield checks.invalid(field, default, f"must result in valid metadata: {errors[0]}")
     else:
-        yield from faults.faults(schema, default, at=field)
+        yield from faults(schema, default, root_field=field)
 
 
 def _pruning_violations(schema: Json, value: Any) -> list[Violation]:

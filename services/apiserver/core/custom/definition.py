@@ -91,8 +91,8 @@ class Definition:
         "versions",
     )
 
-    def __init__(self, raw: bytes, revision: int, before: "Definition | None" = None) -> None:
-        """Parse a CRD as stored at `revision`. `before` is its previous revision, if any."""
+    def __init__(self, raw: bytes, revision: int, previous: "Definition | None" = None) -> None:
+        """Parse a CRD as stored at `revision`. `previous` is its previous revision, if any."""
         tree: Json = orjson.loads(raw)
         metadata = tree["metadata"]
         spec = tree["spec"]
@@ -121,13 +121,15 @@ class Definition:
 
         Custom resources that were written after it conform to the current schemas.
         """
-        if before is not None and before.uid == self.uid:
+        if previous is not None and previous.uid == self.uid:
             # Earlier releases bump the generation when they mark a CRD for deletion.
-            is_newly_deleted = self.is_deleted and not before.is_deleted
-            increase = self.generation - before.generation
-            is_spec_unchanged = increase == 0 or (increase == 1 and is_newly_deleted)
+            is_newly_deleted = self.is_deleted and not previous.is_deleted
+            generation_increase = self.generation - previous.generation
+            is_spec_unchanged = generation_increase == 0 or (
+                generation_increase == 1 and is_newly_deleted
+            )
             if is_spec_unchanged:
-                self.changed_at = before.changed_at
+                self.changed_at = previous.changed_at
         self.versions = tuple(_parse_version(version) for version in spec["versions"])
         self.uses_webhook = (spec.get("conversion") or {}).get("strategy") == "Webhook"
         """Whether the conversion strategy is Webhook."""

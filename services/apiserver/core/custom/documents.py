@@ -30,15 +30,15 @@ class Served(Protocol):
         ...
 
 
-def resources(resource_types: Served) -> Iterator[CustomResource]:
+def resources(registry: Served) -> Iterator[CustomResource]:
     """Yield the custom resources that are served."""
-    return (served for served in resource_types.all() if isinstance(served, CustomResource))
+    return (served for served in registry.all() if isinstance(served, CustomResource))
 
 
-def by_version(resource_types: Served) -> Mapping[tuple[str, str], list[CustomResource]]:
+def by_version(registry: Served) -> Mapping[tuple[str, str], list[CustomResource]]:
     """Return the custom resources by group and version."""
     grouped: dict[tuple[str, str], list[CustomResource]] = {}
-    for served in resources(resource_types):
+    for served in resources(registry):
         grouped.setdefault((served.resource.group, served.resource.version), []).append(served)
     return grouped
 

@@ -2,9 +2,8 @@
 
 This is the slow path, which explains the errors. values.py only decides whether an object is valid.
 
-If no anyOf or oneOf alternative matches, the errors of the closest one are reported. That is the
-one with the highest match count, which grows with every step of validation. The increments follow
-kube-openapi's, so that both pick the same alternative.
+If no anyOf or oneOf alternative matches, the errors of the one with the highest score are reported.
+The points are awarded as for kube-openapi's `MatchCount`, so that both pick the same alternative.
 
 Ratcheting: errors in values that an update leaves unchanged are ignored, where old and new can be
 correlated (object fields and items of map lists).
@@ -25,7 +24,7 @@ from pybernetes.primitives.dataclass import dataclass
 from ..rules import checks
 from . import formats, numbers
 from .correlation import is_same, item_finder
-from .json_types import NAMES, allows_type, has_duplicates, is_in_enum, types_of
+from .json_types import TYPE_NAMES, allows_type, has_duplicates, is_in_enum, types_of
 
 ABSENT: Final = object()
 """Sentinel for a value with no correlated old value."""
@@ -33,22 +32,24 @@ ABSENT: Final = object()
 ROOT_FIELD: Final = "<nil>"
 """The field name for errors about the object as a whole."""
 
+_NUMBER_FORMATS: Final = ("int32", "int64", "float", "double")
+
 
 @dataclass(slots=True)
 class _Result:
-    """Errors and a match count, which is used to pick the closest alternative."""
+    """The errors of a value, and a score for how closely it matches the schema."""
 
     errors: list[Cause] = field(default_factory=list)
-    match_count: int = 0
+    score: int = 0
 
     def add(self, other: "_Result") -> None:
         self.errors += other.errors
-        self.match_count += other.match_count
+        self.score += other.score
 
 
-def faults(schema: Json, value: Any, old: Any = ABSENT, *, at: str = "") -> list[Cause]:
-    """Validate a value at the field `at`, or at the object's root if `at` is empty."""
-    result = _Validator(at).validate(schema, value, "", old)
+def faults(schema: Json, value: Any, old: Any = ABSENT, *, root_field: str = "") -> list[Cause]:
+    """Validate a whole object, or the part of one that is in `root_field`, such as `status`."""
+    result = _Validator(root_field).validate(schema, value, path="", old=old)
     return list(dict.fromkeys(result.errors))  # without duplicates
 
 
@@ -62,45 +63,58 @@ class _Validator:
         """Validate a value, ignoring its errors if it is unchanged (ratcheting)."""
         result = self._validate_strictly(schema, value, path, old)
         if result.errors and old is not ABSENT and is_same(schema, value, old):
-            return _Result([], result.match_count)
+            return _Result([], result.score)
         return result
 
     def _validate_strictly(self, schema: Json, value: Any, path: str, old: Any) -> _Result:
-        """Validate a value, and report its errors even if it is unchanged.
-
-        Each check that applies to the value adds 1 to the match count, whether it passes or not,
-        and a correct type adds 1 more. The totals matter only for comparing alternatives.
-        """
-        result = _Result()
+        """Validate a value, and report its errors even if it is unchanged."""
         if value is None:
-            if allows_type(schema, None):
-                result.match_count += 1
-            else:
-                result.errors.append(self._type_error(path, ",".join(types_of(schema)), "null"))
-            result.errors += self._enum_errors(schema, None, path)
-            return result
+            return self._validate_null(schema, path)
+        steps: list[_Result] = []
         if types_of(schema) or formats.of(schema):
-            if allows_type(schema, value):
-                result.match_count += 1
-            else:
-                result.errors.append(self._wrong_type(schema, value, path))
-            result.match_count += 1
-        result.add(self._validate_junctors(schema, value, path, old))
-        result.match_count += 1
-        self._validate_scalar(schema, value, path, result)
-        if value.__class__ is list:
-            result.add(self._validate_list(schema, value, path, old))
-            result.match_count += 1
-        result.errors += self._enum_errors(schema, value, path)
-        result.match_count += 1
+            steps.append(self._validate_type(schema, value, path))
+        steps.append(self._validate_junctors(schema, value, path, old))
+        if value.__class__ is str:
+            steps.append(_Result(self._string_errors(schema, value, path)))
+            format_ = formats.of(schema)
+            if format_ and format_ not in _NUMBER_FORMATS:
+                steps.append(_Result(self._format_errors(format_, value, path)))
+        elif value.__class__ in (int, float):
+            steps.append(self._validate_number(schema, value, path))
+        elif value.__class__ is list:
+            steps.append(self._validate_list(schema, value, path, old))
+        steps.append(_Result(self._enum_errors(schema, value, path)))
         if value.__class__ is dict:
-            result.add(self._validate_object(schema, value, path, old))
-            result.match_count += 1
-        result.match_count += 1
-        return result
+            steps.append(self._validate_object(schema, value, path, old))
+
+        # The value earns one point, and one more for each step, whether that passed or not.
+        total = _Result(score=1 + len(steps))
+        for step in steps:
+            total.add(step)
+        return total
+
+    def _validate_null(self, schema: Json, path: str) -> _Result:
+        if allows_type(schema, None):
+            return _Result(self._enum_errors(schema, None, path), score=1)
+        type_error = self._type_error(path, expected=",".join(types_of(schema)), actual="null")
+        return _Result([type_error, *self._enum_errors(schema, None, path)])
+
+    def _validate_type(self, schema: Json, value: Any, path: str) -> _Result:
+        if allows_type(schema, value):
+            return _Result(score=1)
+        format_ = formats.of(schema)
+        if format_ and value.__class__ not in (str, list):
+            expected = format_
+            actual = {int: "int64", float: "float64"}.get(value.__class__, "")
+        else:
+            expected = ",".join(types_of(schema))
+            actual = TYPE_NAMES[value.__class__]
+        return _Result([self._type_error(path, expected, actual)])
 
     def _field(self, path: str) -> str:
         """Return the field name for an error at `path`, which is relative to the root field."""
+        # At the root, where the path is "", `f"{path}.{key}"` gives ".key". Kubernetes keeps
+        # that dot in the message, but not in the field name.
         path = path.removeprefix(".")
         if not path:
             return self._root_field or ROOT_FIELD
@@ -118,13 +132,6 @@ class _Validator:
         message = f"Invalid value: {quoted}: {path} in body must be of type {expected}: {quoted}"
         return Cause(self._field(path), "FieldValueTypeInvalid", message)
 
-    def _wrong_type(self, schema: Json, value: Any, path: str) -> Cause:
-        format_ = formats.of(schema)
-        if format_ and value.__class__ not in (str, list):
-            actual = {int: "int64", float: "float64"}.get(value.__class__, "")
-            return self._type_error(path, format_, actual)
-        return self._type_error(path, ",".join(types_of(schema)), NAMES[value.__class__])
-
     def _enum_errors(self, schema: Json, value: Any, path: str) -> list[Cause]:
         allowed = schema.get("enum")
         if not allowed or is_in_enum(value, allowed):
@@ -132,22 +139,19 @@ class _Validator:
         allowed_texts = [choice if choice.__class__ is str else _json(choice) for choice in allowed]
         return [checks.not_supported(self._field(path), value, allowed_texts)]
 
-    def _validate_scalar(self, schema: Json, value: Any, path: str, result: _Result) -> None:
-        if value.__class__ is str:
-            result.errors += self._string_errors(schema, value, path)
-            result.match_count += 1
-            format_ = formats.of(schema)
-            if format_ and format_ not in ("int32", "int64", "float", "double"):
-                if not formats.matches(format_, value):
-                    result.errors.append(self._type_error(path, format_, value))
-                result.match_count += 1
-        elif value.__class__ in (int, float):
-            for error in numbers.faults(schema, value, path):
-                if error.is_at_root:
-                    result.errors.append(self._root_error(error.detail))
-                else:
-                    result.errors.append(self._invalid(path, value, error.detail))
-            result.match_count += 2
+    def _validate_number(self, schema: Json, value: float, path: str) -> _Result:
+        result = _Result(score=1)
+        for error in numbers.faults(schema, value, path):
+            if error.is_at_root:
+                result.errors.append(self._root_error(error.detail))
+            else:
+                result.errors.append(self._invalid(path, value, error.detail))
+        return result
+
+    def _format_errors(self, format_: str, value: str, path: str) -> list[Cause]:
+        if formats.matches(format_, value):
+            return []
+        return [self._type_error(path, expected=format_, actual=value)]
 
     def _string_errors(self, schema: Json, value: str, path: str) -> list[Cause]:
         max_length = schema.get("maxLength")
@@ -168,17 +172,17 @@ class _Validator:
         return [self._invalid(path, value, f"{path} in body should match '{pattern}'")]
 
     def _validate_list(self, schema: Json, value: list[Any], path: str, old: Any) -> _Result:
-        result = _Result(match_count=1)
-        items = schema.get("items")
+        result = _Result(score=1)
+        item_schema = schema.get("items")
         maximum = schema.get("maxItems")
         minimum = schema.get("minItems")
-        if isinstance(items, dict):
+        if isinstance(item_schema, dict):
             # In a map list, this finds the old item with the same keys.
             find_old = item_finder(schema, old) if old.__class__ is list else None
             for index, item in enumerate(value):
                 old_item = None if find_old is None else find_old(item)
                 old_value = ABSENT if old_item is None else old_item
-                result.add(self.validate(items, item, f"{path}[{index}]", old_value))
+                result.add(self.validate(item_schema, item, f"{path}[{index}]", old_value))
         if minimum is not None and len(value) < minimum:
             detail = f"{path} in body should have at least {minimum} items"
             result.errors.append(self._invalid(path, len(value), detail))
@@ -201,9 +205,10 @@ class _Validator:
         properties = schema.get("properties") or {}
         additional = schema.get("additionalProperties")
         old_fields = old if old.__class__ is dict else {}
+        is_object_root = not path and not self._root_field
         for key, item in value.items():
             old_value = old_fields.get(key, ABSENT)
-            if not path and not self._root_field and key in ("apiVersion", "kind"):
+            if is_object_root and key in ("apiVersion", "kind"):
                 # These are never ratcheted. They always look unchanged, because the old and the new
                 # object have been converted to the same version.
                 old_value = ABSENT
@@ -224,52 +229,59 @@ class _Validator:
 
     def _validate_junctors(self, schema: Json, value: Any, path: str, old: Any) -> _Result:
         """Validate a value against anyOf, oneOf, allOf and not."""
-        result = _Result(match_count=1)
-        quoted = _json(path)
+        result = _Result(score=1)
         if schema.get("anyOf"):
-            results = [
-                self._validate_strictly(branch, value, path, old) for branch in schema["anyOf"]
-            ]
-            matching = [outcome for outcome in results if not outcome.errors]
-            if not matching:
-                detail = f"{quoted} must validate at least one schema (anyOf)"
-                result.errors.append(self._root_error(detail))
-            result.add(matching[0] if matching else _closest(results))
+            branches = self._validate_branches(schema["anyOf"], value, path, old)
+            result.add(self._require_any(branches, path))
         if schema.get("oneOf"):
-            results = [
-                self._validate_strictly(branch, value, path, old) for branch in schema["oneOf"]
-            ]
-            matching = [outcome for outcome in results if not outcome.errors]
-            if len(matching) == 1:
-                result.add(matching[0])
-            else:
-                many = f"Found {len(matching)} valid alternatives"
-                suffix = many if matching else "Found none valid"
-                detail = f"{quoted} must validate one and only one schema (oneOf). {suffix}"
-                result.errors.append(self._root_error(detail))
-                if not matching:
-                    result.add(_closest(results))
+            branches = self._validate_branches(schema["oneOf"], value, path, old)
+            result.add(self._require_exactly_one(branches, path))
         if schema.get("allOf"):
-            results = [
-                self._validate_strictly(branch, value, path, old) for branch in schema["allOf"]
-            ]
-            for outcome in results:
-                result.add(outcome)
-            if any(outcome.errors for outcome in results):
-                none = ". None validated" if all(outcome.errors for outcome in results) else ""
-                detail = f"{quoted} must validate all the schemas (allOf){none}"
+            branches = self._validate_branches(schema["allOf"], value, path, old)
+            result.add(self._require_all(branches, path))
+        if schema.get("not") is not None:
+            negated = self._validate_strictly(schema["not"], value, path, old)
+            if not negated.errors:
+                detail = f"{_json(path)} must not validate the schema (not)"
                 result.errors.append(self._root_error(detail))
-        forbidden = schema.get("not")
-        if (
-            forbidden is not None
-            and not self._validate_strictly(forbidden, value, path, old).errors
-        ):
-            result.errors.append(self._root_error(f"{quoted} must not validate the schema (not)"))
         return result
 
+    def _validate_branches(
+        self, schemas: list[Json], value: Any, path: str, old: Any
+    ) -> list[_Result]:
+        return [self._validate_strictly(schema, value, path, old) for schema in schemas]
 
-def _closest(results: list[_Result]) -> _Result:
-    return max(results, key=lambda result: result.match_count)
+    def _require_any(self, branches: list[_Result], path: str) -> _Result:
+        for branch in branches:
+            if not branch.errors:
+                return branch
+        detail = f"{_json(path)} must validate at least one schema (anyOf)"
+        return self._none_matched(branches, detail)
+
+    def _require_exactly_one(self, branches: list[_Result], path: str) -> _Result:
+        valid = [branch for branch in branches if not branch.errors]
+        if len(valid) == 1:
+            return valid[0]
+        detail = f"{_json(path)} must validate one and only one schema (oneOf)"
+        if not valid:
+            return self._none_matched(branches, f"{detail}. Found none valid")
+        return _Result([self._root_error(f"{detail}. Found {len(valid)} valid alternatives")])
+
+    def _require_all(self, branches: list[_Result], path: str) -> _Result:
+        result = _Result()
+        for branch in branches:
+            result.add(branch)
+        if result.errors:
+            detail = f"{_json(path)} must validate all the schemas (allOf)"
+            if all(branch.errors for branch in branches):
+                detail += ". None validated"
+            result.errors.append(self._root_error(detail))
+        return result
+
+    def _none_matched(self, branches: list[_Result], detail: str) -> _Result:
+        """Return the error `detail`, followed by the errors of the closest branch."""
+        closest = max(branches, key=lambda branch: branch.score)
+        return _Result([self._root_error(detail), *closest.errors], closest.score)
 
 
 def _json(value: Any) -> str:

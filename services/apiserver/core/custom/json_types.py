@@ -13,7 +13,7 @@ from . import formats
 EXACT_MAX: Final = float(2**53 - 1)
 """The largest integer up to which floats represent every integer exactly."""
 
-NAMES: Final[dict[type, str]] = {
+TYPE_NAMES: Final[dict[type, str]] = {
     str: "string",
     bool: "boolean",
     int: "integer",
@@ -45,7 +45,7 @@ def allows_type(schema: Json, value: Any) -> bool:
         return True
     if not types:
         return not format_  # a format without a type allows only the strings and lists above
-    name = NAMES[value.__class__]
+    name = TYPE_NAMES[value.__class__]
     return (
         name in types
         or (name == "integer" and "number" in types)

@@ -28,9 +28,9 @@ _SLICE: Final = re.compile(r"(-?[0-9]*)(?::(-?[0-9]*))?(?::([0-9]*))?")
 """The inside of `[start:stop:step]` or of `[index]`, with a group for each number."""
 _FILTER: Final = re.compile(r"""\[\?\(((?:[^'")]|'(?:\\.|[^'\\])*'|"(?:\\.|[^"\\])*")*)\)\]""")
 """`[?(condition)]`; the group is the condition, which may have a `)` only in quotes."""
-_COMPARED: Final = re.compile(r"([^!<>=]+)([!<>=]+)(.+)", re.DOTALL)
+_COMPARISON: Final = re.compile(r"([^!<>=]+)([!<>=]+)(.+)", re.DOTALL)
 """A condition that compares; the groups are the left side, the operator and the right side."""
-_COMPARISONS: Final[dict[str, Callable[[Any, Any], bool]]] = {
+_OPERATORS: Final[dict[str, Callable[[Any, Any], bool]]] = {
     "==": lambda left, right: left == right,
     "!=": lambda left, right: left != right,
     "<": lambda left, right: left < right,
@@ -149,11 +149,11 @@ def _field_step(name: str) -> _Step:
 def _children(value: Any) -> list[Any]:
     if value.__class__ is dict:
         return list(value.values())
-    return list(value) if value.__class__ in (list, str) else []
+    return list(value) if value.__class__ in (list, str) else []  # a string has its characters
 
 
 def _all_children(values: list[Any]) -> list[Any]:
-    return [part for value in values for part in _children(value)]
+    return [child for value in values for child in _children(value)]
 
 
 def _descendants(values: list[Any]) -> list[Any]:
@@ -162,9 +162,9 @@ def _descendants(values: list[Any]) -> list[Any]:
     pending = [value for value in reversed(values) if value.__class__ is not str]
     while pending:
         value = pending.pop()
-        if parts := _children(value):
+        if children := _children(value):
             result.append(value)
-            pending.extend(part for part in reversed(parts) if part.__class__ is not str)
+            pending.extend(child for child in reversed(children) if child.__class__ is not str)
     return result
 
 
@@ -175,10 +175,10 @@ def _parse_subscript(text: str) -> _Step:
         return lambda values: [value for step in steps for value in step(values)]
     if member := _MEMBER.fullmatch(text):
         return _chain(tuple(_parse_steps(f".{member[1]}")))
-    matched = _SLICE.fullmatch(":" if text == "*" else text)
-    if matched is None or not text:
+    bounds = _SLICE.fullmatch(":" if text == "*" else text)
+    if bounds is None or not text:
         raise JsonPathError(f"invalid array index {text}")
-    start_text, stop_text, stride_text = matched.groups()
+    start_text, stop_text, stride_text = bounds.groups()
     start = int(start_text) if start_text else 0
     stop = int(stop_text) if stop_text else None
     if stop_text is None:  # no colon: a single index
@@ -197,30 +197,30 @@ def _slice(value: Any, start: int, stop: int | None, stride: int) -> list[Any]:
         raise JsonPathError("is not array or slice")
     size = len(value)
     first = start + size if start < 0 else start
-    last = size if stop is None else stop
-    if last < 0 or (last == 0 and start == -1):  # the index -1 arrives as the slice -1:0
-        last += size
-    if first == last:
+    end = size if stop is None else stop
+    if end < 0 or (end == 0 and start == -1):  # the index -1 arrives as the slice -1:0
+        end += size
+    if first == end:
         return []
-    if not (0 <= first < size and first <= last <= size):
+    if not (0 <= first < size and first <= end <= size):
         raise JsonPathError(f"array index out of bounds: index {first}, length {size}")
-    return value[first:last:stride]
+    return value[first:end:stride]
 
 
 def _parse_filter(text: str) -> _Step:
     """Parse the inside of `[?(...)]`: a comparison, or a path that must exist."""
-    compared = _COMPARED.fullmatch(text)
-    if compared is None:
+    comparison = _COMPARISON.fullmatch(text)
+    if comparison is None:
         path = parse(text)
         return lambda values: [item for item in _list_items(values) if _exists(path, item)]
-    left_text, operator, right_text = compared.groups()
+    left_text, operator, right_text = comparison.groups()
     left = parse(left_text)
     right = parse(right_text)
-    compare = _COMPARISONS.get(operator)
+    compare = _OPERATORS.get(operator)
     if compare is None:
         raise JsonPathError(f"unrecognized filter operator {operator}")
     return lambda values: [
-        item for item in _list_items(values) if _compare(compare, left, right, item)
+        item for item in _list_items(values) if _satisfies(compare, left, right, item)
     ]
 
 
@@ -245,7 +245,7 @@ def _find_at_most_one(path: JsonPath, item: Any) -> list[Any]:
     return values
 
 
-def _compare(
+def _satisfies(
     compare: Callable[[Any, Any], bool], left: JsonPath, right: JsonPath, item: Any
 ) -> bool:
     left_values = _find_at_most_one(left, item)

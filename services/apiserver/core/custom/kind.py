@@ -3,13 +3,7 @@
 The functions below convert objects between that version and the storage version. They raise
 `Unconverted` if a conversion webhook must be called first; the caller then calls it and retries.
 
-A `Definition` is a parsed CRD. Its helper `definition.objects` has these methods:
-
-- `converted` returns an object in another version.
-- `restore` prunes and defaults an object in place, by the current schema.
-- `is_renamed` says whether two versions differ in nothing but `apiVersion`.
-- `handling` returns the compiled schema of a version.
-
+A `Definition` is a parsed CRD, and its `objects` are the `Versions` that convert its objects.
 `definition.changed_at` is the store revision at which the CRD last changed. An object that was
 written after it conforms to the current schema already.
 """
@@ -32,7 +26,7 @@ from .definition import Definition, Version
 from .strategy import CustomStrategy
 
 VERBS: Final = ("delete", "deletecollection", "get", "list", "patch", "create", "update", "watch")
-_METADATA: Final = b'"metadata":'
+_METADATA_KEY: Final = b'"metadata":'
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -109,10 +103,10 @@ def to_storage(obj: Json, served: CustomResource) -> Json:
 
     Raises Unconverted.
     """
-    objects = served.definition.objects
-    converted = objects.converted(obj, served.storage.api_version)
-    if not objects.is_renamed(served.resource.version, served.storage.version):
-        objects.restore(converted)
+    versions = served.definition.objects
+    converted = versions.converted(obj, served.storage.api_version)
+    if not versions.differ_only_in_name(served.resource.version, served.storage.version):
+        versions.prune_and_default(converted)
     return converted
 
 
@@ -121,26 +115,26 @@ def from_storage(obj: Json, served: CustomResource) -> Json:
 
     Raises Unconverted.
     """
-    objects = served.definition.objects
+    versions = served.definition.objects
     # An object that was written before the CRD last changed may not conform to its schema.
     if int(trees.text(obj, "metadata.resourceVersion") or 0) <= served.definition.changed_at:
-        objects.restore(obj)
-    return objects.converted(obj, served.resource.api_version)
+        versions.prune_and_default(obj)
+    return versions.converted(obj, served.resource.api_version)
 
 
-def in_version(obj: Json, version: str, served: CustomResource) -> tuple[Type, Json] | None:
+def in_version(obj: Json, api_version: str, served: CustomResource) -> tuple[Type, Json] | None:
     """Convert an object to a version such as `example.com/v1`, and return it with its type.
 
     Returns None if the CRD has no such version. Raises Unconverted.
     """
-    group, _, name = version.rpartition("/")
+    group, _, version = api_version.rpartition("/")
     definition = served.definition
-    has_version = any(candidate.name == name for candidate in definition.versions)
+    has_version = any(candidate.name == version for candidate in definition.versions)
     if group != definition.group or not has_version:
         return None
-    resource = replace(served.resource, version=name)
-    type_ = CustomType(resource, lambda: definition.objects.handling(name))
-    return type_, definition.objects.converted(obj, version)
+    resource = replace(served.resource, version=version)
+    type_ = CustomType(resource, lambda: definition.objects.handling(version))
+    return type_, definition.objects.converted(obj, api_version)
 
 
 def json_of(entry: Entry, served: CustomResource) -> bytes:
@@ -166,9 +160,9 @@ def written(raw: bytes, served: CustomResource) -> bytes:
     """
     if raw.startswith(served.head):
         return raw
-    objects = served.definition.objects
-    stored = served.storage.version
-    if objects.is_renamed(stored, served.resource.version):
+    versions = served.definition.objects
+    storage_version = served.storage.version
+    if versions.differ_only_in_name(storage_version, served.resource.version):
         # Only the apiVersion differs, so swap the head without parsing the JSON.
-        return served.head + raw[raw.index(_METADATA) :]
-    return orjson.dumps(objects.converted(orjson.loads(raw), served.resource.api_version))
+        return served.head + raw[raw.index(_METADATA_KEY) :]
+    return orjson.dumps(versions.converted(orjson.loads(raw), served.resource.api_version))

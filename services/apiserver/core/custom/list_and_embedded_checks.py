@@ -41,7 +41,7 @@ _EMBEDDED_STRATEGY: Final = _Embedded()
 
 def compile_uniqueness(schema: Json) -> Check | None:
     """Compile the uniqueness check for sets and map lists, or return None if there are none."""
-    return _compile(schema, _list_check)
+    return _compile(schema, _make_uniqueness_check)
 
 
 def compile_embedded(schema: Json) -> Check | None:
@@ -83,10 +83,10 @@ def _compile(schema: Json, make_check: CheckFactory) -> Check | None:
     return check
 
 
-def _list_check(schema: Json) -> Check | None:
-    kind = schema.get(_LIST_TYPE)
+def _make_uniqueness_check(schema: Json) -> Check | None:
+    list_type = schema.get(_LIST_TYPE)
     keys = tuple(schema.get("x-kubernetes-list-map-keys") or ())
-    if kind not in ("set", "map"):
+    if list_type not in ("set", "map"):
         return None
 
     def check_set(value: Any, path: str, causes: list[Cause]) -> None:
@@ -113,7 +113,7 @@ def _list_check(schema: Json) -> Check | None:
                 for index in _duplicate_indexes(item_keys)
             ]
 
-    return check_set if kind == "set" else check_map
+    return check_set if list_type == "set" else check_map
 
 
 def _duplicate_indexes(items: list[Any]) -> Iterator[int]:
@@ -134,14 +134,14 @@ def _check_embedded(value: Any, path: str, causes: list[Cause]) -> None:
     if value.__class__ is not dict:
         return
     prefix = f"{path}." if path else ""
-    for key, validate in (("apiVersion", _api_version_error), ("kind", _kind_error)):
+    for key, find_error in (("apiVersion", _api_version_error), ("kind", _kind_error)):
         if key not in value:
             causes.append(checks.required(f"{prefix}{key}"))
         elif value[key].__class__ is not str:
             causes.append(checks.invalid(f"{prefix}{key}", value[key], "must be a string"))
         elif not value[key]:
             causes.append(checks.invalid(f"{prefix}{key}", "", "must not be empty"))
-        elif detail := validate(value[key]):
+        elif detail := find_error(value[key]):
             causes.append(checks.invalid(f"{prefix}{key}", value[key], detail))
     if value.get("metadata").__class__ is dict:
         causes += _validate_metadata(value["metadata"], prefix)
@@ -161,7 +161,6 @@ def _validate_metadata(metadata: Json, prefix: str) -> Causes:
     """Validate ObjectMeta as for any object, except that the name is optional."""
     namespaced = bool(metadata.get("namespace"))
     obj = {"metadata": {**metadata, "name": metadata.get("name") or "fakename"}}
-    for cause in meta.validate_metadata(
-        obj, Resource("", "", "", "", namespaced), _EMBEDDED_STRATEGY
-    ):
+    resource = Resource(group="", version="", kind="", plural="", namespaced=namespaced)
+    for cause in meta.validate_metadata(obj, resource, _EMBEDDED_STRATEGY):
         yield Cause(f"{prefix}{cause.field}", cause.reason, cause.message)

@@ -36,14 +36,14 @@ class NamesInUse:
 
     def change(self, group: str, names: Names, by: int) -> None:
         """Add (`by` = 1) or remove (`by` = -1) a CRD's names."""
-        for used, group_names in (
+        for use_counts, crd_names in (
             (self._resources[group], (names.plural, names.singular, *names.short_names)),
             (self._kinds[group], (names.kind, names.list_kind)),
         ):
-            for name in group_names:
-                used[name] += by
-                if not used[name]:
-                    del used[name]
+            for name in crd_names:
+                use_counts[name] += by
+                if not use_counts[name]:
+                    del use_counts[name]
         if not self._resources[group] and not self._kinds[group]:
             del self._resources[group], self._kinds[group]
 
@@ -85,7 +85,8 @@ def compute_status(crd: Json, used: tuple[Container[str], Container[str]], now: 
     requested = trees.members(crd, "spec.names")
     status = dict(trees.members(crd, "status"))
     current = trees.members(status, "acceptedNames")
-    accepted, conflict = _accept_names(requested, current, *used)
+    used_resources, used_kinds = used
+    accepted, conflict = _accept_names(requested, current, used_resources, used_kinds)
     status["acceptedNames"] = accepted
     crd_conditions: list[Json] = trees.items(status, "conditions")
     reason, message = conflict or ("NoConflicts", "no conflicts found")
@@ -94,23 +95,28 @@ def compute_status(crd: Json, used: tuple[Container[str], Container[str]], now: 
         crd_conditions, "NamesAccepted", names_accepted, now=now, reason=reason, message=message
     )
     if not conditions.is_true(crd_conditions, "Established"):
-        state = names_accepted
+        condition_status = names_accepted
         reason = "InitialNamesAccepted"
         message = "the initial names have been accepted"
         if conflict:
             reason = "NotAccepted"
             message = "not all names are accepted"
         elif bundle_fault(crd):
-            state = "False"
+            condition_status = "False"
             reason = "InvalidCABundle"
             message = "The conversion webhook CABundle is invalid"
         crd_conditions = conditions.put(
-            crd_conditions, "Established", state, now=now, reason=reason, message=message
+            crd_conditions, "Established", condition_status, now=now, reason=reason, message=message
         )
     if approval.is_protected(trees.text(crd, "spec.group")):
-        state, reason, message = approval.approval_condition(trees.annotations_of(crd))
+        condition_status, reason, message = approval.approval_condition(trees.annotations_of(crd))
         crd_conditions = conditions.put(
-            crd_conditions, approval.CONDITION, state, now=now, reason=reason, message=message
+            crd_conditions,
+            approval.CONDITION,
+            condition_status,
+            now=now,
+            reason=reason,
+            message=message,
         )
     status["conditions"] = crd_conditions
     return status
@@ -122,7 +128,7 @@ def bundle_fault(crd: Json) -> str:
 
 
 def _accept_names(
-    requested: Json, current: Json, resources: Container[str], kinds: Container[str]
+    requested: Json, current: Json, used_resources: Container[str], used_kinds: Container[str]
 ) -> tuple[Json, tuple[str, str] | None]:
     """Return the new acceptedNames, and the reason and message of the last conflict, if any.
 
@@ -138,17 +144,17 @@ def _accept_names(
         else:
             accepted[key] = name
 
-    accept("plural", resources, "PluralConflict")
-    accept("singular", resources, "SingularConflict")
+    accept("plural", used_resources, "PluralConflict")
+    accept("singular", used_resources, "SingularConflict")
     short_names = trees.items(requested, "shortNames")
     added = [name for name in short_names if name not in trees.items(current, "shortNames")]
-    messages = [_in_use_message(name) for name in added if name in resources]
+    messages = [_in_use_message(name) for name in added if name in used_resources]
     if messages:
         conflicts.append(("ShortNamesConflict", checks.aggregate(messages)))
     else:
         accepted["shortNames"] = short_names
-    accept("kind", kinds, "KindConflict")
-    accept("listKind", kinds, "ListKindConflict")
+    accept("kind", used_kinds, "KindConflict")
+    accept("listKind", used_kinds, "ListKindConflict")
     accepted["categories"] = trees.items(requested, "categories")
     last_conflict = conflicts[-1] if conflicts else None
     return {key: value for key, value in accepted.items() if value}, last_conflict

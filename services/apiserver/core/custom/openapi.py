@@ -23,24 +23,26 @@ from .coercion import EMBEDDED, PRESERVE
 
 _INT_OR_STRING: Final = [{"type": "integer"}, {"type": "string"}]
 _ALTERNATIVES: Final = ("allOf", "anyOf", "oneOf", "not")
-_METADATA: Final = "Standard object's metadata: its name, labels and annotations, among others."
-_MODEL: Final = "core.v1.ConfigMap"
+_METADATA_DESCRIPTION: Final = (
+    "Standard object's metadata: its name, labels and annotations, among others."
+)
+_TEMPLATE_KIND: Final = "core.v1.ConfigMap"
 """The kind from which the standard apiVersion, kind and metadata fields are copied."""
 
 
 def published_kinds(
-    served: ResourceType, read: Callable[[], Json], selectable: tuple[str, ...] = ()
+    served: ResourceType, read_schema: Callable[[], Json], selectable: tuple[str, ...] = ()
 ) -> tuple[Published, Published]:
     """Return the OpenAPI types of a custom resource and of its list.
 
-    Their schemas are built on first use. `read` returns a fresh copy of the CRD version's schema,
-    and `selectable` has the paths of its selectable fields.
+    Their schemas are built on first use. `read_schema` returns a fresh copy of the CRD version's
+    schema, and `selectable` has the paths of its selectable fields.
     """
     resource = served.resource
     group = resource.group
     version = resource.version
 
-    def extensions(kind_name: str) -> Json:
+    def kind_extensions(kind_name: str) -> Json:
         kind_schema: Json = {
             "x-kubernetes-group-version-kind": [
                 {"group": group, "version": version, "kind": kind_name}
@@ -53,40 +55,41 @@ def published_kinds(
         return kind_schema
 
     def v3_schema() -> Json:
-        return _with_standard_properties(_expand_extensions(read())) | extensions(resource.kind)
+        schema = _expand_extensions(read_schema())
+        return _with_standard_properties(schema) | kind_extensions(resource.kind)
 
     def v2_schema() -> Json:
-        schema = read()
+        schema = read_schema()
         if schema.get(PRESERVE):
-            return {"type": "object"} | extensions(resource.kind)
-        return _with_standard_properties(_to_v2(schema)) | extensions(resource.kind)
+            return {"type": "object"} | kind_extensions(resource.kind)
+        return _with_standard_properties(_to_v2(schema)) | kind_extensions(resource.kind)
 
     def list_schema() -> Json:
-        return _schema_of_list(served, kind) | extensions(served.list_kind)
+        return _build_list_schema(served, kind) | kind_extensions(served.list_kind)
 
     # These fields refer to other types, whose schemas the document must then include.
     fields = {"metadata": _standard_field("metadata")}
     kind = Published(group, version, resource.kind, fields, v3_schema, v2_schema)
-    list_fields = {"metadata": scheme.load().types[f"{_MODEL}List"].fields["metadata"]}
+    list_fields = {"metadata": scheme.load().types[f"{_TEMPLATE_KIND}List"].fields["metadata"]}
     # The list has the same schema in v3 and v2.
     list_kind = Published(group, version, served.list_kind, list_fields, list_schema, list_schema)
     return kind, list_kind
 
 
 def _standard_field(name: str) -> Field:
-    return scheme.load().types[_MODEL].fields[name]
+    return scheme.load().types[_TEMPLATE_KIND].fields[name]
 
 
-def _standard_properties(model: str = _MODEL) -> Json:
+def _standard_properties(type_name: str = _TEMPLATE_KIND) -> Json:
     """Return the properties that every object has."""
-    type_ = scheme.load().types[model]
+    type_ = scheme.load().types[type_name]
     comments = type_.field_comments
     metadata = type_.fields["metadata"].type
     assert metadata is not None
     return {
         "apiVersion": {"type": "string", "description": comments["apiVersion"]},
         "kind": {"type": "string", "description": comments["kind"]},
-        "metadata": {"description": _METADATA, "allOf": [reference(metadata)]},
+        "metadata": {"description": _METADATA_DESCRIPTION, "allOf": [reference(metadata)]},
     }
 
 
@@ -94,7 +97,7 @@ def _with_standard_properties(schema: Json) -> Json:
     return {**schema, "properties": {**(schema.get("properties") or {}), **_standard_properties()}}
 
 
-def _schema_of_list(served: ResourceType, item: Published) -> Json:
+def _build_list_schema(served: ResourceType, item: Published) -> Json:
     items = {
         "type": "array",
         "description": f"The {served.resource.plural}.",
@@ -104,7 +107,7 @@ def _schema_of_list(served: ResourceType, item: Published) -> Json:
         "type": "object",
         "description": f"A list of {served.resource.kind} objects.",
         "required": ["items"],
-        "properties": {**_standard_properties(f"{_MODEL}List"), "items": items},
+        "properties": {**_standard_properties(f"{_TEMPLATE_KIND}List"), "items": items},
     }
 
 

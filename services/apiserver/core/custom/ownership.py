@@ -28,16 +28,16 @@ from .coercion import EMBEDDED, PRESERVE
 class _Object(Shape):
     """The shape of an object with declared properties, and possibly additional ones."""
 
-    named: Mapping[str, Shape] = field(default_factory=dict)
-    others: Shape = ATOMIC
+    properties: Mapping[str, Shape] = field(default_factory=dict)
+    additional: Shape = ATOMIC
 
     def at(self, name: str) -> Shape:
         """Return the shape of the member `name`."""
-        return self.named.get(name, self.others)
+        return self.properties.get(name, self.additional)
 
     def names(self, name: str) -> bool:
         """Return whether `name` is a declared property, as opposed to a map key."""
-        return name in self.named
+        return name in self.properties
 
 
 class _Anything(Shape):
@@ -65,9 +65,9 @@ def shape(schema: Json, *, preserves_unknown: bool = False, is_root: bool = True
     """Return a schema's shape; `preserves_unknown` is inherited from enclosing schemas."""
     preserves_unknown = preserves_unknown or bool(schema.get(PRESERVE))
     type_ = schema.get("type") or ""
-    items = schema.get("items")
-    if type_ == "array" and isinstance(items, dict):
-        return _list_shape(schema, items, preserves_unknown=preserves_unknown)
+    item_schema = schema.get("items")
+    if type_ == "array" and isinstance(item_schema, dict):
+        return _list_shape(schema, item_schema, preserves_unknown=preserves_unknown)
     is_atomic = schema.get("x-kubernetes-map-type") == "atomic"
     if type_ not in ("", "object") or is_atomic or schema.get("x-kubernetes-int-or-string"):
         return ATOMIC
@@ -84,22 +84,22 @@ def shape(schema: Json, *, preserves_unknown: bool = False, is_root: bool = True
         }
     additional = schema.get("additionalProperties")
     if isinstance(additional, dict):
-        others = shape(additional, preserves_unknown=preserves_unknown, is_root=False)
+        additional_shape = shape(additional, preserves_unknown=preserves_unknown, is_root=False)
     elif additional or preserves_unknown or not properties:
-        others = _ANYTHING
+        additional_shape = _ANYTHING
     else:
-        others = ATOMIC
-    return _Object(named=property_shapes, others=others, is_open=not type_)
+        additional_shape = ATOMIC
+    return _Object(properties=property_shapes, additional=additional_shape, is_open=not type_)
 
 
-def _list_shape(schema: Json, items: Json, *, preserves_unknown: bool) -> Shape:
+def _list_shape(schema: Json, item_schema: Json, *, preserves_unknown: bool) -> Shape:
     """Return a list's shape. Its `step` is the function that computes an item's identity."""
     match schema.get("x-kubernetes-list-type"):
         case "set":
             return Shape(items=ATOMIC, step=by_value)
         case "map":
             return Shape(
-                items=shape(items, preserves_unknown=preserves_unknown, is_root=False),
+                items=shape(item_schema, preserves_unknown=preserves_unknown, is_root=False),
                 step=by_keys(_list_map_keys(schema)),
             )
         case _:
@@ -121,16 +121,16 @@ _Faults = Iterator[tuple[str, str]]
 
 def faults(schema: Json, config: Json) -> list[str]:
     """Return the errors that prevent merging an apply configuration, each with its path."""
-    messages = _check_value(schema, config, "", preserves_unknown=False, is_root=True)
-    return [f"{path}: {message}" if path else message for path, message in messages]
+    errors = _check_value(schema, config, "", preserves_unknown=False, is_root=True)
+    return [f"{path}: {message}" if path else message for path, message in errors]
 
 
 def _check_value(
     schema: Json, value: Any, path: str, *, preserves_unknown: bool, is_root: bool = False
 ) -> _Faults:
     preserves_unknown = preserves_unknown or bool(schema.get(PRESERVE))
-    is_any = bool(schema.get("x-kubernetes-int-or-string"))
-    type_ = "" if is_any else schema.get("type") or ""
+    is_int_or_string = bool(schema.get("x-kubernetes-int-or-string"))
+    type_ = "" if is_int_or_string else schema.get("type") or ""
     if value is None:
         return
     if type_ == "object" or (not type_ and value.__class__ is dict):
@@ -155,20 +155,20 @@ def _check_fields(
     properties = schema.get("properties") or {}
     additional = schema.get("additionalProperties")
     is_api_object = is_root or schema.get(EMBEDDED)
-    for name, part in value.items():
+    for name, field_value in value.items():
         child_path = f"{path}.{name}"
         if is_api_object and name in ("apiVersion", "kind"):
             continue
         if is_api_object and name == "metadata":
-            for subpath, reason in typed.faults_with_paths(metadata_type(), part):
+            for subpath, reason in typed.faults_with_paths(metadata_type(), field_value):
                 yield child_path + subpath, reason
         elif name in properties:
             yield from _check_value(
-                properties[name], part, child_path, preserves_unknown=preserves_unknown
+                properties[name], field_value, child_path, preserves_unknown=preserves_unknown
             )
         elif isinstance(additional, dict):
             yield from _check_value(
-                additional, part, child_path, preserves_unknown=preserves_unknown
+                additional, field_value, child_path, preserves_unknown=preserves_unknown
             )
         elif properties and not additional and not preserves_unknown:
             yield child_path, "field not declared in schema"
@@ -176,7 +176,7 @@ def _check_fields(
 
 
 def _check_items(schema: Json, value: list[Any], path: str, *, preserves_unknown: bool) -> _Faults:
-    items = schema.get("items") or {}
+    item_schema = schema.get("items") or {}
     key_of_item = shape(schema, is_root=False).step  # identifies an item; None in an atomic list
     seen: set[str] = set()
     for index, item in enumerate(value):
@@ -191,7 +191,7 @@ def _check_items(schema: Json, value: list[Any], path: str, *, preserves_unknown
             if item_key in seen:
                 yield path, f"duplicate entries for key {path_text((item_key,))}"
             seen.add(item_key)
-        yield from _check_value(items, item, child_path, preserves_unknown=preserves_unknown)
+        yield from _check_value(item_schema, item, child_path, preserves_unknown=preserves_unknown)
 
 
 def _check_scalar(schema: Json, type_: str, value: Any, path: str) -> _Faults:

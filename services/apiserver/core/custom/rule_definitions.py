@@ -4,22 +4,21 @@ The rules must compile, and the schema's defaults must satisfy them. Their estim
 too. A rule's cost is that of one evaluation, multiplied by its cardinality: the largest number of
 values in one object that it can apply to.
 
-`bounded` caps a cost at the number that stands for "unlimited". In a compiled `Rule`, `test` is the
-`rule` expression and `message` is the `messageExpression`. `RULES` is the schema key
-`x-kubernetes-validations`. A `Cause` is one validation error, and `field` is a path within the CRD.
+In all functions, `field` is a path within the CRD.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/validation,
 validation.go and cel_validation.go.
 """
 
+import dataclasses
 import json
-from dataclasses import field, replace
+from dataclasses import replace
 from operator import itemgetter
 from typing import Any, Final
 
 import orjson
 
-from pybernetes.cel.overloads import bounded
+from pybernetes.cel.overloads import bounded as cap_at_unlimited
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
@@ -29,7 +28,7 @@ from ..rules import checks
 from ..rules.checks import Causes
 from .rule_lookup import RULES, has_rules, subschemas
 from .rule_programs import Rule, compile_rules
-from .rule_types import Declared, declare, is_resource
+from .rule_types import Declaration, declare, is_embedded_resource
 from .rules import ROOT_FIELD, Rules
 
 RULE_COST_MAX: Final = 10_000_000
@@ -51,8 +50,8 @@ class _Location:
     field: str
     cardinality: int | None = 1
     """The maximum number of such values in one object; None if unbounded."""
-    uncorrelatable: str = ""
-    """The enclosing list whose items cannot be correlated between old and new, if any."""
+    uncorrelatable_list: str = ""
+    """The path of the enclosing list whose items have no old counterparts, if any."""
 
 
 @dataclass(slots=True)
@@ -60,12 +59,12 @@ class _Costs:
     """The total cost of a schema's rules, and the (cost, field) of the most expensive ones."""
 
     total: int = 0
-    most_expensive: list[tuple[int, str]] = field(default_factory=list)
+    most_expensive: list[tuple[int, str]] = dataclasses.field(default_factory=list)
 
-    def add(self, cost: int, location: str) -> None:
-        self.total = bounded(self.total + cost)
+    def add(self, cost: int, field: str) -> None:
+        self.total = cap_at_unlimited(self.total + cost)
         if cost >= SCHEMA_COST_MAX // 100:  # a rule below 1 % of the limit is never blamed
-            self.most_expensive.append((cost, location))
+            self.most_expensive.append((cost, field))
             self.most_expensive.sort(key=itemgetter(0), reverse=True)
             del self.most_expensive[_MOST_EXPENSIVE_MAX:]
 
@@ -90,7 +89,7 @@ def _validate_defaults(field: str, schema: Json) -> Causes:
     """Check that defaults satisfy the rules, on both create and update."""
     default = schema.get("default")
     if default is not None and has_rules(schema):
-        rules = Rules(schema, is_object=is_resource(schema))
+        rules = Rules(schema, is_object=is_embedded_resource(schema))
         default_field = f"{field}.default"
         on_update = tuple(rules.validate(default, default))
         on_create = tuple(rules.validate(default))
@@ -98,18 +97,18 @@ def _validate_defaults(field: str, schema: Json) -> Causes:
             path = "" if cause.field == ROOT_FIELD else cause.field
             separator = "." if path and path[0] != "[" else ""
             yield replace(cause, field=f"{default_field}{separator}{path}")
-    for segment, inner in subschemas(schema):
+    for segment, child in subschemas(schema):
         if segment != "additionalProperties":
-            yield from _validate_defaults(f"{field}.{segment}", inner)
+            yield from _validate_defaults(f"{field}.{segment}", child)
 
 
 def _validate_rules(field: str, schema: Json) -> Causes:
     costs = _Costs()
     yield from _check_node(schema, _Location(field), declare(schema, is_resource=True), costs)
     if costs.total > SCHEMA_COST_MAX:
-        for _, location in costs.most_expensive:
+        for _, rule_field in costs.most_expensive:
             yield checks.forbidden(
-                location,
+                rule_field,
                 "contributed to estimated rule cost total exceeding cost limit for entire "
                 "OpenAPIv3 schema",
             )
@@ -118,61 +117,68 @@ def _validate_rules(field: str, schema: Json) -> Causes:
 
 
 def _check_node(
-    schema: Json, location: _Location, declared: Declared | None, costs: _Costs
+    schema: Json, location: _Location, declaration: Declaration | None, costs: _Costs
 ) -> Causes:
     """Validate the rules of a schema and of all its subschemas, and add them to `costs`.
 
-    `declared` describes the CEL type of the rules' `self`; it is None if the schema has no such
+    `declaration` describes the CEL type of the rules' `self`; it is None if the schema has no such
     type.
     """
-    for segment, inner in subschemas(schema):
-        if has_rules(inner):
+    for segment, child in subschemas(schema):
+        if has_rules(child):
             child_location = replace(
                 location,
                 field=f"{location.field}.{segment}",
                 cardinality=_child_cardinality(schema, location.cardinality),
             )
             if segment == "items" and schema.get("x-kubernetes-list-type") != "map":
-                child_location = replace(child_location, uncorrelatable=location.field)
+                child_location = replace(child_location, uncorrelatable_list=location.field)
             yield from _check_node(
-                inner, child_location, declare(inner, is_resource=is_resource(inner)), costs
+                child,
+                child_location,
+                declare(child, is_resource=is_embedded_resource(child)),
+                costs,
             )
     if not schema.get(RULES):
         return
-    field = f"{location.field}.{RULES}"
-    if declared is None:
+    rules_field = f"{location.field}.{RULES}"
+    if declaration is None:
         detail = (
             "internal error: failed to construct type information for x-kubernetes-validations "
             "rules: unable to convert structural schema to CEL declarations"
         )
-        yield Cause(field, "InternalError", f"Internal error: {detail}")
+        yield Cause(rules_field, "InternalError", f"Internal error: {detail}")
         return
     # If the schema sets no bound, assume as many values as fit into the largest request.
-    cardinality = declared.times_max if location.cardinality is None else location.cardinality
-    for index, rule in enumerate(compile_rules(schema, declared)):
+    cardinality = (
+        declaration.cardinality_max if location.cardinality is None else location.cardinality
+    )
+    for index, rule in enumerate(compile_rules(schema, declaration)):
         spec = schema[RULES][index]
-        rule_field = f"{field}[{index}]"
+        rule_field = f"{rules_field}[{index}]"
         if spec.get("fieldPath") and not rule.path:
             yield checks.invalid(
                 f"{rule_field}.fieldPath", spec["fieldPath"], "must be a valid path"
             )
-        yield from _check_cost(rule_field, rule, declared, cardinality, costs)
-        if rule.test.error:
-            yield _invalid_rule(f"{rule_field}.rule", spec, rule.test.error)
-        if rule.message.error:
-            yield _invalid_rule(f"{rule_field}.messageExpression", spec, rule.message.error)
+        yield from _check_cost(rule_field, rule, declaration, cardinality, costs)
+        if rule.expression.error:
+            yield _invalid_rule(f"{rule_field}.rule", spec, rule.expression.error)
+        if rule.message_expression.error:
+            yield _invalid_rule(
+                f"{rule_field}.messageExpression", spec, rule.message_expression.error
+            )
         yield from _check_old_self(rule_field, spec, rule, location)
 
 
 def _check_cost(
-    rule_field: str, rule: Rule, declared: Declared, cardinality: int, costs: _Costs
+    rule_field: str, rule: Rule, declaration: Declaration, cardinality: int, costs: _Costs
 ) -> Causes:
-    cost = bounded(rule.test.cost(declared.type) * cardinality)
+    cost = cap_at_unlimited(rule.expression.cost(declaration.type) * cardinality)
     if cost > RULE_COST_MAX:
         detail = _over_budget_message("estimated rule cost", cost, RULE_COST_MAX)
         yield checks.forbidden(f"{rule_field}.rule", detail)
     costs.add(cost, f"{rule_field}.rule")
-    cost = rule.message.cost(declared.type)
+    cost = rule.message_expression.cost(declaration.type)
     if cost > RULE_COST_MAX:
         detail = _over_budget_message("estimated messageExpression cost", cost, RULE_COST_MAX)
         yield checks.forbidden(f"{rule_field}.messageExpression", detail)
@@ -181,13 +187,13 @@ def _check_cost(
 
 def _check_old_self(rule_field: str, spec: Json, rule: Rule, location: _Location) -> Causes:
     """Allow oldSelf only where values are correlatable, and optionalOldSelf only with oldSelf."""
-    if rule.uses_old and location.uncorrelatable:
+    if rule.uses_old_self and location.uncorrelatable_list:
         detail = (
             "oldSelf cannot be used on the uncorrelatable portion of the schema within "
-            f"{location.uncorrelatable}"
+            f"{location.uncorrelatable_list}"
         )
         yield checks.invalid(f"{rule_field}.rule", spec["rule"], detail)
-    elif not rule.uses_old and spec.get("optionalOldSelf") is not None:
+    elif not rule.uses_old_self and spec.get("optionalOldSelf") is not None:
         detail = "may not be set if oldSelf is not used in rule"
         yield checks.invalid(f"{rule_field}.optionalOldSelf", spec["optionalOldSelf"], detail)
 
@@ -202,7 +208,9 @@ def _child_cardinality(schema: Json, cardinality: int | None) -> int | None:
         case _:
             limit = 1
     return (
-        None if limit is None or cardinality is None else bounded(cardinality * max(int(limit), 0))
+        None
+        if limit is None or cardinality is None
+        else cap_at_unlimited(cardinality * max(int(limit), 0))
     )
 
 

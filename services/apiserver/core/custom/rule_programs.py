@@ -16,10 +16,10 @@ from pybernetes.primitives.dataclass import dataclass
 
 from . import field_paths
 from .rule_lookup import RULES
-from .rule_types import Declared
+from .rule_types import Declaration
 
 _SELF: Final = "self"
-_OLD: Final = "oldSelf"
+_OLD_SELF: Final = "oldSelf"
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,48 +39,48 @@ class Compiled:
 class Rule:
     """A compiled validation rule."""
 
-    test: Compiled
+    expression: Compiled
     """The expression that must be true."""
-    message: Compiled
+    message_expression: Compiled
     """The messageExpression; without a program if the rule has none."""
     name: str
     """The rule's message, or else its expression."""
-    detail: str
-    """The error detail to use when `message` yields none."""
+    default_message: str
+    """The error message to use when the messageExpression yields none."""
     path: str
     """The resolved fieldPath, relative to the value; empty for the value itself."""
     reason: str | None
-    uses_old: bool
+    uses_old_self: bool
     """Whether the rule reads `oldSelf`, which makes it a transition rule."""
-    may_lack_old: bool
+    is_old_self_optional: bool
     """Whether `oldSelf` is optional (optionalOldSelf)."""
 
 
-def compile_rules(schema: Json, declared: Declared) -> Iterator[Rule]:
+def compile_rules(schema: Json, declaration: Declaration) -> Iterator[Rule]:
     """Yield the compiled rules of one schema node; an invalid rule carries its compile error.
 
-    `declared.type` is the CEL type of the node's values, and so the type of `self`.
+    `declaration.type` is the CEL type of the node's values, and so the type of `self`.
     """
     for rule in schema.get(RULES) or ():
-        may_lack_old = bool(rule.get("optionalOldSelf"))
-        old = optional_of(declared.type) if may_lack_old else declared.type
-        environment = Environment({_SELF: declared.type, _OLD: old}, KUBERNETES)
-        text = rule.get("rule") or ""
+        is_old_self_optional = bool(rule.get("optionalOldSelf"))
+        old_self_type = optional_of(declaration.type) if is_old_self_optional else declaration.type
+        environment = Environment({_SELF: declaration.type, _OLD_SELF: old_self_type}, KUBERNETES)
+        source = rule.get("rule") or ""
         static_message = (rule.get("message") or "").strip()
-        message_expression = rule.get("messageExpression") or ""
-        test = _compile_rule(environment, text)
-        has_message = message_expression and test.program is not None
+        message_source = rule.get("messageExpression") or ""
+        expression = _compile_rule(environment, source)
+        message_expression = Compiled()
+        if message_source and expression.program is not None:
+            message_expression = _compile_message(environment, message_source)
         yield Rule(
-            test=test,
-            message=_compile_message(environment, message_expression)
-            if has_message
-            else Compiled(),
-            name=static_message or text.strip(),
-            detail=static_message or f"failed rule: {text.strip()}",
+            expression=expression,
+            message_expression=message_expression,
+            name=static_message or source.strip(),
+            default_message=static_message or f"failed rule: {source.strip()}",
             path=field_paths.resolve(rule.get("fieldPath") or "", schema) or "",
             reason=rule.get("reason"),
-            uses_old=test.program is not None and _OLD in test.program.names,
-            may_lack_old=may_lack_old,
+            uses_old_self=expression.program is not None and _OLD_SELF in expression.program.names,
+            is_old_self_optional=is_old_self_optional,
         )
 
 

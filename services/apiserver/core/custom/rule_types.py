@@ -57,7 +57,7 @@ _IDENTITY: Final[Json] = {
 
 
 @dataclass(frozen=True, slots=True)
-class Declared:
+class Declaration:
     """The CEL type declaration of a schema."""
 
     type: CelType
@@ -65,31 +65,33 @@ class Declared:
     """The minimum JSON size of a value."""
 
     @property
-    def times_max(self) -> int:
+    def cardinality_max(self) -> int:
         """The maximum number of such values in one request."""
         return REQUEST_BYTES_MAX // (self.bytes_min + 1)  # each is followed by a comma
 
 
-def declare(schema: Json, name: str = "selfType", *, is_resource: bool = False) -> Declared | None:
+def declare(
+    schema: Json, type_name: str = "selfType", *, is_resource: bool = False
+) -> Declaration | None:
     """Return a schema's CEL declaration, or None if its values are untyped.
 
-    `name` is the type name that error messages use for objects.
+    `type_name` is the type name that error messages use for objects.
     """
     if schema.get("x-kubernetes-int-or-string"):
-        return Declared(DYN.sized(_string_bytes_max(schema, _CONTENT_BYTES_MAX)), bytes_min=1)
+        return Declaration(DYN.sized(_string_bytes_max(schema, _CONTENT_BYTES_MAX)), bytes_min=1)
     match schema.get("type"):
         case "array":
-            return _declare_list(schema, name)
+            return _declare_list(schema, type_name)
         case "object" if isinstance(schema.get("additionalProperties"), dict) and not is_resource:
-            return _declare_map(schema, name)
+            return _declare_map(schema, type_name)
         case "object":
-            return _declare_object(schema, name, is_resource=is_resource)
+            return _declare_object(schema, type_name, is_resource=is_resource)
         case "string":
             return _declare_string(schema)
         case str() as scalar if scalar in _SCALARS:
             type_, bytes_min = _SCALARS[scalar]
             # `sized` sets the maximum length. Scalars and objects have no length, so they get 0.
-            return Declared(type_.sized(0), bytes_min)
+            return Declaration(type_.sized(0), bytes_min)
     return None
 
 
@@ -109,34 +111,40 @@ def with_name_limits(schema: Json) -> Json:
 
     A schema that itself declares both of them, and apiVersion and kind, is returned unchanged.
     """
-    own = schema.get("properties") or {}
+    own_properties = schema.get("properties") or {}
     properties = properties_of(schema, is_resource=True)
-    if properties is own:  # `properties_of` had nothing to add
+    if properties is own_properties:  # `properties_of` had nothing to add
         return schema
     # At each level, what the schema itself declares overrides what `_IDENTITY` supplies.
-    metadata = {**properties["metadata"], **own.get("metadata", {})}
-    fields = {**properties["metadata"]["properties"], **(metadata.get("properties") or {})}
+    metadata = {**properties["metadata"], **own_properties.get("metadata", {})}
+    metadata_properties = {
+        **properties["metadata"]["properties"],
+        **(metadata.get("properties") or {}),
+    }
     for key, limit in (("name", 253), ("generateName", 252)):
-        fields[key] = {**fields[key], "maxLength": min(limit, fields[key].get("maxLength", limit))}
-    bounded = {**metadata, "properties": fields}
-    return {**schema, "properties": {**properties, **own, "metadata": bounded}}
+        metadata_properties[key] = {
+            **metadata_properties[key],
+            "maxLength": min(limit, metadata_properties[key].get("maxLength", limit)),
+        }
+    limited_metadata = {**metadata, "properties": metadata_properties}
+    return {**schema, "properties": {**properties, **own_properties, "metadata": limited_metadata}}
 
 
-def is_resource(schema: Json) -> bool:
+def is_embedded_resource(schema: Json) -> bool:
     """Return whether the schema is an embedded resource."""
     return bool(schema.get("x-kubernetes-embedded-resource"))
 
 
-def _declare_child(schema: Json, name: str) -> Declared | None:
-    return declare(schema, name, is_resource=is_resource(schema))
+def _declare_child(schema: Json, type_name: str) -> Declaration | None:
+    return declare(schema, type_name, is_resource=is_embedded_resource(schema))
 
 
-def _declare_list(schema: Json, name: str) -> Declared | None:
+def _declare_list(schema: Json, type_name: str) -> Declaration | None:
     items = schema.get("items")
-    item_type = _declare_child(items, f"{name}.@idx") if isinstance(items, dict) else None
-    if item_type is None:
+    item = _declare_child(items, f"{type_name}.@idx") if isinstance(items, dict) else None
+    if item is None:
         return None
-    size_max = _limit(schema, "maxItems", _CONTENT_BYTES_MAX // (item_type.bytes_min + 1))
+    size_max = _limit(schema, "maxItems", _CONTENT_BYTES_MAX // (item.bytes_min + 1))
     # `keys` says what identifies an item: its value (empty), these fields, or its position (None).
     match schema.get("x-kubernetes-list-type"):
         case "set":
@@ -145,19 +153,19 @@ def _declare_list(schema: Json, name: str) -> Declared | None:
             keys = tuple(schema.get("x-kubernetes-list-map-keys") or ())
         case _:
             keys = None
-    return Declared(list_of(item_type.type, size_max, keys), _DELIMITER_BYTES)
+    return Declaration(list_of(item.type, size_max, keys), _DELIMITER_BYTES)
 
 
-def _declare_map(schema: Json, name: str) -> Declared | None:
-    value_type = _declare_child(schema["additionalProperties"], f"{name}.@elem")
-    if value_type is None:
+def _declare_map(schema: Json, type_name: str) -> Declaration | None:
+    value = _declare_child(schema["additionalProperties"], f"{type_name}.@elem")
+    if value is None:
         return None
-    entry_bytes_min = value_type.bytes_min + _MAP_ENTRY_OVERHEAD_BYTES
+    entry_bytes_min = value.bytes_min + _MAP_ENTRY_OVERHEAD_BYTES
     size_max = _limit(schema, "maxProperties", _CONTENT_BYTES_MAX // entry_bytes_min)
-    return Declared(map_of(STRING, value_type.type, size_max), _DELIMITER_BYTES)
+    return Declaration(map_of(STRING, value.type, size_max), _DELIMITER_BYTES)
 
 
-def _declare_object(schema: Json, name: str, *, is_resource: bool) -> Declared:
+def _declare_object(schema: Json, type_name: str, *, is_resource: bool) -> Declaration:
     """Declare an object. Each field is looked up only when a rule uses it.
 
     Rules escape names that are not CEL identifiers: `max-size` is written `max__dash__size`.
@@ -165,46 +173,44 @@ def _declare_object(schema: Json, name: str, *, is_resource: bool) -> Declared:
     properties = properties_of(schema, is_resource=is_resource)
     cache: dict[str, Field | None] = {}
 
-    def field(escaped: str) -> Field | None:
+    def cached_field(escaped: str) -> Field | None:
         if escaped not in cache:
-            cache[escaped] = find(escaped)
+            cache[escaped] = find_field(escaped)
         return cache[escaped]
 
-    def find(escaped: str) -> Field | None:
+    def find_field(escaped: str) -> Field | None:
         # RESERVED holds CEL's reserved words, such as `namespace`, which may appear unescaped.
         key = escaped if escaped in RESERVED else unescape(escaped)
         if key is None or key not in properties:
             return None
-        declared = _declare_child(properties[key], f"{name}.{escaped}")
-        return None if declared is None else Field(key, declared.type)
+        declaration = _declare_child(properties[key], f"{type_name}.{escaped}")
+        return None if declaration is None else Field(key, declaration.type)
 
     # The smallest object has only the required properties that have no default.
     bytes_min = _DELIMITER_BYTES
     for key in schema.get("required") or ():
         if key in properties and properties[key].get("default") is None:
-            property_type = _declare_child(properties[key], name)
-            if property_type is not None:
-                bytes_min += len(key.encode()) + property_type.bytes_min + _FIELD_OVERHEAD_BYTES
-    return Declared(object_of(name, field).sized(0), bytes_min)
+            declaration = _declare_child(properties[key], type_name)
+            if declaration is not None:
+                bytes_min += len(key.encode()) + declaration.bytes_min + _FIELD_OVERHEAD_BYTES
+    return Declaration(object_of(type_name, cached_field).sized(0), bytes_min)
 
 
-def _declare_string(schema: Json) -> Declared:
+def _declare_string(schema: Json) -> Declaration:
     format_ = schema.get("format")
     if format_ in _TIME_FORMATS:
         type_, size, bytes_min = _TIME_FORMATS[format_]
-        return Declared(type_.sized(size), bytes_min)
+        return Declaration(type_.sized(size), bytes_min)
     if format_ == "byte":
-        return Declared(
+        return Declaration(
             BYTES.sized(_limit(schema, "maxLength", _CONTENT_BYTES_MAX)), _DELIMITER_BYTES
         )
     bytes_max = _string_bytes_max(schema, _enum_bytes_max(schema.get("enum")))
-    return Declared(STRING.sized(bytes_max), _DELIMITER_BYTES)
+    return Declaration(STRING.sized(bytes_max), _DELIMITER_BYTES)
 
 
 def _enum_bytes_max(allowed: list[Any] | None) -> int:
-    """Return the size of the longest enum value; without an enum, of the longest possible
-    string.
-    """
+    """Return the size of the longest enum value, or else that of the longest possible string."""
     if not allowed:
         return _CONTENT_BYTES_MAX
     return max((len(choice.encode()) for choice in allowed if isinstance(choice, str)), default=0)

@@ -26,7 +26,7 @@ from ..rules.checks import Causes
 from .correlation import is_unchanged, item_finder
 from .rule_lookup import RULES
 from .rule_programs import Rule, compile_rules
-from .rule_types import declare, is_resource
+from .rule_types import declare, is_embedded_resource
 
 EXPRESSION_COST_MAX: Final = 1_000_000
 """Cost limit for one evaluation of one expression."""
@@ -46,7 +46,7 @@ _MESSAGE_OUT_OF_BUDGET: Final = (
 _MESSAGE_COST_EXCEEDED: Final = (
     "no further validation rules will be run due to call cost exceeds limit for messageExpression: "
 )
-_BLOCKING: Final = {
+_STRUCTURAL_REASONS: Final = {
     "FieldValueNotSupported",
     "FieldValueRequired",
     "FieldValueTooLong",
@@ -54,7 +54,7 @@ _BLOCKING: Final = {
     "FieldValueTypeInvalid",
 }
 """The reasons of schema errors after which the rules are not evaluated."""
-_BLOCKED: Final = checks.invalid(
+_RULES_SKIPPED: Final = checks.invalid(
     ROOT_FIELD,
     None,
     "some validation rules were not checked because the object was invalid; correct the existing "
@@ -62,7 +62,7 @@ _BLOCKED: Final = checks.invalid(
 )
 
 
-class _Stop(Exception):
+class _Abort(Exception):
     """Aborts rule evaluation with a final error."""
 
     def __init__(self, cause: Cause) -> None:
@@ -114,36 +114,36 @@ class Rules:
         `is_object` is true if the schema describes a whole Kubernetes object, which always has a
         kind and metadata.
         """
-        self._root = _compile_node(schema, is_root=is_object)
+        self._root = _compile_node(schema, is_object=is_object)
 
     def validate(
         self,
         new: Json,
         old: Json | None = None,
         *,
-        known: Iterable[Cause] = (),
+        schema_errors: Iterable[Cause] = (),
         ratcheted: list[Cause] | None = None,
     ) -> Causes:
         """Yield an error for each rule that an object violates.
 
-        `known` are the errors that schema validation has already found. If one has a reason in
-        `_BLOCKING`, the rules are skipped, since they may rely on the object's structure.
+        The rules may rely on the object's structure, so they are skipped if one of the
+        `schema_errors` shows that the structure is wrong.
         Violations on unchanged values are not yielded but appended to `ratcheted`, for the caller
         to return as warnings.
         """
-        if any(cause.reason in _BLOCKING for cause in known):
-            yield _BLOCKED
+        if any(cause.reason in _STRUCTURAL_REASONS for cause in schema_errors):
+            yield _RULES_SKIPPED
         elif self._root is not None:
             evaluation = _RuleEvaluation(
                 self._root.schema, new, old, [] if ratcheted is None else ratcheted
             )
             try:
                 yield from evaluation.validate_value(self._root, new, old, location=None)
-            except _Stop as stop:
-                yield stop.cause
+            except _Abort as abort:
+                yield abort.cause
 
 
-def _compile_node(schema: Json, *, is_root: bool = False) -> _Node | None:
+def _compile_node(schema: Json, *, is_object: bool = False) -> _Node | None:
     """Compile the rules of a schema and its subschemas; None if there are none."""
     property_nodes = {
         name: child_node
@@ -159,21 +159,21 @@ def _compile_node(schema: Json, *, is_root: bool = False) -> _Node | None:
     rules: tuple[Rule, ...] = ()
     if schema.get(RULES):
         # Derive the CEL type of `self`. An untyped schema has none, and its rules are left out.
-        declared = declare(schema, is_resource=is_root or is_resource(schema))
-        rules = tuple(compile_rules(schema, declared)) if declared is not None else ()
+        declaration = declare(schema, is_resource=is_object or is_embedded_resource(schema))
+        rules = tuple(compile_rules(schema, declaration)) if declaration is not None else ()
     return _Node(schema, rules, property_nodes, additional_node, item_node)
 
 
 class _RuleEvaluation:
     """Evaluates the rules on one object and tracks the remaining cost budget."""
 
-    __slots__ = ("_new", "_old", "_ratcheted", "_remaining", "_schema")
+    __slots__ = ("_budget_left", "_new", "_old", "_ratcheted", "_schema")
 
     def __init__(self, schema: Json, new: Json, old: Json | None, ratcheted: list[Cause]) -> None:
         self._schema = schema
         self._new = new
         self._old = old
-        self._remaining = OBJECT_COST_MAX
+        self._budget_left = OBJECT_COST_MAX
         self._ratcheted = ratcheted
 
     def validate_value(self, node: _Node, new: Any, old: Any, location: _Location | None) -> Causes:
@@ -183,16 +183,20 @@ class _RuleEvaluation:
         if node.rules:
             yield from self._evaluate_rules(node, new, old, location)
         if new.__class__ is dict:
-            before = old if old.__class__ is dict else {}
+            old_fields = old if old.__class__ is dict else {}
             for name, child in node.properties.items():
                 if name in new:
                     segment = name if location is None else f".{name}"
-                    inner = _Location(location, name, segment)
-                    yield from self.validate_value(child, new[name], before.get(name), inner)
+                    child_location = _Location(location, name, segment)
+                    yield from self.validate_value(
+                        child, new[name], old_fields.get(name), child_location
+                    )
             if node.additional is not None:
-                for name, part in new.items():
-                    inner = _Location(location, name, f"[{name}]")
-                    yield from self.validate_value(node.additional, part, before.get(name), inner)
+                for name, map_value in new.items():
+                    child_location = _Location(location, name, f"[{name}]")
+                    yield from self.validate_value(
+                        node.additional, map_value, old_fields.get(name), child_location
+                    )
         elif new.__class__ is list and node.items is not None:
             # Only in a list of type `map` can an item be matched with its old version, by its keys.
             find_old_item = item_finder(node.schema, old) if old.__class__ is list else None
@@ -205,25 +209,25 @@ class _RuleEvaluation:
     def _evaluate_rules(
         self, node: _Node, new: Any, old: Any, location: _Location | None
     ) -> Causes:
-        if self._remaining <= 0:
-            raise _stop_error(node, location, _OUT_OF_BUDGET)
+        if self._budget_left <= 0:
+            raise _abort(node, location, _OUT_OF_BUDGET)
         for rule in node.rules:
-            if rule.test.error:
-                detail = f"rule compile error: {rule.test.error}"
-                yield checks.invalid(_path(location), node.type, detail)
+            if rule.expression.error:
+                detail = f"rule compile error: {rule.expression.error}"
+                yield checks.invalid(_error_field(location), node.type, detail)
                 continue
-            if rule.test.program is None:  # the rule's expression is blank
+            if rule.expression.program is None:  # the rule's expression is blank
                 continue
             # A transition rule is skipped if there is no old value, unless it sets optionalOldSelf.
-            if rule.uses_old and old is None and not rule.may_lack_old:
+            if rule.uses_old_self and old is None and not rule.is_old_self_optional:
                 continue
-            values = {"self": new, "oldSelf": old}
-            if rule.may_lack_old:
+            variables = {"self": new, "oldSelf": old}
+            if rule.is_old_self_optional:
                 # With optionalOldSelf, `oldSelf` is a CEL optional; NONE is the empty one.
-                values["oldSelf"] = NONE if old is None else Optional(old)
+                variables["oldSelf"] = NONE if old is None else Optional(old)
             try:
                 result, cost = inline_budget.evaluate(
-                    rule.test.program, values, EXPRESSION_COST_MAX
+                    rule.expression.program, variables, EXPRESSION_COST_MAX
                 )
             except (EvaluationError, CostExceeded) as error:
                 self._spend(error.cost, node, location)
@@ -231,75 +235,75 @@ class _RuleEvaluation:
                 continue
             self._spend(cost, node, location)
             if result is not True:
-                yield from self._report_violation(node, rule, values, location)
+                yield from self._report_violation(node, rule, variables, location)
 
     def _spend(
         self, cost: int, node: _Node, location: _Location | None, message: str = _OUT_OF_BUDGET
     ) -> None:
-        if cost > self._remaining:
-            raise _stop_error(node, location, message)
-        self._remaining -= cost
+        if cost > self._budget_left:
+            raise _abort(node, location, message)
+        self._budget_left -= cost
 
     def _report_violation(
-        self, node: _Node, rule: Rule, values: Mapping[str, Any], location: _Location | None
+        self, node: _Node, rule: Rule, variables: Mapping[str, Any], location: _Location | None
     ) -> Causes:
         """Yield the error for a violated rule, or add it to `_ratcheted` if ratcheting applies."""
-        detail = self._evaluate_message(node, rule, values, location) or rule.detail
-        field = location.path() if location is not None else ""
-        field = ".".join(part for part in (field, rule.path) if part)
-        cause = _cause(rule.reason, field or ROOT_FIELD, values["self"], detail)
+        detail = self._evaluate_message(node, rule, variables, location) or rule.default_message
+        value_path = location.path() if location is not None else ""
+        field = ".".join(part for part in (value_path, rule.path) if part)
+        cause = _violation_error(rule.reason, field or ROOT_FIELD, variables["self"], detail)
         steps = location.steps() if location is not None else []
-        can_ratchet = not rule.uses_old and self._old is not None
+        can_ratchet = not rule.uses_old_self and self._old is not None
         if can_ratchet and is_unchanged(self._schema, self._new, self._old, steps):
             self._ratcheted.append(cause)
         else:
             yield cause
 
     def _evaluate_message(
-        self, node: _Node, rule: Rule, values: Mapping[str, Any], location: _Location | None
+        self, node: _Node, rule: Rule, variables: Mapping[str, Any], location: _Location | None
     ) -> str:
         """Evaluate the messageExpression; return "" if it is missing, fails or is unusable."""
-        if rule.message.program is None:
+        if rule.message_expression.program is None:
             return ""
         try:
-            program = rule.message.program
-            text, cost = inline_budget.evaluate(program, values, EXPRESSION_COST_MAX)
+            program = rule.message_expression.program
+            text, cost = inline_budget.evaluate(program, variables, EXPRESSION_COST_MAX)
         except EvaluationError as error:
             text = ""
             cost = error.cost
         except CostExceeded as error:
             self._spend(error.cost, node, location, _MESSAGE_OUT_OF_BUDGET)
-            source = json.dumps(rule.message.source, ensure_ascii=False)
-            raise _stop_error(node, location, f"{_MESSAGE_COST_EXCEEDED}{source}") from error
+            source = json.dumps(rule.message_expression.source, ensure_ascii=False)
+            raise _abort(node, location, f"{_MESSAGE_COST_EXCEEDED}{source}") from error
         self._spend(cost, node, location, _MESSAGE_OUT_OF_BUDGET)
         text = text.strip()
         return "" if "\n" in text or len(text.encode()) > MESSAGE_BYTES_MAX else text
 
 
-def _path(location: _Location | None) -> str:
+def _error_field(location: _Location | None) -> str:
     return ROOT_FIELD if location is None else location.path()
 
 
-def _stop_error(node: _Node, location: _Location | None, message: str) -> _Stop:
-    return _Stop(checks.invalid(_path(location), node.type, message))
+def _abort(node: _Node, location: _Location | None, message: str) -> _Abort:
+    return _Abort(checks.invalid(_error_field(location), node.type, message))
 
 
 def _evaluation_error(
     node: _Node, rule: Rule, location: _Location | None, error: EvaluationError | CostExceeded
 ) -> Cause:
-    """Return the error for a rule that failed to evaluate. Raises _Stop if it cost too much."""
+    """Return the error for a rule that failed to evaluate. Raises _Abort if it cost too much."""
     if isinstance(error, CostExceeded):
         message = "no further validation rules will be run due to call cost exceeds limit for rule"
-        raise _stop_error(node, location, f"'{error}': {message}: {rule.name}")
+        raise _abort(node, location, f"'{error}': {message}: {rule.name}")
     detail = f"{error} evaluating rule: {rule.name}"
     # This is cel-go's wording, by which Kubernetes also recognizes the error.
     if str(error).startswith("no such overload"):
         message = "call arguments did not match a supported operator, function or macro signature"
         detail = f"'{error}': {message} for rule: {rule.name}"
-    return checks.invalid(_path(location), node.type, detail)
+    return checks.invalid(_error_field(location), node.type, detail)
 
 
-def _cause(reason: str | None, field: str, value: Any, detail: str) -> Cause:
+def _violation_error(reason: str | None, field: str, value: Any, detail: str) -> Cause:
     """Return the error for a violated rule. It shows the value only if that is a scalar."""
     is_scalar = value.__class__ not in (dict, list)
     match reason:

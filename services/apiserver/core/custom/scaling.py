@@ -53,7 +53,8 @@ class Paths:
 
     def set(self, obj: Json, replicas: int) -> Json:
         """Return a copy of the object with its desired replicas set."""
-        result = tree = dict(obj)
+        result = dict(obj)
+        tree = result
         *parents, last = _steps(self.replicas)
         for name in parents:
             child = tree.get(name)

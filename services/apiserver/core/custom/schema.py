@@ -1,8 +1,8 @@
 """The schema of one CRD version, applied to its custom resources.
 
 `Structural` ties together pruning and defaulting (`coercion`), validation, CEL rules (`rules`) and
-server-side apply (`ownership`). Validation runs a fast test first (`values`), and collects the
-errors (`faults`) only if that fails. Each part is compiled on first use, and is None if the schema
+server-side apply (`ownership`). Validation runs a fast test first (`values`), and explains the
+errors only if that fails. Each part is compiled on first use, and is None if the schema
 does not need it.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg: apiserver/
@@ -15,13 +15,14 @@ from typing import TYPE_CHECKING, Any
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.cached import cached_property
-from pybernetes.schema.normalise import normalise
+from pybernetes.schema.normalise import normalise as normalise_as_type
 from pybernetes.schema.shapes import Shape
 from pybernetes.schema.types import Problem
 
 from .. import request_notes
-from . import coercion, faults, list_and_embedded_checks, ownership, values
+from . import coercion, list_and_embedded_checks, ownership, values
 from .coercion import Coerce, Mode, Violation
+from .faults import faults as explain_errors
 from .ownership import metadata_type
 from .rule_lookup import has_rules
 
@@ -46,14 +47,14 @@ class Structural:
         """Prune and default a request's object. Return the problems, with unknown fields sorted."""
         problems = _normalise_metadata(tree)
         violations: list[Violation] = []
-        if self._coerce is not None:
-            self._coerce(tree, violations)
+        if self._coerce_request is not None:
+            self._coerce_request(tree, violations)
         return [*problems, *_as_problems(violations)] if violations else problems
 
     def restore(self, tree: Json) -> None:
         """Prune and default, in place, an object that was stored under an older schema."""
-        if self._restore is not None:
-            self._restore(tree, [])
+        if self._coerce_stored is not None:
+            self._coerce_stored(tree, [])
 
     def prune(self, tree: Json) -> list[Problem]:
         """Prune a converted object to this version's schema, without defaulting.
@@ -62,8 +63,8 @@ class Structural:
         """
         problems = _normalise_metadata(tree)
         violations: list[Violation] = []
-        if self._prune is not None:
-            self._prune(tree, violations)
+        if self._coerce_converted is not None:
+            self._coerce_converted(tree, violations)
         return [
             problem
             for problem in (*problems, *_as_problems(violations))
@@ -84,8 +85,7 @@ class Structural:
         schema_errors = tuple(self._schema_errors(obj))
         yield from schema_errors
         if self._rules is not None:
-            # The CEL rules are skipped if the `known` errors show that the structure is wrong.
-            yield from self._rules.validate(obj, known=schema_errors)
+            yield from self._rules.validate(obj, schema_errors=schema_errors)
 
     def validate_update(self, new: Json, old: Json, *, is_status: bool) -> Iterator[Cause]:
         """Validate an update, with ratcheting: an invalid value is accepted if it is unchanged.
@@ -96,41 +96,42 @@ class Structural:
         yield from schema_errors
         if self._rules is not None:
             ratcheted: list[Cause] = []
-            yield from self._rules.validate(new, old, known=schema_errors, ratcheted=ratcheted)
+            yield from self._rules.validate(
+                new, old, schema_errors=schema_errors, ratcheted=ratcheted
+            )
             for cause in ratcheted:
                 request_notes.warn(f"{cause.field}: {cause.message}")
 
     def _schema_errors(self, obj: Json) -> Iterator[Cause]:
         if self._is_valid is not None and not self._is_valid(obj):
-            yield from faults.faults(self._schema, obj)
+            yield from explain_errors(self._schema, obj)
         yield from _run_check(self._embedded_check, obj)
         yield from _run_check(self._uniqueness_check, obj)
 
     def _update_schema_errors(self, new: Json, old: Json, *, is_status: bool) -> Iterator[Cause]:
         if not is_status:
             if self._is_valid is not None and not self._is_valid(new):
-                yield from faults.faults(self._schema, new, old)
+                yield from explain_errors(self._schema, new, old)
             yield from _run_check(self._embedded_check, new)
         elif _STATUS in new and self._is_valid_status and not self._is_valid_status(new[_STATUS]):
             schema = self._schema["properties"][_STATUS]
-            before = old.get(_STATUS)
-            yield from faults.faults(schema, new[_STATUS], before, at=_STATUS)
+            old_status = old.get(_STATUS)
+            yield from explain_errors(schema, new[_STATUS], old_status, root_field=_STATUS)
         duplicates = _run_check(self._uniqueness_check, new)
         # Duplicates are tolerated if the stored object already has any.
         if duplicates and not _run_check(self._uniqueness_check, old):
             yield from duplicates
 
     @cached_property
-    def _coerce(self) -> Coerce | None:
+    def _coerce_request(self) -> Coerce | None:
         return coercion.compile_schema(self._schema, Mode(), is_root=True)
 
     @cached_property
-    def _restore(self) -> Coerce | None:
-        """The function for stored objects. Being lenient, it drops malformed embedded metadata."""
+    def _coerce_stored(self) -> Coerce | None:
         return coercion.compile_schema(self._schema, Mode(is_lenient=True), is_root=True)
 
     @cached_property
-    def _prune(self) -> Coerce | None:
+    def _coerce_converted(self) -> Coerce | None:
         return coercion.compile_schema(self._schema, Mode(fills_defaults=False), is_root=True)
 
     @cached_property
@@ -178,7 +179,7 @@ def _normalise_metadata(tree: Json) -> list[Problem]:
         return []
     return [
         Problem(f"metadata.{problem.path}", problem.code, _metadata_message(problem))
-        for problem in normalise(metadata_type(), metadata)
+        for problem in normalise_as_type(metadata_type(), metadata)
     ]
 
 
@@ -188,10 +189,10 @@ def _metadata_message(problem: Problem) -> str:
 
 
 def _as_problems(violations: list[Violation]) -> list[Problem]:
-    """Convert violations to problems. A violation without a `fault` is a pruned unknown field."""
-    unknown = sorted(violation.path for violation in violations if not violation.fault)
+    """Convert violations to problems, with the unknown fields first, in sorted order."""
+    unknown = sorted(violation.path for violation in violations if violation.is_unknown_field)
     problems = [Problem(path, "unknown", f'unknown field "{path}"') for path in unknown]
     for violation in violations:
-        if violation.fault:
+        if not violation.is_unknown_field:
             problems.append(Problem(violation.path, "format", coercion.format_violation(violation)))
     return problems

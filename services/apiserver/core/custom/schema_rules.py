@@ -35,7 +35,7 @@ _UNSUPPORTED: Final = (
     "$ref",
 )
 _IDENTITY: Final = ("metadata", "kind", "apiVersion")
-_AT_ROOT: Final = {
+_ROOT_KEYWORDS_WITH_STATUS: Final = {
     "description": "Description",
     "type": "Type",
     "format": "Format",
@@ -85,28 +85,14 @@ def schema(field: str, tree: Json, *, has_status: bool, bounds_names: bool = Fal
     root. With `bounds_names`, the cost estimate of CEL rules assumes that `metadata.name` is no
     longer than a valid name.
     """
-    # Only the first offending keyword at the root is reported. `id`, `$schema` and `$ref` come
-    # before `type`, so with any of them the `elif` below reports the error.
-    has_earlier_error = not tree.keys().isdisjoint(("id", "$schema", "$ref"))
-    if has_status and tree.get("type", "object") != "object" and not has_earlier_error:
-        detail = (
-            'only "object" is allowed as the type at the root of the schema if the status '
-            "subresource is enabled"
-        )
-        yield checks.invalid(f"{field}.type", tree["type"], detail)
-    elif has_status and tree.keys() - _AT_ROOT.keys():
-        allowed = " ".join(_AT_ROOT.values())
-        detail = (
-            f"only [{allowed}] fields are allowed at the root of the schema if the status "
-            "subresource is enabled"
-        )
-        yield checks.invalid(field, tree, detail)
+    if has_status:
+        yield from _validate_root_with_status(field, tree)
     if tree.get("nullable"):
         yield checks.forbidden(f"{field}.nullable", "nullable cannot be true at the root")
     from . import defaults  # lazy: imports object validation, which only CRDs need
 
     errors: list[Cause] = []
-    if not _is_unsupported(tree):
+    if not _has_unsupported_construct(tree):
         errors += validate_structure(field, tree)
         if not errors:
             errors += defaults.validate(field, tree)
@@ -120,13 +106,32 @@ def schema(field: str, tree: Json, *, has_status: bool, bounds_names: bool = Fal
         )
 
 
+def _validate_root_with_status(field: str, tree: Json) -> Causes:
+    """Report the first keyword at the root that the status subresource does not allow."""
+    # Kubernetes looks at these three keywords before it looks at `type`.
+    has_keyword_before_type = not tree.keys().isdisjoint(("id", "$schema", "$ref"))
+    if tree.get("type", "object") != "object" and not has_keyword_before_type:
+        detail = (
+            'only "object" is allowed as the type at the root of the schema if the status '
+            "subresource is enabled"
+        )
+        yield checks.invalid(f"{field}.type", tree["type"], detail)
+    elif tree.keys() - _ROOT_KEYWORDS_WITH_STATUS.keys():
+        allowed = " ".join(_ROOT_KEYWORDS_WITH_STATUS.values())
+        detail = (
+            f"only [{allowed}] fields are allowed at the root of the schema if the status "
+            "subresource is enabled"
+        )
+        yield checks.invalid(field, tree, detail)
+
+
 def has_schema_keyword(tree: Json) -> bool:
     """Return whether any part of a schema has `$schema`."""
     children = (child for _, child, _ in _subschemas(tree, _SchemaContext()))
     return bool(tree.get("$schema")) or any(map(has_schema_keyword, children))
 
 
-def _is_unsupported(tree: Json) -> bool:
+def _has_unsupported_construct(tree: Json) -> bool:
     """Return whether a schema uses a construct on which the structural checks cannot work.
 
     `_check_node` reports these constructs.
@@ -134,7 +139,8 @@ def _is_unsupported(tree: Json) -> bool:
     if tree.get(_PRESERVE) is False or isinstance(tree.get("items"), list):
         return True
     children = (child for _, child, _ in _subschemas(tree, _SchemaContext()))
-    return not tree.keys().isdisjoint(("id", *_UNSUPPORTED)) or any(map(_is_unsupported, children))
+    has_unsupported_key = not tree.keys().isdisjoint(("id", *_UNSUPPORTED))
+    return has_unsupported_key or any(map(_has_unsupported_construct, children))
 
 
 def _check_node(field: str, tree: Json, context: _SchemaContext) -> Causes:
@@ -159,27 +165,29 @@ def _check_node(field: str, tree: Json, context: _SchemaContext) -> Causes:
 
 def _subschemas(tree: Json, context: _SchemaContext) -> Iterator[tuple[str, Json, _SchemaContext]]:
     """Yield (relative path, schema, context) for each direct subschema."""
-    inner = replace(context, is_root=False)
+    nested_context = replace(context, is_root=False)
     if isinstance(tree.get("additionalProperties"), dict):
-        child_context = inner
+        child_context = nested_context
         if context.is_in_metadata:
             reason = "inside additionalProperties applying to object metadata"
-            child_context = replace(inner, no_defaults_reason=reason)
+            child_context = replace(nested_context, no_defaults_reason=reason)
         yield "additionalProperties", tree["additionalProperties"], child_context
     for name, child in trees.members(tree, "properties").items():
-        child_context = inner
+        child_context = nested_context
         if name in _IDENTITY and (context.is_root or tree.get(_EMBEDDED)):
-            reason = f"in top-level {name}" if context.is_root else inner.no_defaults_reason
+            reason = (
+                f"in top-level {name}" if context.is_root else nested_context.no_defaults_reason
+            )
             child_context = _SchemaContext(is_in_metadata=True, no_defaults_reason=reason)
         yield f"properties[{name}]", child, child_context
     for subpath, child in junctors(tree):  # allOf, anyOf, oneOf and not
-        yield subpath, child, inner
+        yield subpath, child, nested_context
     for key in ("definitions", "dependencies"):
         for name, child in trees.members(tree, key).items():
             if isinstance(child, dict):
-                yield f"{key}[{name}]", child, inner
+                yield f"{key}[{name}]", child, nested_context
     if isinstance(tree.get("items"), dict):
-        yield "items", tree["items"], inner
+        yield "items", tree["items"], nested_context
 
 
 def _validate_keywords(field: str, tree: Json, context: _SchemaContext) -> Causes:
@@ -220,21 +228,21 @@ def _validate_map_type(field: str, tree: Json) -> Causes:
 
 def _validate_list_type(field: str, tree: Json) -> Causes:
     list_type = tree.get(_LIST_TYPE)
-    keys = trees.items(tree, _LIST_KEYS)
-    items = tree.get("items")
+    map_keys = trees.items(tree, _LIST_KEYS)
+    item_schema = tree.get("items")
     yield from _require_type(field, tree, "array", _LIST_TYPE)
-    if list_type == "set" and tree.get("type") == "array" and isinstance(items, dict):
+    if list_type == "set" and tree.get("type") == "array" and isinstance(item_schema, dict):
         detail = f"must be atomic as item of a list with {_LIST_TYPE}=set"
-        if items.get("type") == "array" and items.get(_LIST_TYPE, "atomic") != "atomic":
-            yield checks.invalid(f"{field}.items.{_LIST_TYPE}", items[_LIST_TYPE], detail)
-        if items.get("type") == "object" and items.get(_MAP_TYPE) != "atomic":
+        if item_schema.get("type") == "array" and item_schema.get(_LIST_TYPE, "atomic") != "atomic":
+            yield checks.invalid(f"{field}.items.{_LIST_TYPE}", item_schema[_LIST_TYPE], detail)
+        if item_schema.get("type") == "object" and item_schema.get(_MAP_TYPE) != "atomic":
             # Kubernetes, too, reports the list type as the invalid value here.
-            yield checks.invalid(f"{field}.items.{_MAP_TYPE}", items.get(_LIST_TYPE), detail)
+            yield checks.invalid(f"{field}.items.{_MAP_TYPE}", item_schema.get(_LIST_TYPE), detail)
     if list_type is not None:
         yield from checks.unset_or_one_of(
             f"{field}.{_LIST_TYPE}", list_type, ("atomic", "set", "map")
         )
-    if keys and list_type != "map":
+    if map_keys and list_type != "map":
         subpath = f"{field}.{_LIST_TYPE}"
         detail = f"must be map if {_LIST_KEYS} is non-empty"
         if list_type is None:
@@ -242,53 +250,53 @@ def _validate_list_type(field: str, tree: Json) -> Causes:
         else:
             yield checks.invalid(subpath, list_type, detail)
     if list_type == "map":
-        yield from _validate_map_list(field, keys, items)
-    if list_type in ("set", "map") and isinstance(items, dict):
-        yield from _forbid_nullable(field, list_type, keys, items)
+        yield from _validate_map_list(field, map_keys, item_schema)
+    if list_type in ("set", "map") and isinstance(item_schema, dict):
+        yield from _forbid_nullable(field, list_type, map_keys, item_schema)
 
 
-def _validate_map_list(field: str, keys: list[Any], items: Any) -> Causes:
-    """Validate a list of type `map`. `keys` are its map keys, and `items` is its items' schema."""
-    if not keys:
+def _validate_map_list(field: str, map_keys: list[Any], item_schema: Any) -> Causes:
+    """Validate a list of type `map`."""
+    if not map_keys:
         detail = f"must not be empty if {_LIST_TYPE} is map"
         yield checks.required(f"{field}.{_LIST_KEYS}", detail)
-    if items is None:
+    if item_schema is None:
         yield checks.required(f"{field}.items", f"must have a schema if {_LIST_TYPE} is map")
-    if not isinstance(items, dict):
+    if not isinstance(item_schema, dict):
         return
-    type_ = items.get("type") or ""
+    type_ = item_schema.get("type") or ""
     if type_ != "object":
         detail = f"must be object if parent array's {_LIST_TYPE} is map"
         yield checks.invalid(f"{field}.items.type", type_, detail)
         return
-    for index, key in enumerate(keys):
-        key_schema = trees.members(items, "properties").get(key)
+    for index, key in enumerate(map_keys):
+        key_schema = trees.members(item_schema, "properties").get(key)
         if key_schema is None:
             detail = "entries must all be names of item properties"
-            yield checks.invalid(f"{field}.{_LIST_KEYS}", keys, detail)
+            yield checks.invalid(f"{field}.{_LIST_KEYS}", map_keys, detail)
         elif key_schema.get("type") in ("array", "object"):
             detail = f"must be a scalar type if parent array's {_LIST_TYPE} is map"
             yield checks.invalid(f"{field}.items.properties[{key}].type", type_, detail)
-        if key in keys[:index]:
+        if key in map_keys[:index]:
             yield checks.invalid(
-                f"{field}.{_LIST_KEYS}", keys, "must not contain duplicate entries"
+                f"{field}.{_LIST_KEYS}", map_keys, "must not contain duplicate entries"
             )
 
 
-def _forbid_nullable(field: str, list_type: str, keys: list[Any], items: Json) -> Causes:
+def _forbid_nullable(field: str, list_type: str, map_keys: list[Any], item_schema: Json) -> Causes:
     """Forbid nullable items in a set or map list, and map keys that can be null or missing."""
-    if items.get("nullable"):
+    if item_schema.get("nullable"):
         detail = f"cannot be nullable when {_LIST_TYPE} is {list_type}"
         yield checks.forbidden(f"{field}.items.nullable", detail)
     if list_type != "map":
         return
-    for key in keys:
-        key_schema = trees.members(items, "properties").get(key)
+    for key in map_keys:
+        key_schema = trees.members(item_schema, "properties").get(key)
         subpath = f"items.properties[{key}]"
         if key_schema is None:
             continue
         reason = f"this property is in {_LIST_KEYS}, so it"
-        if key not in trees.items(items, "required") and key_schema.get("default") is None:
+        if key not in trees.items(item_schema, "required") and key_schema.get("default") is None:
             detail = f"{reason} must have a default or be a required property"
             yield checks.required(f"{field}.{subpath}.default", detail)
         if key_schema.get("nullable"):
@@ -297,20 +305,20 @@ def _forbid_nullable(field: str, list_type: str, keys: list[Any], items: Json) -
 
 def _validate_rule(field: str, rule: Json) -> Causes:
     """Validate one entry of x-kubernetes-validations, without compiling its CEL."""
-    text = rule.get("rule") or ""
+    expression_source = rule.get("rule") or ""
     message = rule.get("message") or ""
-    if not text.strip():
+    if not expression_source.strip():
         yield checks.required(f"{field}.rule", "rule is not specified")
     elif message and not message.strip():
         yield checks.invalid(f"{field}.message", message, "must be non-empty if specified")
     elif _has_line_breaks(message):
         yield checks.invalid(f"{field}.message", message, "must not contain line breaks")
-    elif _has_line_breaks(text) and not message:
+    elif _has_line_breaks(expression_source) and not message:
         detail = "message must be specified if rule contains line breaks"
         yield checks.required(f"{field}.message", detail)
-    expression = rule.get("messageExpression") or ""
+    message_expression = rule.get("messageExpression") or ""
     path = rule.get("fieldPath") or ""
-    if expression and not expression.strip():
+    if message_expression and not message_expression.strip():
         detail = "messageExpression must be non-empty if specified"
         yield checks.required(f"{field}.messageExpression", detail)
     yield from checks.unset_or_one_of(f"{field}.reason", rule.get("reason"), _REASONS)

@@ -25,7 +25,7 @@ _EMBEDDED: Final = "x-kubernetes-embedded-resource"
 _INT_OR_STRING: Final = "x-kubernetes-int-or-string"
 _INT_OR_STRING_TYPES: Final = [{"type": "integer"}, {"type": "string"}]
 """The anyOf that spells out int-or-string: the only types allowed within a junctor."""
-_NAMES: Final = {"name", "generateName"}
+_CONSTRAINABLE_METADATA: Final = {"name", "generateName"}
 
 
 class _Level(Enum):
@@ -128,10 +128,10 @@ def _validate_identity(field: str, schema: Json, *, is_root: bool) -> Causes:
     metadata = properties.get("metadata")
     if metadata is not None and is_root:
         # Remove everything that is allowed. Whatever remains is an error.
-        specified = trees.without(metadata, "type", "default")
-        if set(specified.get("properties") or ()) <= _NAMES:
-            specified.pop("properties", None)
-        if any(specified.values()):
+        remaining = trees.without(metadata, "type", "default")
+        if set(remaining.get("properties") or ()) <= _CONSTRAINABLE_METADATA:
+            remaining.pop("properties", None)
+        if any(remaining.values()):
             yield checks.forbidden(
                 f"{field}.properties[metadata]",
                 "must not specify anything other than name and generateName, but metadata is "
@@ -152,7 +152,7 @@ def _validate_junctors(field: str, schema: Json) -> Causes:
         is_int_or_string = (
             path == "allOf[0]" and trees.items(all_of[0], "anyOf") == _INT_OR_STRING_TYPES
         )
-        yield from _validate_nested(
+        yield from _validate_in_junctor(
             f"{field}.{path}", nested, allows_int_or_string=is_int_or_string
         )
     yield from _validate_pattern(field, schema)
@@ -167,17 +167,17 @@ def _validate_pattern(field: str, schema: Json) -> Causes:
         yield checks.invalid(f"{field}.pattern", pattern, detail)
 
 
-def _validate_nested(field: str, schema: Json, *, allows_int_or_string: bool = False) -> Causes:
+def _validate_in_junctor(field: str, schema: Json, *, allows_int_or_string: bool = False) -> Causes:
     """Validate a schema within a junctor."""
     for path, nested in junctors(schema):
         if not (allows_int_or_string and path.startswith("anyOf")):
-            yield from _validate_nested(f"{field}.{path}", nested)
+            yield from _validate_in_junctor(f"{field}.{path}", nested)
     yield from _validate_pattern(field, schema)
     if isinstance(schema.get("items"), dict):
-        yield from _validate_nested(f"{field}.items", schema["items"])
+        yield from _validate_in_junctor(f"{field}.items", schema["items"])
     properties = trees.members(schema, "properties")
     for name, child in properties.items():
-        yield from _validate_nested(f"{field}.properties[{name}]", child)
+        yield from _validate_in_junctor(f"{field}.properties[{name}]", child)
     for key, detail in _FORBIDDEN_IN_JUNCTORS.items():
         # These two keys are forbidden even with a false or empty value.
         if schema.get(key) or (key in ("additionalProperties", "default") and key in schema):
@@ -192,24 +192,26 @@ def _validate_completeness(field: str, schema: Json) -> Causes:
         yield from _require_declared(field, schema, f"{field}.{path}", nested)
 
 
-def _require_declared(field: str, schema: Any, path: str, nested: Json) -> Causes:
+def _require_declared(outside_field: str, outside: Any, inside_field: str, inside: Json) -> Causes:
     """Require every field that a junctor constrains to be declared outside of it too.
 
-    `nested`, at `path`, is a schema inside a junctor. `schema`, at `field`, is its counterpart
-    outside, or None if that is missing.
+    `inside` is a schema in a junctor. `outside` is its counterpart, or None if that is missing.
     """
-    if not isinstance(schema, dict):
-        yield checks.required(field, f"because it is defined in {path}")
+    if not isinstance(outside, dict):
+        yield checks.required(outside_field, f"because it is defined in {inside_field}")
         return
-    for subpath, subschema in junctors(nested):
-        yield from _require_declared(field, schema, f"{path}.{subpath}", subschema)
-    if isinstance(nested.get("items"), dict):
+    for subpath, subschema in junctors(inside):
+        yield from _require_declared(outside_field, outside, f"{inside_field}.{subpath}", subschema)
+    if isinstance(inside.get("items"), dict):
         yield from _require_declared(
-            f"{field}.items", schema.get("items"), f"{path}.items", nested["items"]
+            f"{outside_field}.items", outside.get("items"), f"{inside_field}.items", inside["items"]
         )
-    properties = trees.members(schema, "properties")
-    for name, subschema in trees.members(nested, "properties").items():
+    properties = trees.members(outside, "properties")
+    for name, subschema in trees.members(inside, "properties").items():
         segment = f"properties[{name}]"
         yield from _require_declared(
-            f"{field}.{segment}", properties.get(name), f"{path}.{segment}", subschema
+            f"{outside_field}.{segment}",
+            properties.get(name),
+            f"{inside_field}.{segment}",
+            subschema,
         )

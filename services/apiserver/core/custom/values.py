@@ -49,54 +49,57 @@ def compile_schema(schema: Json) -> Test | None:
         _compile_enum,
         _compile_object,
     )
-    tests = [predicate for make in compilers if (predicate := make(schema)) is not None]
+    constraints = [
+        predicate
+        for compile_constraint in compilers
+        if (predicate := compile_constraint(schema)) is not None
+    ]
     types = types_of(schema)
     allows_null = allows_type(schema, None) and not schema.get("enum")
     has_simple_type = len(types) == 1 and types[0] in _TYPE_TESTS and not formats.of(schema)
     if has_simple_type and not allows_null:
-        return _with_type_test(types[0], tests)
-    if not tests and not types and not formats.of(schema):
+        return _with_type_test(types[0], constraints)
+    if not constraints and not types and not formats.of(schema):
         return None
 
-    # A shortcut accepts integers within the schema's range at once. An integer schema always has
-    # the number test, so a single test means that it has no other constraint. For all other schemas
-    # the range is empty, and the shortcut never applies.
-    low, high = _integer_range(schema) if len(tests) == 1 else _EMPTY_RANGE
+    # As a shortcut, integers within a range are accepted at once. That is sound only if the
+    # number test, which every integer schema has, is the only constraint.
+    low, high = _integer_range(schema) if len(constraints) == 1 else _EMPTY_RANGE
 
     def test(value: Any) -> bool:
         if value.__class__ is int and low <= value <= high:
             return True
         if value is None:
             return allows_null
-        return allows_type(schema, value) and all(constraint(value) for constraint in tests)
+        return allows_type(schema, value) and all(constraint(value) for constraint in constraints)
 
     return test
 
 
-def _compile_lazily(tests: dict[str, Test | None], name: str, schema: Json) -> Test | None:
+def _compile_lazily(property_tests: dict[str, Test | None], name: str, schema: Json) -> Test | None:
     """Return the predicate of the property `name`, or a stub for it if its schema is nested.
 
-    On its first call, the stub compiles the predicate, and replaces itself in `tests[name]`.
+    On its first call, the stub compiles the predicate, and replaces itself in `property_tests`.
     """
     if not (schema.get("properties") or schema.get("items") or schema.get("additionalProperties")):
         return compile_schema(schema)
 
     def test(value: Any) -> bool:
-        predicate = tests[name] = compile_schema(schema)
+        predicate = property_tests[name] = compile_schema(schema)
         return predicate is None or predicate(value)
 
     return test
 
 
-def _with_type_test(name: str, tests: list[Test]) -> Test:
-    """Return a predicate that requires the JSON type `name`, and then all of `tests`."""
-    expected = _CLASSES[name]
-    if not tests:
-        return _TYPE_TESTS[name]
-    if len(tests) == 1:
-        only = tests[0]
+def _with_type_test(type_name: str, constraints: list[Test]) -> Test:
+    """Return a predicate that requires the JSON type `type_name`, and then all of `constraints`."""
+    expected = _CLASSES[type_name]
+    if not constraints:
+        return _TYPE_TESTS[type_name]
+    if len(constraints) == 1:
+        only = constraints[0]
         return lambda value: value.__class__ is expected and only(value)
-    return lambda value: value.__class__ is expected and all(test(value) for test in tests)
+    return lambda value: value.__class__ is expected and all(test(value) for test in constraints)
 
 
 def _compile_junctors(schema: Json) -> Test | None:
@@ -231,35 +234,35 @@ def _compile_object(schema: Json) -> Test | None:
     required = tuple(schema.get("required") or ())
     additional = schema.get("additionalProperties")
     properties = schema.get("properties") or {}
-    tests: dict[str, Test | None] = {}
+    property_tests: dict[str, Test | None] = {}
     for name, child in properties.items():
-        tests[name] = _compile_lazily(tests, name, child)
+        property_tests[name] = _compile_lazily(property_tests, name, child)
     additional_test: Test | None = (
         compile_schema(additional) if isinstance(additional, dict) else None
     )
     if additional is False:
         additional_test = _never
-    accepts_any_property = additional_test is None and not any(tests.values())
+    accepts_any_property = additional_test is None and not any(property_tests.values())
     if accepts_any_property and maximum is None and minimum is None and not required:
         return None
     low = minimum or 0
     high = math.inf if maximum is None else maximum
     # For a property whose schema has only a type, `compile_schema` returned the very function in
     # `_TYPE_TESTS`. Map such properties to their classes, so that checking them needs no call.
-    classes = {
-        name: _CLASSES[kind]
-        for name, test in tests.items()
-        for kind, plain_type in _TYPE_TESTS.items()
-        if test is plain_type
+    class_by_property = {
+        name: _CLASSES[type_name]
+        for name, property_test in property_tests.items()
+        for type_name, type_test in _TYPE_TESTS.items()
+        if property_test is type_test
     }
 
     def test(value: Any) -> bool:
         if value.__class__ is not dict:
             return True
         for key, item in value.items():
-            if item.__class__ is classes.get(key):
+            if item.__class__ is class_by_property.get(key):
                 continue
-            field_test = tests.get(key, additional_test)
+            field_test = property_tests.get(key, additional_test)
             if field_test is not None and not field_test(item):
                 return False
         for key in required:

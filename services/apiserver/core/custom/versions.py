@@ -33,7 +33,7 @@ RESPONSES_MAX: Final = 500
 RESPONSES_BYTES_MAX: Final = 64 << 20
 
 _ANYTHING: Final[Json] = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
-_SORTED: Final = orjson.OPT_SORT_KEYS
+_SORT_KEYS: Final = orjson.OPT_SORT_KEYS
 
 
 class WebhookConverter(Protocol):
@@ -117,53 +117,55 @@ class Versions:
             cached = self._compiled_schemas[version] = next(same_schema, None) or Structural(schema)
         return cached
 
-    def is_renamed(self, version: str, other_version: str) -> bool:
+    def differ_only_in_name(self, version: str, other_version: str) -> bool:
         """Return whether converting between two versions changes only apiVersion."""
         return version == other_version or (
             not self.uses_webhook and self.handling(version) is self.handling(other_version)
         )
 
-    def restore(self, obj: Json) -> None:
+    def prune_and_default(self, obj: Json) -> None:
         """Prune and default a stored object by its version's current schema, in place."""
-        version = _version(obj["apiVersion"])
+        version = _version_name(obj["apiVersion"])
         if version in self._schemas:
             self.handling(version).restore(obj)
 
-    def converted(self, obj: Json, target_version: str) -> Json:
-        """Convert an object to the apiVersion `target_version`. Raises Unconverted."""
-        if obj["apiVersion"] == target_version:
+    def converted(self, obj: Json, api_version: str) -> Json:
+        """Convert an object to another apiVersion. Raises Unconverted."""
+        if obj["apiVersion"] == api_version:
             return obj
-        if _version(obj["apiVersion"]) not in self._schemas:
+        if _version_name(obj["apiVersion"]) not in self._schemas:
             raise StorageReadError(f"{INVALID_VERSION}: {obj['apiVersion']}")
         if not self.uses_webhook:
-            result = {**obj, "apiVersion": target_version}
-            if self.is_renamed(_version(obj["apiVersion"]), _version(target_version)):
+            result = {**obj, "apiVersion": api_version}
+            if self.differ_only_in_name(
+                _version_name(obj["apiVersion"]), _version_name(api_version)
+            ):
                 return result
             result = _parse_object(orjson.dumps(result))  # a deep copy, since it is pruned in place
         else:
-            response = self._responses.get((target_version, orjson.dumps(obj, option=_SORTED)))
+            response = self._responses.get((api_version, orjson.dumps(obj, option=_SORT_KEYS)))
             if response is None:
                 assert self._converter is not None  # always set in a running server
-                raise Unconverted(self, obj, target_version, self._converter)
+                raise Unconverted(self, obj, api_version, self._converter)
             result = _parse_object(response)
-        self.handling(_version(target_version)).prune(result)
+        self.handling(_version_name(api_version)).prune(result)
         return result
 
-    def cache_response(self, obj: Json, target_version: str, response: Json) -> None:
+    def cache_response(self, obj: Json, api_version: str, response: Json) -> None:
         """Cache the webhook's conversion of an object."""
         responses = self._responses
-        original = orjson.dumps(obj, option=_SORTED)
-        if (previous := responses.pop((target_version, original), None)) is not None:
+        original = orjson.dumps(obj, option=_SORT_KEYS)
+        if (previous := responses.pop((api_version, original), None)) is not None:
             self._responses_bytes -= len(original) + len(previous)
         encoded = orjson.dumps(response)
-        responses[target_version, original] = encoded
+        responses[api_version, original] = encoded
         self._responses_bytes += len(original) + len(encoded)
         # Evict the oldest entries. The newest stays however large it is: a retry needs it.
         while len(responses) > RESPONSES_MAX or (
             len(responses) > 1 and self._responses_bytes > RESPONSES_BYTES_MAX
         ):
-            (_, original), encoded = responses.popitem(last=False)
-            self._responses_bytes -= len(original) + len(encoded)
+            (_, evicted_original), evicted_response = responses.popitem(last=False)
+            self._responses_bytes -= len(evicted_original) + len(evicted_response)
 
 
 def _parse_object(raw: bytes) -> Json:
@@ -171,6 +173,6 @@ def _parse_object(raw: bytes) -> Json:
     return result
 
 
-def _version(api_version: str) -> str:
+def _version_name(api_version: str) -> str:
     """Return the version without the group: `example.com/v1` gives `v1`."""
     return api_version.rpartition("/")[2]

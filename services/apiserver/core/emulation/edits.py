@@ -53,11 +53,11 @@ def _drop_restart_policies(spec: Json) -> Json:
     """Remove the restartPolicy of every container that is not a sidecar."""
     changes = {}
     # A sidecar is an init container with `Always`. A regular container may have no policy.
-    for list_name, allowed in (("initContainers", "Always"), ("containers", None)):
+    for list_name, allowed_policy in (("initContainers", "Always"), ("containers", None)):
         containers = trees.items(spec, list_name)
         edited = []
         for container in containers:
-            is_allowed = container.get("restartPolicy") == allowed
+            is_allowed = container.get("restartPolicy") == allowed_policy
             edited.append(container if is_allowed else trees.without(container, "restartPolicy"))
         if edited != containers:
             changes[list_name] = edited
@@ -67,13 +67,13 @@ def _drop_restart_policies(spec: Json) -> Json:
 def _drop_image_volumes(spec: Json) -> Json:
     """Remove image volumes, and their mounts."""
     volumes = trees.items(spec, "volumes")
-    images = {volume.get("name") for volume in volumes if "image" in volume}
-    if not images:
+    image_volume_names = {volume.get("name") for volume in volumes if "image" in volume}
+    if not image_volume_names:
         return {}
 
     def without_image_mounts(container: Json) -> Json:
         mounts = trees.items(container, "volumeMounts")
-        other_mounts = [mount for mount in mounts if mount.get("name") not in images]
+        other_mounts = [mount for mount in mounts if mount.get("name") not in image_volume_names]
         edited = trees.without(container, "volumeMounts")
         if other_mounts:
             edited["volumeMounts"] = other_mounts

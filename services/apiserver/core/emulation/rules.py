@@ -77,10 +77,10 @@ def _forbid_restart_all_containers(spec: Json, path: str) -> Causes:
 
 def _validate_spread_label_keys(constraint: Json, path: str) -> Causes:
     expressions = trees.items(constraint, "labelSelector.matchExpressions")
-    selected = {expression.get("key") for expression in expressions}
-    selected.update(trees.members(constraint, "labelSelector.matchLabels"))
+    selected_keys = {expression.get("key") for expression in expressions}
+    selected_keys.update(trees.members(constraint, "labelSelector.matchLabels"))
     for field, key in trees.indexed(constraint, "matchLabelKeys", f"{path}."):
-        if key in selected:
+        if key in selected_keys:
             yield checks.invalid(field, key, "exists in both matchLabelKeys and labelSelector")
 
 
@@ -116,10 +116,10 @@ def _validate_quota_scopes(spec: Json, path: str) -> Causes:
 
 def _pair_by_name(new: Json, old: Json, path: str) -> Iterator[tuple[str, Json, Json]]:
     """Yield the path and both versions of the list items that keep their name."""
-    before = {item.get("name"): item for item in trees.items(old, path)}
+    old_by_name = {item.get("name"): item for item in trees.items(old, path)}
     for field, item in trees.indexed(new, path):
-        if item.get("name") in before:
-            yield field, item, before[item.get("name")]
+        if item.get("name") in old_by_name:
+            yield field, item, old_by_name[item.get("name")]
 
 
 def _forbid_history_limit_change(new: Json, old: Json) -> Causes:
@@ -165,12 +165,12 @@ def _validate_started_job_template(new: Json, old: Json) -> Causes:
 
 
 def _forbid_memory_limit_decrease(new: Json, old: Json) -> Causes:
-    restarts = {"resourceName": "memory", "restartPolicy": "RestartContainer"}
+    restart_policy = {"resourceName": "memory", "restartPolicy": "RestartContainer"}
     for key in ("initContainers", "containers"):
         for item_path, after, before in _pair_by_name(new, old, f"spec.{key}"):
             limit = trees.text(after, "resources.limits.memory")
             previous = trees.text(before, "resources.limits.memory")
-            if not limit or restarts in trees.items(after, "resizePolicy"):
+            if not limit or restart_policy in trees.items(after, "resizePolicy"):
                 continue
             if not previous or quantity.parse(limit) < quantity.parse(previous):
                 verb = "decreased" if previous else "added"

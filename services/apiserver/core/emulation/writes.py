@@ -58,23 +58,23 @@ class Parts:
         To find the PodSpec in a Deployment, for example, the routes are Deployment: `spec`,
         DeploymentSpec: `template`, and PodTemplateSpec: `spec`. The status is never visited.
         """
-        # Find every type below the root, with the fields that hold it. `types` grows in the loop.
-        parents: dict[str, list[tuple[str, Field]]] = defaultdict(list)
-        types = [root]
-        for type_ in types:
+        # Find every type below the root, with the fields that hold it. The list grows meanwhile.
+        holders_by_type: dict[str, list[tuple[str, Field]]] = defaultdict(list)
+        types_to_visit = [root]
+        for type_ in types_to_visit:
             for field in type_.fields.values():
                 if field.type is not None:
                     child = _object_type(field.type)
-                    if child.name not in parents and child is not root:
-                        types.append(child)
-                    parents[child.name].append((type_.name, field))
+                    if child.name not in holders_by_type and child is not root:
+                        types_to_visit.append(child)
+                    holders_by_type[child.name].append((type_.name, field))
         # Then go back up from the wanted types, and note the fields on the way.
         routes: _Routes = defaultdict(list)
-        reached = list(self._wanted)
-        for name in reached:
-            for parent, field in parents.pop(name, ()):
-                routes[parent].append((field, name))
-                reached.append(parent)
+        names_to_visit = list(self._wanted)
+        for type_name in names_to_visit:
+            for parent, field in holders_by_type.pop(type_name, ()):
+                routes[parent].append((field, type_name))
+                names_to_visit.append(parent)
         return routes
 
     def _walk(
@@ -158,7 +158,7 @@ class Emulation:
         self._update_rules = [
             UPDATE_RULES[name] for name in release.without("rules") if name in UPDATE_RULES
         ]
-        self._later_errors = [
+        self._later_error_patterns = [
             re.compile(pattern, re.DOTALL) for pattern in release.without("errors")
         ]
         """Patterns of the validation errors that only later releases report."""
@@ -170,7 +170,7 @@ class Emulation:
         used_by_old: set[str] | None = None
         for feature, part, changes in self._changes(served, new):
             if used_by_old is None:
-                used_by_old = {feature for feature, _, _ in self._changes(served, old)}
+                used_by_old = {used for used, _, _ in self._changes(served, old)}
             if feature in used_by_old:
                 continue
             for key, value in changes.items():
@@ -199,8 +199,8 @@ class Emulation:
             violations = list(self._violations(served, new))
             if violations:
                 # An update may go on breaking a rule that the stored object breaks.
-                tolerated = {rule for rule, _ in self._violations(served, old)}
-                revised += (cause for rule, cause in violations if rule not in tolerated)
+                tolerated_rules = {rule for rule, _ in self._violations(served, old)}
+                revised += (cause for rule, cause in violations if rule not in tolerated_rules)
         if old is not None and not is_custom:
             endpoint = f"{plural}/{subresource}" if subresource else plural
             for rule_endpoint, update_rule in self._update_rules:
@@ -210,7 +210,7 @@ class Emulation:
 
     def _is_later_error(self, cause: Cause, plural: str, *, is_custom: bool) -> bool:
         """Return whether a validation error is one that only later releases report."""
-        patterns = self._later_errors
+        patterns = self._later_error_patterns
         if is_custom:  # only the patterns that explicitly name custom resources apply
             patterns = [pattern for pattern in patterns if pattern.pattern.startswith(plural)]
         text = f"{plural} {cause.field}: {cause.message}"
@@ -218,12 +218,12 @@ class Emulation:
 
     def _changes(self, served: ResourceType, obj: Json | None) -> Iterator[tuple[str, Json, Json]]:
         """Yield (feature, part, fields to change) for each use of a missing feature."""
-        for name, part, _ in self._parts_to_edit.of(served.type, obj):
-            for feature, edit in self._edits[name]:
+        for type_name, part, _ in self._parts_to_edit.of(served.type, obj):
+            for feature, edit in self._edits[type_name]:
                 if changes := edit(part):
                     yield feature, part, changes
 
     def _violations(self, served: ResourceType, obj: Json | None) -> Iterator[tuple[Rule, Cause]]:
-        for name, part, path in self._parts_to_check.of(served.type, obj):
-            for rule in self._rules[name]:
+        for type_name, part, path in self._parts_to_check.of(served.type, obj):
+            for rule in self._rules[type_name]:
                 yield from ((rule, cause) for cause in rule(part, path))

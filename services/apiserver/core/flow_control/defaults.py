@@ -19,7 +19,7 @@ All other default objects are "suggested": users may change them.
 """
 
 _ALL_USER_GROUPS = ("system:unauthenticated", "system:authenticated")
-_CONTROLLER = "system:kube-controller-manager"
+_CONTROLLER_MANAGER = "system:kube-controller-manager"
 _SCHEDULER = "system:kube-scheduler"
 
 
@@ -37,52 +37,52 @@ _SYSTEM_ACCOUNTS: Final = [
 
 
 def _resource_rule(
-    verbs: Sequence[str], group: str, resources: Sequence[str], *, cluster: bool = True
+    verbs: Sequence[str], group: str, resources: Sequence[str], *, cluster_scope: bool = True
 ) -> Json:
     return {
         "verbs": list(verbs),
         "apiGroups": [group],
         "resources": list(resources),
         "namespaces": ["*"],
-        **({"clusterScope": True} if cluster else {}),
+        **({"clusterScope": True} if cluster_scope else {}),
     }
 
 
-_ANYTHING: Final[Json] = {
+_ALL_REQUESTS: Final[Json] = {
     "resourceRules": [_resource_rule(["*"], "*", ["*"])],
     "nonResourceRules": [{"verbs": ["*"], "nonResourceURLs": ["*"]}],
 }
 _LEASE_GROUP: Final = "coordination.k8s.io"
 
 
-def _schema(
+def _flow_schema(
     name: str,
     *,
     level: str,
     precedence: int,
     subjects: Sequence[Json],
-    by: str = "",
-    rules: Json = _ANYTHING,
+    distinguisher: str = "",
+    rules: Json = _ALL_REQUESTS,
 ) -> Json:
-    """Return a FlowSchema with one rule. `by` is its distinguisherMethod, if it has one."""
-    distinguisher = {"distinguisherMethod": {"type": by}} if by else {}
+    """Return a FlowSchema with one rule."""
+    method = {"distinguisherMethod": {"type": distinguisher}} if distinguisher else {}
     return {
         "metadata": {"name": name, "annotations": {AUTO_UPDATE: "true"}},
         "spec": {
             "priorityLevelConfiguration": {"name": level},
             "matchingPrecedence": precedence,
-            **distinguisher,
+            **method,
             "rules": [{"subjects": list(subjects), **rules}],
         },
     }
 
 
-_EXEMPT_SCHEMA: Final = _schema(
+_EXEMPT_SCHEMA: Final = _flow_schema(
     "exempt", level="exempt", precedence=1, subjects=_groups("system:masters")
 )
 SCHEMAS: Final = (
     _EXEMPT_SCHEMA,
-    _schema(
+    _flow_schema(
         "probes",
         level="exempt",
         precedence=2,
@@ -93,78 +93,80 @@ SCHEMAS: Final = (
             ]
         },
     ),
-    _schema(
+    _flow_schema(
         "system-leader-election",
         level="leader-election",
         precedence=100,
-        by="ByUser",
-        subjects=[*_users(_CONTROLLER, _SCHEDULER), *_SYSTEM_ACCOUNTS],
+        distinguisher="ByUser",
+        subjects=[*_users(_CONTROLLER_MANAGER, _SCHEDULER), *_SYSTEM_ACCOUNTS],
         rules={
             "resourceRules": [
-                _resource_rule(["get", "create", "update"], _LEASE_GROUP, ["leases"], cluster=False)
+                _resource_rule(
+                    ["get", "create", "update"], _LEASE_GROUP, ["leases"], cluster_scope=False
+                )
             ]
         },
     ),
-    _schema(
+    _flow_schema(
         "system-node-high",
         level="node-high",
         precedence=400,
-        by="ByUser",
+        distinguisher="ByUser",
         subjects=_groups("system:nodes"),
         rules={
             "resourceRules": [
                 _resource_rule(["*"], "", ["nodes", "nodes/status"]),
-                _resource_rule(["*"], _LEASE_GROUP, ["leases"], cluster=False),
+                _resource_rule(["*"], _LEASE_GROUP, ["leases"], cluster_scope=False),
             ]
         },
     ),
-    _schema(
+    _flow_schema(
         "system-nodes",
         level="system",
         precedence=500,
-        by="ByUser",
+        distinguisher="ByUser",
         subjects=_groups("system:nodes"),
     ),
-    _schema(
+    _flow_schema(
         "kube-controller-manager",
         level="workload-high",
         precedence=800,
-        by="ByNamespace",
-        subjects=_users(_CONTROLLER),
+        distinguisher="ByNamespace",
+        subjects=_users(_CONTROLLER_MANAGER),
     ),
-    _schema(
+    _flow_schema(
         "kube-scheduler",
         level="workload-high",
         precedence=800,
-        by="ByNamespace",
+        distinguisher="ByNamespace",
         subjects=_users(_SCHEDULER),
     ),
-    _schema(
+    _flow_schema(
         "kube-system-service-accounts",
         level="workload-high",
         precedence=900,
-        by="ByNamespace",
+        distinguisher="ByNamespace",
         subjects=_SYSTEM_ACCOUNTS,
     ),
-    _schema(
+    _flow_schema(
         "service-accounts",
         level="workload-low",
         precedence=9000,
-        by="ByUser",
+        distinguisher="ByUser",
         subjects=_groups("system:serviceaccounts"),
     ),
-    _schema(
+    _flow_schema(
         "global-default",
         level="global-default",
         precedence=9900,
-        by="ByUser",
+        distinguisher="ByUser",
         subjects=_groups(*_ALL_USER_GROUPS),
     ),
-    _schema(
+    _flow_schema(
         "catch-all",
         level="catch-all",
         precedence=10000,
-        by="ByUser",
+        distinguisher="ByUser",
         subjects=_groups(*_ALL_USER_GROUPS),
     ),
 )
@@ -175,7 +177,7 @@ def _level(name: str, spec: Json) -> Json:
 
 
 def _limited_level(
-    name: str, *, shares: int, lendable: int, queues: int = 0, hand_size: int = 0
+    name: str, *, shares: int, lendable_percent: int, queues: int = 0, hand_size: int = 0
 ) -> Json:
     """Return a Limited priority level. Without queues, it rejects excess requests."""
     response: Json = {"type": "Reject"}
@@ -184,7 +186,7 @@ def _limited_level(
         response = {"type": "Queue", "queuing": queuing}
     limited = {
         "nominalConcurrencyShares": shares,
-        "lendablePercent": lendable,
+        "lendablePercent": lendable_percent,
         "limitResponse": response,
     }
     return _level(name, {"type": "Limited", "limited": limited})
@@ -195,13 +197,13 @@ _EXEMPT_LEVEL: Final = _level(
 )
 LEVELS: Final = (
     _EXEMPT_LEVEL,
-    _limited_level("catch-all", shares=5, lendable=0),
-    _limited_level("system", shares=30, lendable=33, queues=64, hand_size=6),
-    _limited_level("node-high", shares=40, lendable=25, queues=64, hand_size=6),
-    _limited_level("leader-election", shares=10, lendable=0, queues=16, hand_size=4),
-    _limited_level("workload-high", shares=40, lendable=50, queues=128, hand_size=6),
-    _limited_level("workload-low", shares=100, lendable=90, queues=128, hand_size=6),
-    _limited_level("global-default", shares=20, lendable=50, queues=128, hand_size=6),
+    _limited_level("catch-all", shares=5, lendable_percent=0),
+    _limited_level("system", shares=30, lendable_percent=33, queues=64, hand_size=6),
+    _limited_level("node-high", shares=40, lendable_percent=25, queues=64, hand_size=6),
+    _limited_level("leader-election", shares=10, lendable_percent=0, queues=16, hand_size=4),
+    _limited_level("workload-high", shares=40, lendable_percent=50, queues=128, hand_size=6),
+    _limited_level("workload-low", shares=100, lendable_percent=90, queues=128, hand_size=6),
+    _limited_level("global-default", shares=20, lendable_percent=50, queues=128, hand_size=6),
 )
 
 
@@ -217,14 +219,16 @@ def max_in_flight_objects(read_only: int, mutating: int) -> tuple[Sequence[Json]
     }
     schemas = (
         _EXEMPT_SCHEMA,
-        _schema("read-only", level="read-only", precedence=2, subjects=all_users, rules=read_rules),
-        _schema("catch-all", level="catch-all", precedence=3, subjects=all_users),
+        _flow_schema(
+            "read-only", level="read-only", precedence=2, subjects=all_users, rules=read_rules
+        ),
+        _flow_schema("catch-all", level="catch-all", precedence=3, subjects=all_users),
     )
     levels = [_EXEMPT_LEVEL]
     # The two limits serve as the shares, and neither level lends or borrows. The mutating requests
     # are those that fall through to "catch-all".
     for name, shares in (("read-only", read_only), ("catch-all", mutating)):
-        level = _limited_level(name, shares=shares, lendable=0)
+        level = _limited_level(name, shares=shares, lendable_percent=0)
         level["spec"]["limited"]["borrowingLimitPercent"] = 0
         levels.append(level)
     return schemas, levels

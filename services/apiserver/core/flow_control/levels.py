@@ -36,14 +36,14 @@ SHARES_DEFAULT: Final = 30
 class _Queue(Generic[T]):
     """A FIFO queue that a few flows share."""
 
-    waiting: list[tuple[T, int]]
+    requests: list[tuple[T, int]]
     """The queued requests, each with its width.
 
     This is a list because an empty deque takes ten times the memory, and there are hundreds of
     queues.
     """
-    served: float = 0.0
-    """Virtual time, in seats served; the queue with the lowest is dispatched next."""
+    virtual_time: float = 0.0
+    """The seats served so far; the queue with the lowest is dispatched next."""
 
 
 class Level(Generic[T]):
@@ -57,8 +57,10 @@ class Level(Generic[T]):
         spec = trees.members(tree, "spec.exempt" if self.is_exempt else "spec.limited")
         self.seats = seats
         self.lendable = round(seats * trees.count(spec, "lendablePercent") / 100)
-        borrowing = spec.get("borrowingLimitPercent")
-        self.borrowed_max = math.inf if borrowing is None else round(seats * borrowing / 100)
+        borrowing_percent = spec.get("borrowingLimitPercent")
+        self.borrowed_max = (
+            math.inf if borrowing_percent is None else round(seats * borrowing_percent / 100)
+        )
         queuing = trees.members(spec, "limitResponse.queuing")
         self.hand = trees.count(queuing, "handSize")
         """The number of queues in a flow's hand; 0 if the level has no queues."""
@@ -72,7 +74,7 @@ class Level(Generic[T]):
         """Seats in use."""
         self.waiting = 0
         """Requests in all queues."""
-        self._served = 0.0
+        self._virtual_time = 0.0
         """The virtual time of the request that was dispatched last."""
 
     def enqueue(self, request: T, width: int, flow: str) -> bool:
@@ -80,13 +82,13 @@ class Level(Generic[T]):
         if not self.queues:
             return False
         queue = min((self.queues[index] for index in self._deal_hand(flow)), key=_length)
-        if len(queue.waiting) >= self.length_max:
+        if len(queue.requests) >= self.length_max:
             return False
-        if not queue.waiting:
+        if not queue.requests:
             # An idle queue has fallen behind in virtual time. Advance it, or it would go first
             # until it had caught up.
-            queue.served = max(queue.served, self._served)
-        queue.waiting.append((request, width))
+            queue.virtual_time = max(queue.virtual_time, self._virtual_time)
+        queue.requests.append((request, width))
         self.waiting += 1
         return True
 
@@ -94,29 +96,29 @@ class Level(Generic[T]):
         """Return the number of seats that the next request needs, or 0 if none is queued."""
         if not self.waiting:
             return 0
-        _, width = self._next_queue().waiting[0]
+        _, width = self._next_queue().requests[0]
         return width
 
     def dequeue(self) -> T:
         """Remove and return the next request."""
         queue = self._next_queue()
-        request, width = queue.waiting.pop(0)
-        self._served = queue.served
-        queue.served += width
+        request, width = queue.requests.pop(0)
+        self._virtual_time = queue.virtual_time
+        queue.virtual_time += width
         self.waiting -= 1
         return request
 
     def remove(self, request: T) -> None:
         """Remove a cancelled request from its queue."""
         for queue in self.queues:
-            for index, (queued, _) in enumerate(queue.waiting):
+            for index, (queued, _) in enumerate(queue.requests):
                 if queued is request:
-                    del queue.waiting[index]
+                    del queue.requests[index]
                     self.waiting -= 1
                     return
 
     def _next_queue(self) -> _Queue[T]:
-        return min((queue for queue in self.queues if queue.waiting), key=_served)
+        return min((queue for queue in self.queues if queue.requests), key=_virtual_time_of)
 
     def _deal_hand(self, flow: str) -> Sequence[int]:
         """Shuffle sharding: return a flow's queue indexes, which two flows rarely share entirely.
@@ -124,21 +126,21 @@ class Level(Generic[T]):
         Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/shufflesharding.
         """
         # Deal as from a deck of cards: each division of the hash picks one remaining queue.
-        number = int.from_bytes(blake2b(flow.encode(), digest_size=16).digest(), "little")
+        flow_hash = int.from_bytes(blake2b(flow.encode(), digest_size=16).digest(), "little")
         remaining = list(range(len(self.queues)))
         hand = []
         for _ in range(min(self.hand, len(remaining))):
-            number, index = divmod(number, len(remaining))
+            flow_hash, index = divmod(flow_hash, len(remaining))
             hand.append(remaining.pop(index))
         return hand
 
 
 def _length(queue: _Queue[T]) -> int:
-    return len(queue.waiting)
+    return len(queue.requests)
 
 
-def _served(queue: _Queue[T]) -> float:
-    return queue.served
+def _virtual_time_of(queue: _Queue[T]) -> float:
+    return queue.virtual_time
 
 
 def levels_of(objects: Iterable[Json], seats: int) -> dict[str, Level[T]]:

@@ -52,7 +52,9 @@ class Schema:
 
     def covers(self, user: Requester, access: Access) -> bool:
         """Return whether the FlowSchema matches a request."""
-        return any(rule.has_subject(user) and _covers(rule.tree, access) for rule in self.rules)
+        return any(
+            rule.has_subject(user) and _rule_covers(rule.tree, access) for rule in self.rules
+        )
 
     def flow(self, user: Requester, access: Access) -> str:
         """Return the request's flow distinguisher."""
@@ -97,10 +99,12 @@ def _rule_of(rule: Json) -> Rule:
                     users.add(service_accounts.user_of(namespace, name))
     if ALL in users | groups:
         prefixes.append("")  # every name starts with this
-    return Rule(frozenset(users), frozenset(groups), tuple(prefixes), rule)
+    return Rule(
+        users=frozenset(users), groups=frozenset(groups), user_prefixes=tuple(prefixes), tree=rule
+    )
 
 
-def _covers(rule: Json, access: Access) -> bool:
+def _rule_covers(rule: Json, access: Access) -> bool:
     if access.path:
         return any(
             _includes(url_rule, "verbs", access.verb)

@@ -76,7 +76,7 @@ def conditions(path: str, items: Sequence[Any], *, params: bool = False) -> Caus
     """
     if len(items) > CONDITIONS_MAX:
         yield checks.too_many(path, len(items), CONDITIONS_MAX)
-    seen: set[str] = set()
+    seen_names: set[str] = set()
     for index, condition in enumerate(items):
         item_path = f"{path}[{index}]"
         name = condition.get("name") or ""
@@ -85,9 +85,9 @@ def conditions(path: str, items: Sequence[Any], *, params: bool = False) -> Caus
         else:
             yield checks.required(f"{item_path}.expression")
         yield from checks.required_name(f"{item_path}.name", name, names.qualified_name)
-        if name and name in seen:
+        if name and name in seen_names:
             yield checks.duplicate(f"{item_path}.name", name)
-        seen.add(name)
+        seen_names.add(name)
 
 
 def _validate_condition(field: str, text: str, *, params: bool) -> Causes:
@@ -97,15 +97,15 @@ def _validate_condition(field: str, text: str, *, params: bool) -> Causes:
         yield checks.invalid(field, text, error)
 
 
-def _validate_resources(field: str, items: Sequence[str]) -> Causes:
+def _validate_resources(field: str, resources: Sequence[str]) -> Causes:
     """Forbid overlapping resources: `pods/*` covers `pods/log`, and `*/*` covers everything."""
-    if not items:
+    if not resources:
         yield checks.required(field)
     wildcard_resources: set[str] = set()  # resources listed as `resource/*`
     wildcard_subresources: set[str] = set()  # subresources listed as `*/subresource`
-    for index, text in enumerate(items):
-        resource, slash, subresource = text.partition("/")
-        if not text:
+    for index, entry in enumerate(resources):
+        resource, slash, subresource = entry.partition("/")
+        if not entry:
             yield checks.required(f"{field}[{index}]")
         if not slash:
             continue
@@ -115,17 +115,17 @@ def _validate_resources(field: str, items: Sequence[str]) -> Causes:
         if subresource in wildcard_subresources:
             covering_patterns.append(f"*/{subresource}")
         for pattern in covering_patterns:
-            detail = f"if '{pattern}' is present, must not specify {text}"
-            yield checks.invalid(f"{field}[{index}]", text, detail)
+            detail = f"if '{pattern}' is present, must not specify {entry}"
+            yield checks.invalid(f"{field}[{index}]", entry, detail)
         if subresource == "*":
             wildcard_resources.add(resource)
         if resource == "*":
             wildcard_subresources.add(subresource)
-    if len(items) > 1 and "*/*" in items:
+    if len(resources) > 1 and "*/*" in resources:
         detail = "if '*/*' is present, must not specify other resources"
-        yield checks.invalid(field, items, detail)
-    top_level_resources = [text for text in items if text and "/" not in text]
+        yield checks.invalid(field, resources, detail)
+    top_level_resources = [entry for entry in resources if entry and "/" not in entry]
     # As in Kubernetes, only the last one is checked: ["pods", "*"] passes, ["*", "pods"] fails.
     if "*" in top_level_resources and top_level_resources[-1] != "*":
         detail = "if '*' is present, must not specify other resources without subresources"
-        yield checks.invalid(field, items, detail)
+        yield checks.invalid(field, resources, detail)

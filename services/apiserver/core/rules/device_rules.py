@@ -3,7 +3,7 @@
 Each validator yields its errors (`Causes`); `path` or `field` is the field path that they name.
 `trees.members`, `trees.items` and `trees.text` return the object, list or string at a dotted path,
 or an empty one. `checks.named` checks a string against a name format, and `checks.driver` against
-the format of driver names. An "alternative" is a subrequest in `firstAvailable`.
+the format of driver names.
 
 Source: Kubernetes pkg/apis/resource/validation.
 """
@@ -59,7 +59,7 @@ def names_of(requests: list[Any]) -> RequestNames:
     """Return the names of the requests and their subrequests."""
     return {
         request.get("name") or "": {
-            alternative.get("name") or "" for alternative in trees.items(request, "firstAvailable")
+            subrequest.get("name") or "" for subrequest in trees.items(request, "firstAvailable")
         }
         for request in requests
     }
@@ -68,7 +68,7 @@ def names_of(requests: list[Any]) -> RequestNames:
 def validate_list(
     field: str,
     items: list[Any],
-    rule: Callable[[str, Any], Causes],
+    validate_item: Callable[[str, Any], Causes],
     *,
     key: str = "",
     items_max: int = REQUESTS_MAX,
@@ -78,7 +78,7 @@ def validate_list(
         yield checks.too_many(field, len(items), items_max)
         return
     for index, item in enumerate(items):
-        yield from rule(f"{field}[{index}]", item)
+        yield from validate_item(f"{field}[{index}]", item)
     if not key:
         return
     seen: set[str] = set()
@@ -92,14 +92,14 @@ def validate_list(
 def validate_selectors(field: str, items: list[Any]) -> Causes:
     """Validate CEL device selectors: their length, compilation and cost."""
 
-    def rule(item_path: str, selector: Json) -> Causes:
+    def validate_selector(item_path: str, selector: Json) -> Causes:
         if selector.get("cel") is None:
             yield checks.required(f"{item_path}.cel")
             return
-        field = f"{item_path}.cel.expression"
+        expression_field = f"{item_path}.cel.expression"
         expression = trees.text(selector, "cel.expression")
         if len(expression.encode()) > EXPRESSION_BYTES_MAX:
-            yield checks.too_long(field, EXPRESSION_BYTES_MAX)
+            yield checks.too_long(expression_field, EXPRESSION_BYTES_MAX)
             return
         from pybernetes.cel import device_selectors  # lazy: CEL is slow to import
 
@@ -107,11 +107,11 @@ def validate_selectors(field: str, items: list[Any]) -> Causes:
             case "":  # the expression is valid
                 return
             case device_selectors.TOO_EXPENSIVE as detail:
-                yield checks.forbidden(field, detail)
+                yield checks.forbidden(expression_field, detail)
             case detail:
-                yield checks.invalid(field, expression, detail)
+                yield checks.invalid(expression_field, expression, detail)
 
-    yield from validate_list(field, items, rule)
+    yield from validate_list(field, items, validate_selector)
 
 
 def validate_configurations(
@@ -122,8 +122,8 @@ def validate_configurations(
 ) -> Causes:
     """Validate opaque driver configurations and, in a ResourceClaim, their request references."""
 
-    def rule(item_path: str, config: Json) -> Causes:
-        yield from _validate_references(item_path, config, request_names or {})
+    def validate_config(item_path: str, config: Json) -> Causes:
+        yield from _validate_request_names(item_path, config, request_names or {})
         opaque = config.get("opaque")
         if opaque is None:
             yield checks.required(f"{item_path}.opaque")
@@ -136,7 +136,7 @@ def validate_configurations(
             detail = "must be a valid JSON object"
             yield checks.invalid(f"{item_path}.opaque.parameters", "<value omitted>", detail)
 
-    yield from validate_list(field, items, rule, items_max=items_max)
+    yield from validate_list(field, items, validate_config, items_max=items_max)
 
 
 def validate_pool_name(field: str, name: str) -> Causes:
@@ -199,7 +199,7 @@ def validate_allocation_result(
     path: str, allocation_result: Json, request_names: RequestNames
 ) -> Causes:
     """Validate a device allocation result."""
-    yield from _validate_reference(
+    yield from _validate_request_name(
         f"{path}.request", allocation_result.get("request") or "", request_names
     )
     yield from validate_device_identity(path, allocation_result)
@@ -211,26 +211,26 @@ def validate_device_identity(path: str, device: Json) -> Causes:
     yield from checks.driver(f"{path}.driver", device.get("driver") or "")
     yield from validate_pool_name(f"{path}.pool", device.get("pool") or "")
     yield from checks.named(f"{path}.device", device.get("device") or "", names.dns1123_label)
-    if (share := device.get("shareID")) is not None and not re.fullmatch(_UUID, share):
+    if (share_id := device.get("shareID")) is not None and not re.fullmatch(_UUID, share_id):
         detail = "uid must be in RFC 4122 normalized form"
-        yield checks.invalid(f"{path}.shareID", share, detail)
+        yield checks.invalid(f"{path}.shareID", share_id, detail)
 
 
 def _validate_request(path: str, request: Json) -> Causes:
     yield from checks.named(f"{path}.name", request.get("name"), names.dns1123_label)
     exactly = request.get("exactly")
-    alternatives = trees.items(request, "firstAvailable")
+    subrequests = trees.items(request, "firstAvailable")
     detail = "exactly one of `exactly` or `firstAvailable` is required"
-    if exactly is None and not alternatives:
+    if exactly is None and not subrequests:
         yield checks.required(path, detail)
-    elif exactly is not None and alternatives:
+    elif exactly is not None and subrequests:
         yield checks.invalid(path, None, f"{detail}, but multiple fields are set")
     elif exactly is not None:
         yield from _validate_request_fields(f"{path}.exactly", exactly)
     else:
         field = f"{path}.firstAvailable"
         yield from validate_list(
-            field, alternatives, _validate_subrequest, key="name", items_max=ALTERNATIVES_MAX
+            field, subrequests, _validate_subrequest, key="name", items_max=ALTERNATIVES_MAX
         )
 
 
@@ -270,16 +270,16 @@ def _validate_toleration(path: str, toleration: Json) -> Causes:
     yield from checks.one_of(f"{path}.effect", toleration.get("effect"), _EFFECTS)
 
 
-def _validate_references(path: str, part: Json, request_names: RequestNames) -> Causes:
+def _validate_request_names(path: str, part: Json, request_names: RequestNames) -> Causes:
     """Validate the `requests` that a constraint or a configuration applies to."""
     items = trees.items(part, "requests")
     for index, name in enumerate(items):
-        yield from _validate_reference(f"{path}.requests[{index}]", name, request_names)
+        yield from _validate_request_name(f"{path}.requests[{index}]", name, request_names)
     yield from checks.unique(f"{path}.requests", items)
 
 
 def _validate_constraint(path: str, constraint: Json, request_names: RequestNames) -> Causes:
-    yield from _validate_references(path, constraint, request_names)
+    yield from _validate_request_names(path, constraint, request_names)
     for key in ("matchAttribute", "distinctAttribute"):
         if constraint.get(key) is not None:
             yield from validate_attribute_name(f"{path}.{key}", constraint[key], needs_domain=True)
@@ -292,13 +292,13 @@ def _validate_constraint(path: str, constraint: Json, request_names: RequestName
     )
 
 
-def _validate_reference(field: str, name: str, request_names: RequestNames) -> Causes:
+def _validate_request_name(field: str, name: str, request_names: RequestNames) -> Causes:
     """Require `name` to be a `request` or `request/subrequest` of the ResourceClaim."""
-    request, _, alternative = name.partition("/")
+    request, _, subrequest = name.partition("/")
     if name.count("/") > 1:
         yield checks.invalid(field, name, _UNKNOWN_REQUEST)
         return
     for part in name.split("/"):
         yield from checks.named(field, part, names.dns1123_label)
-    if request not in request_names or (alternative and alternative not in request_names[request]):
+    if request not in request_names or (subrequest and subrequest not in request_names[request]):
         yield checks.invalid(field, name, _UNKNOWN_REQUEST)

@@ -49,11 +49,11 @@ _OUT_OF_BUDGET: Final = (
 
 def _declare_object(name: str, /, **fields: CelType) -> CelType:
     """Declare a CEL object type with these fields."""
-    declared_fields = {key: Field(key, kind) for key, kind in fields.items()}
+    declared_fields = {key: Field(key, cel_type) for key, cel_type in fields.items()}
     return object_of(f"kubernetes.{name}", declared_fields.get)
 
 
-_LABELS: Final = map_of(STRING, STRING)
+_STRING_MAP: Final = map_of(STRING, STRING)
 _KIND: Final = _declare_object("GroupVersionKind", group=STRING, version=STRING, kind=STRING)
 _RESOURCE: Final = _declare_object(
     "GroupVersionResource", group=STRING, version=STRING, resource=STRING
@@ -87,8 +87,8 @@ NAMESPACE: Final = _declare_object(
         name=STRING,
         generateName=STRING,
         namespace=STRING,
-        labels=_LABELS,
-        annotations=_LABELS,
+        labels=_STRING_MAP,
+        annotations=_STRING_MAP,
         UID=STRING,
         creationTimestamp=TIMESTAMP,
         deletionGracePeriodSeconds=INT,
@@ -147,11 +147,11 @@ _RUNTIME_TYPE_NAMES: Final = {
 }
 
 
-def _type_name(kind: CelType) -> str:
+def _type_name(cel_type: CelType) -> str:
     """Return the runtime name of a CEL type."""
-    if kind.parameters:
-        return f"{kind.name}({', '.join(map(_type_name, kind.parameters))})"
-    return _RUNTIME_TYPE_NAMES.get(kind.kind, kind.name)
+    if cel_type.parameters:
+        return f"{cel_type.name}({', '.join(map(_type_name, cel_type.parameters))})"
+    return _RUNTIME_TYPE_NAMES.get(cel_type.kind, cel_type.name)
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,17 +185,19 @@ class Compiler:
         self._variable_fields: dict[str, Field] = {}
         self.variables: dict[str, Expression] = {}
         known_types = types or {}
-        declared = {name: known_types.get(name, DYN) for name in ("object", "oldObject")}
-        declared |= {"request": REQUEST, "namespaceObject": NAMESPACE}
+        variable_types = {name: known_types.get(name, DYN) for name in ("object", "oldObject")}
+        variable_types |= {"request": REQUEST, "namespaceObject": NAMESPACE}
         if params:
-            declared["params"] = known_types.get("params", DYN)
+            variable_types["params"] = known_types.get("params", DYN)
         if composes:
             # The type looks its fields up on demand, so it also has those that `define` adds later.
-            declared["variables"] = object_of("kubernetes.variables", self._variable_fields.get)
+            variable_types["variables"] = object_of(
+                "kubernetes.variables", self._variable_fields.get
+            )
         authorizer_types = {"authorizer": AUTHORIZER, "authorizer.requestResource": RESOURCE_CHECK}
-        self._without_authorizer = Environment(declared, KUBERNETES)
-        self._with_authorizer = Environment(declared | authorizer_types, KUBERNETES)
-        self._patching = Environment(declared | authorizer_types, _PATCHING_LIBRARIES)
+        self._without_authorizer = Environment(variable_types, KUBERNETES)
+        self._with_authorizer = Environment(variable_types | authorizer_types, KUBERNETES)
+        self._for_mutations = Environment(variable_types | authorizer_types, _PATCHING_LIBRARIES)
 
     def compile(
         self,
@@ -211,7 +213,7 @@ class Compiler:
         patches.
         """
         if patches:
-            environment = self._patching
+            environment = self._for_mutations
         elif has_authorizer:
             environment = self._with_authorizer
         else:
@@ -235,8 +237,8 @@ class Compiler:
     def define(self, name: str, text: str) -> Expression:
         """Compile a variable and expose it to later expressions as `variables.NAME`."""
         compiled = self.compile(text)
-        kind = DYN if compiled.program is None else compiled.program.type
-        self._variable_fields[name] = Field(name, kind)
+        cel_type = DYN if compiled.program is None else compiled.program.type
+        self._variable_fields[name] = Field(name, cel_type)
         self.variables[name] = compiled
         return compiled
 
@@ -268,7 +270,7 @@ class Run:
         variables: Mapping[str, Expression] | None = None,
         budget: int = BUDGET,
     ) -> None:
-        self._remaining = budget
+        self._budget_left = budget
         self._values = {**values, "variables": _Variables(variables or {}, self)}
 
     def value(self, expression: Expression) -> Any:
@@ -293,8 +295,8 @@ class Run:
         return value
 
     def _spend(self, cost: int) -> None:
-        self._remaining -= cost
-        if self._remaining < 0:
+        self._budget_left -= cost
+        if self._budget_left < 0:
             raise OutOfBudget(_OUT_OF_BUDGET)
 
 

@@ -74,13 +74,13 @@ def address_errors(text: str, canonical: bool) -> tuple[str, ...]:
 
 def cidr(field: str, text: str, *, canonical: bool = False) -> Causes:
     """Require a CIDR, such as 10.0.0.0/8, with no bits set beyond the prefix."""
-    ip_text, _, length = text.partition("/")
+    ip_text, _, prefix_length = text.partition("/")
     ip = _parse_as_written(ip_text)
-    if ip is None or not _is_prefix_length(length, ip):
+    if ip is None or not _is_prefix_length(prefix_length, ip):
         yield checks.invalid(field, text, _NOT_A_RANGE)
         return
-    network = ip_network((ip, int(length)), strict=False)
-    if _strip_leading_zeros(ip_text) != ip_text or str(int(length)) != length:
+    network = ip_network((ip, int(prefix_length)), strict=False)
+    if _strip_leading_zeros(ip_text) != ip_text or str(int(prefix_length)) != prefix_length:
         yield checks.invalid(field, text, "must not have leading 0s in IP or prefix length")
     elif ip != parse(ip_text):
         yield checks.invalid(field, text, "must not have an IPv4-mapped IPv6 address")
@@ -92,12 +92,12 @@ def cidr(field: str, text: str, *, canonical: bool = False) -> Causes:
 
 def interface_address(field: str, text: str) -> Causes:
     """Require an address with the prefix length of its network, in canonical form."""
-    ip_text, _, length = text.partition("/")
+    ip_text, _, prefix_length = text.partition("/")
     parsed = _parse_as_written(ip_text)
-    if parsed is None or not _is_prefix_length(length, parsed):
+    if parsed is None or not _is_prefix_length(prefix_length, parsed):
         detail = "must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)"
         yield checks.invalid(field, text, detail)
-    elif (canonical := f"{parse(ip_text)}/{int(length)}") != text:
+    elif (canonical := f"{parse(ip_text)}/{int(prefix_length)}") != text:
         yield checks.invalid(field, text, f'must be in canonical form ("{canonical}")')
 
 
@@ -124,14 +124,14 @@ def reachable(field: str, text: str, *, loopback: bool = False) -> Causes:
 
 
 @memoized
-def _reachability_errors(text: str, loopback: bool) -> tuple[str, ...]:
+def _reachability_errors(text: str, allows_loopback: bool) -> tuple[str, ...]:
     parsed = parse(text)
     if parsed is None:
         return ("must be a valid IP address",)
     details = []
     if parsed.is_unspecified:
         details.append(f"may not be unspecified ({text})")
-    if parsed.is_loopback and not (loopback and parsed.version == 4):
+    if parsed.is_loopback and not (allows_loopback and parsed.version == 4):
         details.append("may not be in the loopback range (127.0.0.0/8, ::1/128)")
     if parsed.is_link_local:
         details.append("may not be in the link-local range (169.254.0.0/16, fe80::/10)")
@@ -142,8 +142,8 @@ def _reachability_errors(text: str, loopback: bool) -> tuple[str, ...]:
 
 def warnings(field: str, text: str) -> Iterator[str]:
     """Warn about an IP address that is not in canonical form."""
-    canonical = True
-    if not address_errors(text, canonical):  # memoized, so cheaper than parsing
+    requires_canonical = True
+    if not address_errors(text, requires_canonical):  # memoized, so cheaper than parsing
         return
     parsed = parse(text)
     if parsed is not None:
@@ -152,11 +152,11 @@ def warnings(field: str, text: str) -> Iterator[str]:
 
 def cidr_warnings(field: str, text: str) -> Iterator[str]:
     """Warn about a CIDR that is ambiguous or not in canonical form."""
-    ip_text, _, length = text.partition("/")
+    ip_text, _, prefix_length = text.partition("/")
     ip = parse(ip_text)
-    if ip is None or not _is_prefix_length(length, ip):
+    if ip is None or not _is_prefix_length(prefix_length, ip):
         return
-    network = ip_network((ip, int(length)), strict=False)
+    network = ip_network((ip, int(prefix_length)), strict=False)
     if ip != network.network_address:
         yield (
             f'{field}: CIDR value "{text}" is ambiguous in this context '
@@ -167,16 +167,16 @@ def cidr_warnings(field: str, text: str) -> Iterator[str]:
 
 
 def _canonical_form_warnings(
-    field: str, text: str, canonical: str, version: int, kind: str
+    field: str, text: str, canonical: str, version: int, subject: str
 ) -> Iterator[str]:
     if text == canonical:
         return
     if version == 6:
         form = "should be in RFC 5952 canonical format"
-        yield f'{field}: IPv6 {kind.removeprefix("IP ")} "{text}" {form} ("{canonical}")'
+        yield f'{field}: IPv6 {subject.removeprefix("IP ")} "{text}" {form} ("{canonical}")'
     else:
         yield (
-            f'{field}: non-standard {kind} "{text}" will be considered invalid in a future '
+            f'{field}: non-standard {subject} "{text}" will be considered invalid in a future '
             f'Kubernetes release: use "{canonical}"'
         )
 

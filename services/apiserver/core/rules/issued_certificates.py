@@ -34,9 +34,9 @@ REFRESH_MARGIN: Final = timedelta(minutes=10)
 STUB = "spec.stubPKCS10Request"
 """The field with a certificate signing request, which carries the requested public key."""
 _CHAIN = "status.certificateChain"
-_START = "status.notBefore"
-_END = "status.notAfter"
-_REFRESH = "status.beginRefreshAt"
+_NOT_BEFORE = "status.notBefore"
+_NOT_AFTER = "status.notAfter"
+_BEGIN_REFRESH_AT = "status.beginRefreshAt"
 _ONLY_CERTIFICATES: Final = "issued certificate chain must consist entirely of {} PEM blocks"
 _ATOMS: Final = r"[\w!#$%&'*+/=?^`{|}~-]+(\.[\w!#$%&'*+/=?^`{|}~-]+)*"
 """Words with single dots between them, such as `first.last` or `example.com`."""
@@ -48,27 +48,27 @@ def validate(request: Json) -> Causes:
     """Require a chain whose leaf has the requested key, and the times that the status reports."""
     from cryptography import x509
 
-    text = trees.text(request, _CHAIN)
-    if len(text.encode()) > CHAIN_BYTES_MAX:
+    chain_pem = trees.text(request, _CHAIN)
+    if len(chain_pem.encode()) > CHAIN_BYTES_MAX:
         yield checks.too_long(_CHAIN, CHAIN_BYTES_MAX)
         return
-    chain = list(pem_blocks.blocks(text))
+    chain = list(pem_blocks.blocks(chain_pem))
     leaf = chain[0].certificate() if chain and chain[0].type == CERTIFICATE else None
     if leaf is None:
-        yield checks.invalid(_CHAIN, text, _why_no_leaf(chain))
+        yield checks.invalid(_CHAIN, chain_pem, _why_no_leaf(chain))
         return
     errors = list(_validate_alternative_names(leaf))
-    stub = x509.load_der_x509_csr(base64.b64decode(trees.text(request, STUB)))
-    if public_key(leaf) != public_key(stub):
+    csr = x509.load_der_x509_csr(base64.b64decode(trees.text(request, STUB)))
+    if public_key(leaf) != public_key(csr):
         detail = "leaf certificate was not issued to the requested public key"
-        errors.append(checks.invalid(_CHAIN, text, detail))
+        errors.append(checks.invalid(_CHAIN, chain_pem, detail))
     else:
         errors += _require_times(request)
     # Each later stage runs only if all is valid so far, and reports only its first error.
     if not errors:
         errors += islice(_validate_times(request, leaf), 1)
     if not errors:
-        errors += islice(_validate_intermediates(text, chain[1:]), 1)
+        errors += islice(_validate_intermediates(chain_pem, chain[1:]), 1)
     yield from errors
 
 
@@ -115,9 +115,9 @@ def _validate_alternative_names(leaf: "x509.Certificate") -> Causes:
 
 def _require_times(request: Json) -> Causes:
     for field, detail in (
-        (_START, "consistent with the issued certificate"),
-        (_END, "consistent with the issued certificate"),
-        (_REFRESH, "in the range [notbefore+10min, notafter-10min]"),
+        (_NOT_BEFORE, "consistent with the issued certificate"),
+        (_NOT_AFTER, "consistent with the issued certificate"),
+        (_BEGIN_REFRESH_AT, "in the range [notbefore+10min, notafter-10min]"),
     ):
         if not trees.text(request, field):
             yield checks.required(field, f"must be present and {detail}")
@@ -126,7 +126,7 @@ def _require_times(request: Json) -> Causes:
 def _validate_times(request: Json, leaf: "x509.Certificate") -> Causes:
     start = leaf.not_valid_before_utc
     end = leaf.not_valid_after_utc
-    for field, name, time in ((_START, "NotBefore", start), (_END, "NotAfter", end)):
+    for field, name, time in ((_NOT_BEFORE, "NotBefore", start), (_NOT_AFTER, "NotAfter", end)):
         reported = trees.text(request, field)
         if timestamps.parse(reported) != time:
             detail = f"must be set to the {name} time encoded in the leaf certificate"
@@ -139,19 +139,23 @@ def _validate_times(request: Json, leaf: "x509.Certificate") -> Causes:
     if lifetime_s > limit_s:
         detail = f"leaf certificate lifetime must be <= spec.maxExpirationSeconds ({limit_s})"
         yield checks.invalid(_CHAIN, lifetime_ns, detail)
-    refresh_text = trees.text(request, _REFRESH)
+    refresh_text = trees.text(request, _BEGIN_REFRESH_AT)
     refresh = timestamps.parse(refresh_text)
     if refresh - start < REFRESH_MARGIN:
-        yield checks.invalid(_REFRESH, refresh_text, f"must be at least 10 minutes after {_START}")
+        yield checks.invalid(
+            _BEGIN_REFRESH_AT, refresh_text, f"must be at least 10 minutes after {_NOT_BEFORE}"
+        )
     if end - refresh < REFRESH_MARGIN:
-        yield checks.invalid(_REFRESH, refresh_text, f"must be at least 10 minutes before {_END}")
+        yield checks.invalid(
+            _BEGIN_REFRESH_AT, refresh_text, f"must be at least 10 minutes before {_NOT_AFTER}"
+        )
 
 
-def _validate_intermediates(text: str, blocks: list[pem_blocks.Block]) -> Causes:
+def _validate_intermediates(chain_pem: str, blocks: list[pem_blocks.Block]) -> Causes:
     for block in blocks:
         if block.type != CERTIFICATE:
             # Kubernetes' message has this misspelling.
-            yield checks.invalid(_CHAIN, text, _ONLY_CERTIFICATES.format("CERTFICATE"))
+            yield checks.invalid(_CHAIN, chain_pem, _ONLY_CERTIFICATES.format("CERTFICATE"))
         elif block.certificate() is None:
             detail = "intermediate certificate does not parse as valid X.509"
-            yield checks.invalid(_CHAIN, text, detail)
+            yield checks.invalid(_CHAIN, chain_pem, detail)

@@ -50,7 +50,7 @@ URLS: Final = {
 }
 """Attributes that hold URLs, by their element."""
 
-_RAW: Final = frozenset(
+_RAW_TEXT_ELEMENTS: Final = frozenset(
     (b"iframe", b"noembed", b"noframes", b"script", b"style", b"textarea", b"title", b"xmp")
 )
 """Raw text elements, whose content is not parsed up to their end tag."""
@@ -67,9 +67,9 @@ _VALUE: Final = re.compile(rb""""([^"]*+)"|'([^']*+)'|([^\t\n\f\r >"'][^\t\n\f\r
 """An attribute value: in double quotes, in single quotes, or bare, with one group for each."""
 _CHARACTER_REFERENCE: Final = re.compile(r"&(?:#[0-9]+|#[xX][0-9a-fA-F]+|[A-Za-z][A-Za-z0-9]*);")
 """Matches `&#38;`, `&#x26;`, `&amp;` and the like."""
-_COMMENT: Final = b"<!--"
+_COMMENT_START: Final = b"<!--"
 _COMMENT_END: Final = re.compile(rb"--!?>")
-_END_BYTES_MAX: Final = len(b"</textarea>")
+_TERMINATOR_BYTES_MAX: Final = len(b"</textarea>")
 """The longest terminator of a comment or raw text element."""
 
 _Step = tuple[int, bytes]
@@ -82,54 +82,54 @@ class Links:
     def __init__(self, rewrite: Callable[[str], str]) -> None:
         """Start a page. `rewrite` maps a URL to its replacement."""
         self._rewrite = rewrite
-        self._state = self._read_text
-        self._rest = b""
+        self._read_next = self._read_text
+        self._buffered = b""
         self._element = b""
         self._terminator = _COMMENT_END
         """What ends the current raw text."""
 
     def feed(self, data: bytes) -> bytes:
         """Consume a chunk and return the output that is ready."""
-        page = self._rest + data
+        page = self._buffered + data
         offset = 0
         output: list[bytes] = []
         while offset < len(page):
-            step = self._state(page, offset)
+            step = self._read_next(page, offset)
             if step is None:
                 if len(page) - offset < BUFFER_BYTES_MAX:
                     break
                 step = len(page), page[offset:]  # too long to buffer
             offset, piece = step
             output.append(piece)
-        self._rest = page[offset:]
+        self._buffered = page[offset:]
         return b"".join(output)
 
     def finish(self) -> bytes:
         """Return the buffered bytes at the end of the page."""
-        rest = self._rest
-        self._rest = b""
+        rest = self._buffered
+        self._buffered = b""
         return rest
 
     # --- states: each takes one step, or returns None if it needs more input ---
 
     def _read_text(self, page: bytes, offset: int) -> _Step | None:
-        tag = page.find(b"<", offset)
-        if tag != offset:
-            until = len(page) if tag < 0 else tag
+        tag_offset = page.find(b"<", offset)
+        if tag_offset != offset:
+            until = len(page) if tag_offset < 0 else tag_offset
             return until, page[offset:until]
-        start = _START_TAG.match(page, offset)
-        if start is not None:
-            if start.end() == len(page):
+        start_tag = _START_TAG.match(page, offset)
+        if start_tag is not None:
+            if start_tag.end() == len(page):
                 return None  # the element's name may continue in the next chunk
-            self._element = start["element"].lower()
-            self._state = self._read_attribute
-            return start.end(), start[0]
+            self._element = start_tag["element"].lower()
+            self._read_next = self._read_attribute
+            return start_tag.end(), start_tag[0]
         # This also matches a `<!--` that is cut off by the end of the chunk.
-        if _COMMENT.startswith(page[offset : offset + len(_COMMENT)]):
-            if len(page) < offset + len(_COMMENT):
+        if _COMMENT_START.startswith(page[offset : offset + len(_COMMENT_START)]):
+            if len(page) < offset + len(_COMMENT_START):
                 return None
             self._terminator = _COMMENT_END
-            self._state = self._read_raw_text
+            self._read_next = self._read_raw_text
             # The dashes are not consumed, since `<!-->` is a whole comment.
             return offset + len(b"<!"), b"<!"
         return offset + 1, b"<"
@@ -137,19 +137,19 @@ class Links:
     def _read_raw_text(self, page: bytes, offset: int) -> _Step | None:
         match = self._terminator.search(page, offset)
         if match is not None:
-            self._state = self._read_text
+            self._read_next = self._read_text
             return match.end(), page[offset : match.end()]
         # Hold back the last bytes, which may be the start of the terminator.
-        until = len(page) - _END_BYTES_MAX
+        until = len(page) - _TERMINATOR_BYTES_MAX
         return (until, page[offset:until]) if until > offset else None
 
     def _read_attribute(self, page: bytes, offset: int) -> _Step | None:
         name_start = _skip(_GAP, page, offset)
         if page.startswith(b">", name_start):
-            self._state = self._read_text
-            if self._element in _RAW:
+            self._read_next = self._read_text
+            if self._element in _RAW_TEXT_ELEMENTS:
                 self._terminator = _end_tag_pattern(self._element)
-                self._state = self._read_raw_text
+                self._read_next = self._read_raw_text
             return name_start + 1, page[offset : name_start + 1]
         name_end = _skip(_NAME, page, name_start)
         if _skip(_SPACES, page, name_end) == len(page):
@@ -170,10 +170,10 @@ class Links:
         # `lastindex` is the one group of _VALUE that matched: the value without its quotes.
         text = value[value.lastindex or 0].decode("utf-8", "surrogateescape")
         url = _CHARACTER_REFERENCE.sub(lambda match: unescape(match[0]), text)
-        new = self._rewrite(url)
-        if new == url:
+        new_url = self._rewrite(url)
+        if new_url == url:
             return value[0]
-        return b'"' + escape(new).encode("utf-8", "surrogateescape") + b'"'
+        return b'"' + escape(new_url).encode("utf-8", "surrogateescape") + b'"'
 
 
 def _skip(pattern: re.Pattern[bytes], page: bytes, offset: int) -> int:

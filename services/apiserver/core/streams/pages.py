@@ -16,12 +16,12 @@ PIECE_BYTES: Final = 256 << 10
 """Maximum output per decompression step, since a small input can expand hugely."""
 
 # zlib's `wbits` for each format.
-_GZIP = 31
-_ZLIB = 15
-_DEFLATE = -15
+_GZIP_WBITS = 31
+_ZLIB_WBITS = 15
+_RAW_DEFLATE_WBITS = -15
 _GZIP_MAGIC: Final = b"\x1f\x8b"
 _HTML: Final = "text/html"
-_PARTIAL: Final = 206
+_PARTIAL_CONTENT: Final = 206
 
 
 class Page(Protocol):
@@ -47,16 +47,16 @@ def page_of(
     Partial content, unknown encodings and redirects are passed through.
     """
     headers = {name.lower(): value for name, value in received}
-    kind = headers.get("content-type", "").partition(";")[0].strip().lower()
-    if kind != _HTML or status == _PARTIAL or "location" in headers:
+    media_type = headers.get("content-type", "").partition(";")[0].strip().lower()
+    if media_type != _HTML or status == _PARTIAL_CONTENT or "location" in headers:
         return None
     match headers.get("content-encoding", "").strip().lower():
         case "" | "identity":
             return _Plain(Links(rewrite))
         case "gzip" | "x-gzip":
-            return _Compressed(Links(rewrite), _GZIP)
+            return _Compressed(Links(rewrite), _GZIP_WBITS)
         case "deflate":
-            return _Compressed(Links(rewrite), window=None)
+            return _Compressed(Links(rewrite), wbits=None)
     return None
 
 
@@ -74,26 +74,27 @@ class _Plain:
 class _Compressed:
     """A rewriter for compressed bodies.
 
-    `window` is zlib's `wbits`; None detects the `deflate` variant from the first byte.
+    If `wbits` is None, the variant of `deflate` is detected from the first byte.
     """
 
-    def __init__(self, links: Links, window: int | None) -> None:
+    def __init__(self, links: Links, wbits: int | None) -> None:
         self._links = links
-        self._window = window
-        self._inflate = zlib.decompressobj(window or _ZLIB)
-        self._deflate = zlib.compressobj(wbits=window or _ZLIB)
+        self._wbits = wbits
+        self._decompressor = zlib.decompressobj(wbits or _ZLIB_WBITS)
+        self._compressor = zlib.compressobj(wbits=wbits or _ZLIB_WBITS)
         self._is_started = False
 
     def feed(self, data: bytes) -> Iterator[bytes]:
         if data and not self._is_started:
-            self._begin(data)
+            self._detect_format(data)
         try:
             while data:
-                text = self._inflate.decompress(data, PIECE_BYTES)
+                text = self._decompressor.decompress(data, PIECE_BYTES)
                 if rewritten := self._links.feed(text):
-                    yield self._deflate.compress(rewritten) + self._deflate.flush(zlib.Z_SYNC_FLUSH)
-                data = self._inflate.unconsumed_tail
-                if self._inflate.eof:
+                    compressed = self._compressor.compress(rewritten)
+                    yield compressed + self._compressor.flush(zlib.Z_SYNC_FLUSH)
+                data = self._decompressor.unconsumed_tail
+                if self._decompressor.eof:
                     data = self._next_member()
         except zlib.error as error:
             raise ValueError(f"malformed compressed page: {error}") from None
@@ -101,17 +102,17 @@ class _Compressed:
     def finish(self) -> bytes:
         if not self._is_started:
             return b""
-        if not self._inflate.eof:
+        if not self._decompressor.eof:
             raise ValueError("malformed compressed page: truncated")
-        return self._deflate.compress(self._links.finish()) + self._deflate.flush()
+        return self._compressor.compress(self._links.finish()) + self._compressor.flush()
 
-    def _begin(self, data: bytes) -> None:
+    def _detect_format(self, data: bytes) -> None:
         """Distinguish the zlib format from raw deflate, which some servers send instead."""
         self._is_started = True
         is_zlib = (data[0] & 0x0F) == zlib.DEFLATED  # a zlib header starts with the method
-        if self._window is None and not is_zlib:
-            self._inflate = zlib.decompressobj(_DEFLATE)
-            self._deflate = zlib.compressobj(wbits=_DEFLATE)
+        if self._wbits is None and not is_zlib:
+            self._decompressor = zlib.decompressobj(_RAW_DEFLATE_WBITS)
+            self._compressor = zlib.compressobj(wbits=_RAW_DEFLATE_WBITS)
 
     def _next_member(self) -> bytes:
         """Prepare to decompress a further gzip member, and return its input; b"" if there is none.
@@ -119,8 +120,8 @@ class _Compressed:
         A gzip body may be several compressed streams ("members") in a row. Any other trailing data
         is ignored.
         """
-        rest = self._inflate.unused_data
-        if self._window != _GZIP or not rest.startswith(_GZIP_MAGIC):
+        rest = self._decompressor.unused_data
+        if self._wbits != _GZIP_WBITS or not rest.startswith(_GZIP_MAGIC):
             return b""
-        self._inflate = zlib.decompressobj(_GZIP)
+        self._decompressor = zlib.decompressobj(_GZIP_WBITS)
         return rest

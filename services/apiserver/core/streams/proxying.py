@@ -41,7 +41,7 @@ _CROSS_ORIGIN = frozenset(
 )
 """CORS headers are dropped: a backend must not set the API server's CORS policy."""
 _NOT_FORWARDED_PREFIXES = ("impersonate-", "x-remote-")
-_PROTOCOLS = "sec-websocket-protocol"
+_PROTOCOLS_HEADER = "sec-websocket-protocol"
 """The header that lists WebSocket subprotocols.
 
 A browser sends its token as a subprotocol that starts with `BEARER`. The backend must not see it.
@@ -86,13 +86,13 @@ def split_target(target: str) -> tuple[str, str, str]:
     For example, `/api/v1/nodes/a/proxy/logs?x=1` gives `/api/v1/nodes/a/proxy`, `/logs` and `?x=1`.
     The path keeps its escapes, and is empty if not even a slash follows the prefix.
     """
-    path, mark, query = target.partition("?")
+    path, question_mark, query = target.partition("?")
     parts = path.split("/")
     # The prefix is /api/v1/namespaces/NAMESPACE/pods/NAME/proxy or the same for services (8 parts,
     # counting the empty first one), or /api/v1/nodes/NAME/proxy (6 parts).
     depth = 8 if parts[3:4] == ["namespaces"] else 6
     prefix = "/".join(parts[:depth])
-    return prefix, path[len(prefix) :], mark + query
+    return prefix, path[len(prefix) :], question_mark + query
 
 
 def request_fields(
@@ -100,50 +100,50 @@ def request_fields(
 ) -> Fields:
     """Return the headers to forward. `peer` is the client's address, `uri` its request URI."""
     connection_headers = _connection_headers(received.get("connection", ""))
-    fields = []
+    headers = []
     for name, value in received.items():
-        lower = name.lower()
-        is_hop_by_hop = lower in HOP_BY_HOP or lower in connection_headers
-        is_private = lower in _NOT_FORWARDED or lower.startswith(_NOT_FORWARDED_PREFIXES)
-        if not is_hop_by_hop and not is_private and lower != _PROTOCOLS:
-            fields.append((name, value))
-    offered = [protocol.strip() for protocol in received.get(_PROTOCOLS, "").split(",")]
+        lower_name = name.lower()
+        is_hop_by_hop = lower_name in HOP_BY_HOP or lower_name in connection_headers
+        is_private = lower_name in _NOT_FORWARDED or lower_name.startswith(_NOT_FORWARDED_PREFIXES)
+        if not is_hop_by_hop and not is_private and lower_name != _PROTOCOLS_HEADER:
+            headers.append((name, value))
+    offered = [protocol.strip() for protocol in received.get(_PROTOCOLS_HEADER, "").split(",")]
     protocols = ", ".join(
         protocol for protocol in offered if protocol and not protocol.startswith(BEARER)
     )
     if protocols:
-        fields.append(("Sec-WebSocket-Protocol", protocols))
+        headers.append(("Sec-WebSocket-Protocol", protocols))
     if is_upgrade:
-        fields += [("Connection", "Upgrade"), ("Upgrade", received.get("upgrade", ""))]
+        headers += [("Connection", "Upgrade"), ("Upgrade", received.get("upgrade", ""))]
     else:
-        fields.append(("Connection", "close"))
+        headers.append(("Connection", "close"))
     earlier_hops = received.get("x-forwarded-for", "")
     if peer:
-        fields.append(("X-Forwarded-For", f"{earlier_hops}, {peer}" if earlier_hops else peer))
-    header_names = {name.lower() for name, _ in fields}
+        headers.append(("X-Forwarded-For", f"{earlier_hops}, {peer}" if earlier_hops else peer))
+    header_names = {name.lower() for name, _ in headers}
     for name, value in (
         ("X-Forwarded-Uri", uri),
         ("X-Forwarded-Host", received.get("host", "")),
         ("X-Forwarded-Proto", scheme),
     ):
         if name.lower() not in header_names:
-            fields.append((name, value))
-    return fields
+            headers.append((name, value))
+    return headers
 
 
 def response_fields(
     received: Iterable[tuple[str, str]], prefix: str, hosts: Iterable[str]
 ) -> Fields:
     """Return the response headers, with locations on `hosts` rewritten to go through `prefix`."""
-    fields = []
+    headers = []
     for name, value in received:
-        lower = name.lower()
-        if lower in HOP_BY_HOP or lower in _CROSS_ORIGIN or lower == "date":
+        lower_name = name.lower()
+        if lower_name in HOP_BY_HOP or lower_name in _CROSS_ORIGIN or lower_name == "date":
             continue
-        if lower in ("location", "content-location"):
+        if lower_name in ("location", "content-location"):
             value = location(value, prefix, hosts)
-        fields.append((name, value))
-    return fields
+        headers.append((name, value))
+    return headers
 
 
 def location(value: str, prefix: str, hosts: Iterable[str]) -> str:

@@ -66,9 +66,9 @@ def of_request(resource: Resource, obj: Json) -> list[str]:
 
 def of_new(resource: Resource, obj: Json) -> list[str]:
     """Return the warnings for a create."""
-    key = resource.group, resource.plural
-    name_usage = _NAME_USAGES.get(key)
-    rule = _RULES.get(key)
+    group_resource = resource.group, resource.plural
+    name_usage = _NAME_USAGES.get(group_resource)
+    rule = _RULES.get(group_resource)
     messages = list(_name_warnings(trees.name_of(obj), name_usage)) if name_usage else []
     if resource.plural == "endpointslices" and obj.get("addressType") == "FQDN":
         messages.append("spec.addressType: FQDN endpoints are deprecated")
@@ -84,27 +84,29 @@ def of_write(resource: Resource, new: Json, old: Json | None) -> list[str]:
     """
     if old is None:
         return of_new(resource, new)
-    key = resource.group, resource.plural
-    rule = None if key in _ONLY_ON_CREATE else _RULES.get(key)
+    group_resource = resource.group, resource.plural
+    rule = None if group_resource in _ONLY_ON_CREATE else _RULES.get(group_resource)
     if rule is None:
         return []
     new_spec = trees.members(new, "spec")
     old_spec = trees.members(old, "spec")
     if rule is _crd_warnings:
         return sorted(set(_crd_warnings(new)) - set(_crd_warnings(old)))  # only the new ones
-    if key == ("apps", "daemonsets") and new_spec.get("template") == old_spec.get("template"):
-        rule = rollbacks.warnings  # warn only about automatic rollback, not about the template
-    if rule is _csi_driver_warnings and new_spec.get("tokenRequests") == old_spec.get(
-        "tokenRequests"
-    ):
-        return []
+    if group_resource == ("apps", "daemonsets"):
+        has_same_template = new_spec.get("template") == old_spec.get("template")
+        if has_same_template:
+            rule = rollbacks.warnings  # warn only about automatic rollback
+    if rule is _csi_driver_warnings:
+        has_same_requests = new_spec.get("tokenRequests") == old_spec.get("tokenRequests")
+        if has_same_requests:
+            return []
     generation = trees.at(new, "metadata.generation")
     is_same_generation = generation == trees.at(old, "metadata.generation")
-    if key == ("apps", "statefulsets"):
+    if group_resource == ("apps", "statefulsets"):
         messages = [] if is_same_generation else list(_workload_warnings(new))
         # Only on an update, Kubernetes' paths of the PVC templates end in ".Spec".
         return [*messages, *_stateful_spec_warnings(new, suffix=".Spec")]
-    if key in _ONCE_PER_GENERATION and is_same_generation:
+    if group_resource in _ONCE_PER_GENERATION and is_same_generation:
         return []
     if resource.plural == "replicationcontrollers":
         return list(rule(old))  # as in Kubernetes, the warnings are about the old template
@@ -129,7 +131,7 @@ def _pod_warnings(obj: Json) -> Warnings:
     yield from pod_warnings.of_template(obj, "")
 
 
-def _template_at(path: str) -> Rule:
+def _template_rule(path: str) -> Rule:
     """Return the warning rule for a kind with a pod template at `path`."""
 
     def rule(obj: Json) -> Warnings:
@@ -138,7 +140,7 @@ def _template_at(path: str) -> Rule:
     return rule
 
 
-def _job_at(path: str) -> Rule:
+def _job_rule(path: str) -> Rule:
     """Return the warning rule for a kind with a Job spec at `path`."""
 
     def rule(obj: Json) -> Warnings:
@@ -159,7 +161,7 @@ def _job_at(path: str) -> Rule:
 
 
 def _workload_warnings(obj: Json) -> Warnings:
-    yield from _TEMPLATE_RULE(obj)
+    yield from _SPEC_TEMPLATE_RULE(obj)
     yield from rollbacks.warnings(obj)
 
 
@@ -231,9 +233,9 @@ def _node_warnings(obj: Json) -> Warnings:
 
 def _service_warnings(obj: Json) -> Warnings:
     spec = trees.members(obj, "spec")
-    addresses = trees.items(spec, "clusterIPs")
-    kind = spec.get("type")
-    is_headless = addresses == ["None"]
+    cluster_ips = trees.items(spec, "clusterIPs")
+    service_type = spec.get("type")
+    is_headless = cluster_ips == ["None"]
     if well_known.TOPOLOGY_HINTS in trees.annotations_of(obj):
         old = well_known.TOPOLOGY_HINTS
         new = well_known.TOPOLOGY_MODE
@@ -248,17 +250,17 @@ def _service_warnings(obj: Json) -> Warnings:
     for key in address_lists:
         for path, address in trees.indexed(spec, key, "spec."):
             yield from ips.warnings(path, address)
-    if spec.get("externalIPs") and not is_headless and kind != "ExternalName":
+    if spec.get("externalIPs") and not is_headless and service_type != "ExternalName":
         yield "spec.externalIPs is deprecated and may no longer be implemented in some clusters"
     if load_balancer_ip := spec.get("loadBalancerIP"):
         yield from ips.warnings("spec.loadBalancerIP", load_balancer_ip)
     for path, source_range in trees.indexed(spec, "loadBalancerSourceRanges", "spec."):
         yield from ips.cidr_warnings(path, source_range)
-    if kind == "ExternalName" and spec.get("externalIPs"):
+    if service_type == "ExternalName" and spec.get("externalIPs"):
         yield 'spec.externalIPs is ignored when spec.type is "ExternalName"'
-    if kind != "ExternalName" and spec.get("externalName"):
+    if service_type != "ExternalName" and spec.get("externalName"):
         yield 'spec.externalName is ignored when spec.type is not "ExternalName"'
-    if not is_headless and kind != "ExternalName":
+    if not is_headless and service_type != "ExternalName":
         for path, port in trees.indexed(spec, "ports", "spec."):
             if port.get("protocol") == "SCTP":
                 yield f"{path}.protocol: {pod_warnings.NO_SCTP}"
@@ -280,9 +282,9 @@ def _endpoint_slice_warnings(obj: Json) -> Warnings:
 
 
 def _network_policy_warnings(obj: Json) -> Warnings:
-    for direction, peers in (("spec.ingress", "from"), ("spec.egress", "to")):
-        for field, rule in trees.indexed(obj, direction):
-            for path, peer in trees.indexed(rule, peers, f"{field}."):
+    for direction, peers_key in (("spec.ingress", "from"), ("spec.egress", "to")):
+        for field, traffic_rule in trees.indexed(obj, direction):
+            for path, peer in trees.indexed(traffic_rule, peers_key, f"{field}."):
                 cidr = trees.text(peer, "ipBlock.cidr")
                 yield from ips.cidr_warnings(f"{path}.ipBlock.cidr", cidr)
                 for except_path, excluded in trees.indexed(peer, "ipBlock.except", f"{path}."):
@@ -356,10 +358,17 @@ def _quota_warnings(obj: Json) -> Warnings:
         limit = f"limits.{name}"
         if request not in hard and name in ("cpu", "memory"):
             request = name  # `cpu` is short for `requests.cpu`
-        low = hard.get(request)
-        high = hard.get(limit)
-        if low and high and quantity.parse(low) > quantity.parse(high):
-            yield f"ResourceQuota {request} ({low}) should be less than {limit} ({high})"
+        request_amount = hard.get(request)
+        limit_amount = hard.get(limit)
+        if (
+            request_amount
+            and limit_amount
+            and quantity.parse(request_amount) > quantity.parse(limit_amount)
+        ):
+            yield (
+                f"ResourceQuota {request} ({request_amount}) should be less than "
+                f"{limit} ({limit_amount})"
+            )
 
 
 def _csi_driver_warnings(obj: Json) -> Warnings:
@@ -379,19 +388,19 @@ def _resource_slice_warnings(obj: Json) -> Warnings:
 def _crd_warnings(obj: Json) -> Warnings:
     """Search a CRD's schemas for unknown string formats, and for sets of lists or objects."""
     versions = trees.items(obj, "spec.versions")
-    schemas = [trees.at(version, "schema.openAPIV3Schema") for version in versions]
+    pending = [trees.at(version, "schema.openAPIV3Schema") for version in versions]
     unknown_formats: set[str] = set()
     set_item_types: set[str] = set()
-    while schemas:
-        schema = schemas.pop()
+    while pending:
+        schema = pending.pop()
         if not isinstance(schema, dict):
             continue
         if schema.get("type") == "string" and schema.get("format") and not formats.of(schema):
             unknown_formats.add(schema["format"])
         if schema.get("x-kubernetes-list-type") == "set":
             set_item_types.add(trees.text(schema, "items.type"))
-        schemas += trees.members(schema, "properties").values()
-        schemas += [schema.get("items"), schema.get("additionalProperties")]
+        pending += trees.members(schema, "properties").values()
+        pending += [schema.get("items"), schema.get("additionalProperties")]
     for name in sorted(unknown_formats):
         yield f'unrecognized format "{name}"'
     for name in sorted(set_item_types & {"array", "object"}):
@@ -399,7 +408,7 @@ def _crd_warnings(obj: Json) -> Warnings:
         yield f"{subject} is not supported by server-side apply or CEL validation rules"
 
 
-_TEMPLATE_RULE: Final = _template_at("spec.template")
+_SPEC_TEMPLATE_RULE: Final = _template_rule("spec.template")
 _RULES: Final[Mapping[tuple[str, str], Rule]] = {
     ("", "configmaps"): _config_map_warnings,
     ("", "endpoints"): _endpoints_warnings,
@@ -407,8 +416,8 @@ _RULES: Final[Mapping[tuple[str, str], Rule]] = {
     ("", "persistentvolumeclaims"): _pvc_warnings,
     ("", "persistentvolumes"): _pv_warnings,
     ("", "pods"): _pod_warnings,
-    ("", "podtemplates"): _template_at("template"),
-    ("", "replicationcontrollers"): _TEMPLATE_RULE,
+    ("", "podtemplates"): _template_rule("template"),
+    ("", "replicationcontrollers"): _SPEC_TEMPLATE_RULE,
     ("", "resourcequotas"): _quota_warnings,
     ("", "secrets"): _secret_warnings,
     ("", "serviceaccounts"): _service_account_warnings,
@@ -416,10 +425,10 @@ _RULES: Final[Mapping[tuple[str, str], Rule]] = {
     ("apiextensions.k8s.io", "customresourcedefinitions"): _crd_warnings,
     ("apps", "daemonsets"): _workload_warnings,
     ("apps", "deployments"): _workload_warnings,
-    ("apps", "replicasets"): _TEMPLATE_RULE,
+    ("apps", "replicasets"): _SPEC_TEMPLATE_RULE,
     ("apps", "statefulsets"): _stateful_set_warnings,
-    ("batch", "cronjobs"): _job_at("spec.jobTemplate.spec"),
-    ("batch", "jobs"): _job_at("spec"),
+    ("batch", "cronjobs"): _job_rule("spec.jobTemplate.spec"),
+    ("batch", "jobs"): _job_rule("spec"),
     ("discovery.k8s.io", "endpointslices"): _endpoint_slice_warnings,
     ("networking.k8s.io", "ingresses"): _ingress_warnings,
     ("networking.k8s.io", "networkpolicies"): _network_policy_warnings,
@@ -448,13 +457,13 @@ _ONCE_PER_GENERATION: Final = tuple(
     if group in ("apps", "batch") or plural in ("podtemplates", "replicationcontrollers")
 )
 """Kinds that get warnings once per generation."""
-_OF_PODS: Final = "Pod names and hostnames"
+_POD_NAMES_USAGE: Final = "Pod names and hostnames"
 _NAME_USAGES: Final[Mapping[tuple[str, str], str]] = {
     ("", "pods"): "the Pod's hostname",
-    ("", "replicationcontrollers"): _OF_PODS,
-    ("apps", "deployments"): _OF_PODS,
-    ("apps", "replicasets"): _OF_PODS,
-    ("batch", "cronjobs"): _OF_PODS,
-    ("batch", "jobs"): _OF_PODS,
+    ("", "replicationcontrollers"): _POD_NAMES_USAGE,
+    ("apps", "deployments"): _POD_NAMES_USAGE,
+    ("apps", "replicasets"): _POD_NAMES_USAGE,
+    ("batch", "cronjobs"): _POD_NAMES_USAGE,
+    ("batch", "jobs"): _POD_NAMES_USAGE,
 }
 """The kinds whose names are used as DNS labels, and where they are used."""

@@ -18,7 +18,7 @@ from ..resources.container_lists import CONTAINER_LISTS, containers
 from ..resources.pod_annotations import APP_ARMOR, SECCOMP, app_armor_overrides, has_profiles
 from ..resources.scheduling import PREFERRED, REQUIRED
 from ..rules import ips
-from .path_warnings import of_paths
+from .path_warnings import of_paths as overlapping_path_warnings
 
 NO_SCTP: Final = "SCTP is not supported; this port will receive no traffic"
 """Our own warning. Kubernetes leaves SCTP to the network plugin, and does not warn."""
@@ -65,8 +65,8 @@ FIELD_NAMES: Final = {"storageos": "storageOS"}
 """Volume sources whose field name Kubernetes spells differently in warnings."""
 
 _MATCHES_NONE: Final = "a null labelSelector results in matching no pod"
-_NODE_SELECTION: Final = frozenset({"nodeSelector", "affinity", "topologySpreadConstraints"})
-_IN_BYTES: Final = ("memory", "ephemeral-storage")
+_NODE_SELECTION_FIELDS: Final = frozenset({"nodeSelector", "affinity", "topologySpreadConstraints"})
+_BYTE_RESOURCES: Final = ("memory", "ephemeral-storage")
 
 
 def of_template(template: Json, field: str) -> Warnings:
@@ -74,42 +74,42 @@ def of_template(template: Json, field: str) -> Warnings:
     annotations = trees.annotations_of(template)
     spec = trees.members(template, "spec")
     base = f"{field}." if field else ""
-    path = f"{base}spec"
-    if not _NODE_SELECTION.isdisjoint(spec):
-        yield from _node_selection_warnings(spec, path)
+    spec_path = f"{base}spec"
+    if not _NODE_SELECTION_FIELDS.isdisjoint(spec):
+        yield from _node_selection_warnings(spec, spec_path)
     if annotations:
         for key, text in _DEPRECATED_ANNOTATIONS.items():
             if key in annotations:
                 yield f"{base}metadata.annotations[{key}]: {text}"
-    yield from _volume_warnings(spec, path)
+    yield from _volume_warnings(spec, spec_path)
     if "hostAliases" in spec:
-        yield from _duplicate_warnings(spec, "hostAliases", "ip", path)
+        yield from _duplicate_warnings(spec, "hostAliases", "ip", spec_path)
     if "imagePullSecrets" in spec:
-        yield from _duplicate_warnings(spec, "imagePullSecrets", "name", path)
-        for item_path, secret in trees.indexed(spec, "imagePullSecrets", f"{path}."):
+        yield from _duplicate_warnings(spec, "imagePullSecrets", "name", spec_path)
+        for item_path, secret in trees.indexed(spec, "imagePullSecrets", f"{spec_path}."):
             if not secret.get("name"):
                 yield f'{item_path}.name: invalid empty name ""'
     if "overhead" in spec:
         yield from _fraction_warnings(
-            trees.members(spec, "overhead"), f"{path}.overhead", *_IN_BYTES
+            trees.members(spec, "overhead"), f"{spec_path}.overhead", *_BYTE_RESOURCES
         )
     if has_profiles(annotations):  # seccomp or AppArmor
         yield from _profile_warnings(annotations, spec, base)
     indexed_containers = [
         entry
         for list_name in filter(spec.get, CONTAINER_LISTS)
-        for entry in trees.indexed(spec, list_name, f"{path}.")
+        for entry in trees.indexed(spec, list_name, f"{spec_path}.")
     ]
     for item_path, container in indexed_containers:
         yield from _container_warnings(container, item_path)
     yield from _port_warnings(indexed_containers, has_host_network=bool(spec.get("hostNetwork")))
     if trees.count(spec, "terminationGracePeriodSeconds") < 0:
         text = "must be >= 0; negative values are invalid and will be treated as 1"
-        yield f"{path}.terminationGracePeriodSeconds: {text}"
-    yield from _pod_affinity_warnings(spec, path)
-    for item_path, server in trees.indexed(spec, "dnsConfig.nameservers", f"{path}."):
+        yield f"{spec_path}.terminationGracePeriodSeconds: {text}"
+    yield from _pod_affinity_warnings(spec, spec_path)
+    for item_path, server in trees.indexed(spec, "dnsConfig.nameservers", f"{spec_path}."):
         yield from ips.warnings(item_path, server)
-    for item_path, alias in trees.indexed(spec, "hostAliases", f"{path}."):
+    for item_path, alias in trees.indexed(spec, "hostAliases", f"{spec_path}."):
         yield from ips.warnings(f"{item_path}.ip", alias.get("ip") or "")
 
 
@@ -170,7 +170,7 @@ def _volume_warnings(spec: Json, path: str) -> Warnings:
         if "ephemeral" in volume:
             pvc_spec = trees.members(volume, "ephemeral.volumeClaimTemplate.spec")
             yield from of_claim(pvc_spec, f"{item_path}.ephemeral.volumeClaimTemplate.spec")
-    yield from of_paths(trees.items(spec, "volumes"))  # overlapping file paths in a volume
+    yield from overlapping_path_warnings(trees.items(spec, "volumes"))
 
 
 def _duplicate_warnings(spec: Json, list_name: str, key: str, path: str) -> Warnings:
@@ -209,14 +209,14 @@ def of_app_armor(annotations: Mapping[str, str], spec: Json, base: str = "") -> 
 
 def _container_warnings(container: Json, path: str) -> Warnings:
     resources = trees.members(container, "resources")
-    for key in _IN_BYTES:
+    for key in _BYTE_RESOURCES:
         for kind in ("limits", "requests"):
             if key in (resources.get(kind) or ()):
                 yield from _fraction_warnings(resources[kind], f"{path}.resources.{kind}", key)
-    seen: set[str] = set()
+    seen_names: set[str] = set()
     for index, variable in enumerate(trees.items(container, "env")):
         name = variable.get("name") or ""
-        if name in seen:
+        if name in seen_names:
             value = variable.get("value") or ""
             reference = f"$({name})"
             extends_previous = reference in value and value != reference
@@ -225,7 +225,7 @@ def _container_warnings(container: Json, path: str) -> Warnings:
                     f'{path}.env[{index}]: hides previous definition of "{name}", '
                     "which may be dropped when using apply"
                 )
-        seen.add(name)
+        seen_names.add(name)
 
 
 def _port_warnings(
@@ -237,7 +237,7 @@ def _port_warnings(
         for path, container in indexed_containers
         for entry in trees.indexed(container, "ports", f"{path}.")
     ]
-    seen: dict[tuple[Any, Any], list[tuple[str, Json]]] = {}
+    ports_by_number_and_protocol: dict[tuple[Any, Any], list[tuple[str, Json]]] = {}
     for path, port in ports:
         host_port = port.get("hostPort") or 0
         host_ip = port.get("hostIP") or ""
@@ -245,25 +245,27 @@ def _port_warnings(
             yield f"{path}: hostIP set without hostPort: {_format_port(port)}"
         if host_port and port.get("protocol") == "SCTP" and not has_host_network:
             yield f"{path}.hostPort: {NO_SCTP}"
-        others = seen.setdefault((port.get("containerPort"), port.get("protocol")), [])
-        for other_path, other in others:
-            other_port = other.get("hostPort") or 0
-            other_ip = other.get("hostIP") or ""
-            if (host_port, host_ip) == (other_port, other_ip):
+        earlier_ports = ports_by_number_and_protocol.setdefault(
+            (port.get("containerPort"), port.get("protocol")), []
+        )
+        for other_path, other in earlier_ports:
+            other_host_port = other.get("hostPort") or 0
+            other_host_ip = other.get("hostIP") or ""
+            if (host_port, host_ip) == (other_host_port, other_host_ip):
                 yield f"{path}: duplicate port definition with {other_path}"
-            elif not host_port or not other_port:
+            elif not host_port or not other_host_port:
                 yield f"{path}: overlapping port definition with {other_path}"
-            elif host_port == other_port and not (host_ip and other_ip):
+            elif host_port == other_host_port and not (host_ip and other_host_ip):
                 yield f"{path}: dangerously ambiguous port definition with {other_path}"
-        others.append((path, port))
+        earlier_ports.append((path, port))
     paths_by_name: dict[str, str] = {}
     for path, port in ports:
         name = port.get("name") or ""
-        first = paths_by_name.setdefault(name, path)
-        if name and first != path:
+        first_path = paths_by_name.setdefault(name, path)
+        if name and first_path != path:
             yield (
-                f'{path}: duplicate port name "{name}" with {first}, '
-                f"services and probes that select ports by name will use {first}"
+                f'{path}: duplicate port name "{name}" with {first_path}, '
+                f"services and probes that select ports by name will use {first_path}"
             )
 
 

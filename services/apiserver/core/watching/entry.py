@@ -14,8 +14,8 @@ from pybernetes.machinery.resource import Json
 from pybernetes.primitives.memo import intern
 from pybernetes.primitives.trimmed import trimmed
 
-_METADATA: Final = b'"metadata":{'
-_VERSION: Final = b'"resourceVersion":"'
+_METADATA_START: Final = b'"metadata":{'
+_VERSION_START: Final = b'"resourceVersion":"'
 
 FieldsOf = Callable[[Json], Mapping[str, str]]
 """Extracts an object's selectable fields."""
@@ -29,7 +29,7 @@ class _Labelled(msgspec.Struct, gc=False):
     metadata: _Labels
 
 
-_LABELLED: Final = msgspec.json.Decoder(_Labelled)
+_LABELS_DECODER: Final = msgspec.json.Decoder(_Labelled)
 """Decodes only an object's labels, which is several times faster than a full parse."""
 
 
@@ -80,7 +80,7 @@ class Entry:
     def labels(self) -> Mapping[str, str]:
         """The object's labels, parsed on first use."""
         if self._labels is None:
-            labels = _LABELLED.decode(self.raw).metadata.labels or {}
+            labels = _LABELS_DECODER.decode(self.raw).metadata.labels or {}
             self._labels = {intern(name): intern(value) for name, value in labels.items()}
         return self._labels
 
@@ -138,21 +138,21 @@ def with_version(value: bytes, revision: int) -> bytes:
 
     To avoid parsing, it is spliced in as the first member of `metadata`.
     """
-    offset = value.find(_METADATA)
+    offset = value.find(_METADATA_START)
     if offset < 0:  # the JSON is not compact, or has no metadata
         tree: Json = orjson.loads(value)
         tree["metadata"] = {"resourceVersion": str(revision), **(tree.get("metadata") or {})}
         return orjson.dumps(tree)
-    offset += len(_METADATA)
+    offset += len(_METADATA_START)
     comma = b"" if value[offset : offset + 1] == b"}" else b","
-    return b'%b%b%d"%b%b' % (value[:offset], _VERSION, revision, comma, value[offset:])
+    return b'%b%b%d"%b%b' % (value[:offset], _VERSION_START, revision, comma, value[offset:])
 
 
 def without_version(raw: bytes) -> bytes:
     """Undo `with_version`."""
-    offset = raw.find(_METADATA) + len(_METADATA)
-    assert raw.startswith(_VERSION, offset)
-    end = raw.index(b'"', offset + len(_VERSION)) + 1
+    offset = raw.find(_METADATA_START) + len(_METADATA_START)
+    assert raw.startswith(_VERSION_START, offset)
+    end = raw.index(b'"', offset + len(_VERSION_START)) + 1
     if raw[end : end + 1] == b",":
         end += 1
     return raw[:offset] + raw[end:]

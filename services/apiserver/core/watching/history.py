@@ -48,9 +48,7 @@ class Event:
         return EVENT_BYTES + (len(self.previous.raw) if self.previous else 0)
 
     def bare(self) -> "Event":
-        """Return a copy whose objects keep their JSON, but no cached labels, fields or
-        encodings.
-        """
+        """Return a copy without the objects' cached labels, fields and encodings."""
         entry = self.entry
         previous = self.previous
         return Event(self.revision, entry and entry.bare(), previous and previous.bare())

@@ -49,10 +49,10 @@ class Segment:
 
     def deflated(self, encoding: Encoding) -> deflate.Piece:
         """Return the joined objects deflated, cached."""
-        chunk = self._deflated.get(encoding)
-        if chunk is None:
-            chunk = self._deflated[encoding] = deflate.piece(self.joined(encoding))
-        return chunk
+        piece = self._deflated.get(encoding)
+        if piece is None:
+            piece = self._deflated[encoding] = deflate.piece(self.joined(encoding))
+        return piece
 
     def is_deflated(self, encoding: Encoding) -> bool:
         """Return whether `deflated` is cached."""
@@ -111,7 +111,7 @@ class Segments(Ordered):
 
     def __init__(self, entries: Iterable[Entry] = (), length: int = LENGTH) -> None:
         """`entries` may be in any order; they are stored in segments of about `length`."""
-        self._length = length
+        self._target_length = length
         self._entries = {entry.key: entry for entry in entries}
         ordered = sorted(self._entries.values(), key=lambda entry: entry.key)
         super().__init__(list(cut(ordered, length)))
@@ -132,25 +132,29 @@ class Segments(Ordered):
         previous = self._entries.get(key)
         self._entries[key] = entry
         if not self._segments:
-            self._replace(0, 0, [Segment([key], [entry])])
+            self._splice(0, removed=0, inserted=[Segment([key], [entry])])
             return None
         index = self._segment_index(key)
-        old = self._segments[index]
-        position = bisect_left(old.keys, key)
-        entries = old.entries.copy()
+        old_segment = self._segments[index]
+        position = bisect_left(old_segment.keys, key)
+        entries = old_segment.entries.copy()
         if previous is not None:
             entries[position] = entry
-            self._segments[index] = Segment(old.keys, entries)
+            self._segments[index] = Segment(old_segment.keys, entries)
             return previous
-        keys = old.keys.copy()
+        keys = old_segment.keys.copy()
         keys.insert(position, key)
         entries.insert(position, entry)
-        new = Segment(keys, entries)
-        if len(keys) > 2 * self._length:
+        new_segment = Segment(keys, entries)
+        if len(keys) > 2 * self._target_length:
             half = len(keys) // 2
-            self._replace(index, 1, [new.between(0, half), new.between(half, len(keys))])
+            self._splice(
+                index,
+                removed=1,
+                inserted=[new_segment.between(0, half), new_segment.between(half, len(keys))],
+            )
         else:
-            self._segments[index] = new
+            self._segments[index] = new_segment
             self._first_keys[index] = keys[0]
         return None
 
@@ -160,26 +164,26 @@ class Segments(Ordered):
         if previous is None:
             return None
         index = self._segment_index(key)
-        old = self._segments[index]
-        position = bisect_left(old.keys, key)
+        old_segment = self._segments[index]
+        position = bisect_left(old_segment.keys, key)
         remaining = Segment(
-            old.keys[:position] + old.keys[position + 1 :],
-            old.entries[:position] + old.entries[position + 1 :],
+            old_segment.keys[:position] + old_segment.keys[position + 1 :],
+            old_segment.entries[:position] + old_segment.entries[position + 1 :],
         )
         if not remaining.keys:
-            self._replace(index, 1, [])
-        elif len(remaining.keys) < self._length // 4 and index + 1 < len(self._segments):
+            self._splice(index, removed=1, inserted=[])
+        elif len(remaining.keys) < self._target_length // 4 and index + 1 < len(self._segments):
             following = self._segments[index + 1]
-            merged = cut([*remaining.entries, *following.entries], 2 * self._length)
-            self._replace(index, 2, list(merged))
+            merged = cut([*remaining.entries, *following.entries], 2 * self._target_length)
+            self._splice(index, removed=2, inserted=list(merged))
         else:
-            self._replace(index, 1, [remaining])
+            self._splice(index, removed=1, inserted=[remaining])
         return previous
 
-    def _replace(self, index: int, count: int, segments: list[Segment]) -> None:
-        """Replace `count` segments, starting at `index`, by other segments."""
-        self._segments[index : index + count] = segments
-        self._first_keys[index : index + count] = [segment.keys[0] for segment in segments]
+    def _splice(self, index: int, *, removed: int, inserted: list[Segment]) -> None:
+        """Replace a number of segments, starting at `index`."""
+        self._segments[index : index + removed] = inserted
+        self._first_keys[index : index + removed] = [segment.keys[0] for segment in inserted]
 
 
 def cut(entries: list[Entry], length: int = LENGTH) -> Iterator[Segment]:

@@ -79,8 +79,8 @@ class _Crd(_Object, gc=False):
     spec: _CrdSpec
 
 
-_OBJECT: Final = msgspec.json.Decoder(_Object)
-_CRD: Final = msgspec.json.Decoder(_Crd)
+_OBJECT_DECODER: Final = msgspec.json.Decoder(_Object)
+_CRD_DECODER: Final = msgspec.json.Decoder(_Crd)
 
 
 def decoding_fault(key: str, value: bytes, kind: str) -> str:
@@ -88,7 +88,7 @@ def decoding_fault(key: str, value: bytes, kind: str) -> str:
 
     `kind` is empty for custom resources.
     """
-    decoder = _CRD if kind == "CustomResourceDefinition" else _OBJECT
+    decoder = _CRD_DECODER if kind == "CustomResourceDefinition" else _OBJECT_DECODER
     try:
         decoded = decoder.decode(value)
         if not value.isascii():
@@ -121,7 +121,7 @@ class StoredVersions:
         """Return why an object cannot be converted; "" if it can."""
         if raw.startswith(self._heads):
             return ""
-        version = _OBJECT.decode(raw).api_version
+        version = _OBJECT_DECODER.decode(raw).api_version
         if version in self.api_versions:
             return ""
         return f"{INVALID_VERSION}: {version[:_API_VERSION_CHARS_MAX]}"

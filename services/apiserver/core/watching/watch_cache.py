@@ -65,7 +65,7 @@ class Delivery:
         return encoded
 
 
-def _type_for(event: Event, selection: Selection) -> str:
+def _event_type_for(event: Event, selection: Selection) -> str:
     """Return an event's type for a selection, or "" if the event does not concern it.
 
     An update that moves an object into or out of the selection is ADDED or DELETED.
@@ -77,13 +77,13 @@ def _type_for(event: Event, selection: Selection) -> str:
     return "DELETED" if was_selected else ""
 
 
-def _delivery(event: Event, type: str) -> Delivery:
-    if type == "DELETED":
+def _build_delivery(event: Event, event_type: str) -> Delivery:
+    if event_type == "DELETED":
         assert event.previous is not None
         # The event carries the old object, with the resourceVersion of this change.
-        return Delivery(type, event.previous.at(event.revision))
+        return Delivery(event_type, event.previous.at(event.revision))
     assert event.entry is not None
-    return Delivery(type, event.entry, event.previous if type == "MODIFIED" else None)
+    return Delivery(event_type, event.entry, event.previous if event_type == "MODIFIED" else None)
 
 
 class Watcher:
@@ -172,7 +172,7 @@ class WatchCache:
         """Start empty; `floor` is the revision since which the resource has been empty."""
         self._clock = clock or Clock()
         self.history = History(budget or Budget(), floor)
-        self._progress_requested = 0  # the revision of the last progress request
+        self._last_progress_revision = 0
         self._objects = Segments()
         self._watchers: Watchers[Watcher] = Watchers()
         self._listeners: list[Callable[[], None]] = []
@@ -201,7 +201,8 @@ class WatchCache:
         """Replace the contents at a revision, clear the history and terminate all watches."""
         self._objects = Segments(entries)
         self.history.shrink_to(0)
-        self.history.floor = self.revision = revision
+        self.history.floor = revision
+        self.revision = revision
         self.cut_all()
         for listener in self._listeners:
             listener()
@@ -215,13 +216,13 @@ class WatchCache:
             listener()
         event = Event(revision, entry, previous)
         self.history.add(event)
-        deliveries: dict[str, Delivery] = {}
+        delivery_by_type: dict[str, Delivery] = {}
         # Watchers with the same selection form a group, so each selection is tested once.
         for group in self._watchers.candidates(entry, previous):
-            if type := _type_for(event, group.selection):
-                delivery = deliveries.get(type)
+            if event_type := _event_type_for(event, group.selection):
+                delivery = delivery_by_type.get(event_type)
                 if delivery is None:
-                    delivery = deliveries[type] = _delivery(event, type)
+                    delivery = delivery_by_type[event_type] = _build_delivery(event, event_type)
                 for watcher in list(group.watchers.values()):
                     watcher.offer(delivery, revision)
 
@@ -281,10 +282,12 @@ class WatchCache:
         if after < self.history.floor:
             raise Gone(f"too old resource version: {after} ({self.history.floor})")
         watcher = Watcher(selection, after, wake)
-        watcher.needs_progress = after < self._progress_requested
+        watcher.needs_progress = after < self._last_progress_revision
         for event in self.history.since(after):
-            if not watcher.is_cut and (type := _type_for(event, selection)):
-                watcher.offer(_delivery(self._copy_for_replay(event), type), event.revision)
+            if not watcher.is_cut and (event_type := _event_type_for(event, selection)):
+                watcher.offer(
+                    _build_delivery(self._copy_for_replay(event), event_type), event.revision
+                )
         if watcher.is_cut:  # the missed events alone have overflowed its queue
             raise Gone(f"too old resource version: {after} ({self.revision})")
         self._watchers.add(watcher)
@@ -295,7 +298,7 @@ class WatchCache:
 
         A watch that starts later, from an older revision, gets one too.
         """
-        self._progress_requested = self.revision
+        self._last_progress_revision = self.revision
         for watcher in self._watchers:
             watcher.request_progress()
 
@@ -316,9 +319,9 @@ class WatchCache:
     def _copy_for_replay(self, recorded: Event) -> Event:
         """Copy an event, so that the encodings that a watch adds do not stay in the history."""
         event = recorded.bare()
-        live = event.entry and self._objects.get(event.entry.key)
-        if live is not None and live.revision == event.revision:
-            event.entry = live  # this is still the current object, so reuse its encodings
+        current = event.entry and self._objects.get(event.entry.key)
+        if current is not None and current.revision == event.revision:
+            event.entry = current  # this is still the current object, so reuse its encodings
         return event
 
 

@@ -86,9 +86,9 @@ class Watchers(Generic[W]):
         if pin is None:
             del self._unpinned[selection]
             return
-        pinned = self._pinned[pin]
-        del pinned[selection]
-        if not pinned:
+        groups_with_pin = self._pinned[pin]
+        del groups_with_pin[selection]
+        if not groups_with_pin:
             del self._pinned[pin]
         field_name, _ = pin
         self._pinned_fields[field_name] -= 1
@@ -101,7 +101,7 @@ class Watchers(Generic[W]):
         A state is None if the object does not exist: before its creation, or after its deletion.
         """
         yield from self._unpinned.values()
-        for name in self._pinned_fields:
-            values = {value_of(state, name) for state in states if state is not None}
+        for field_name in self._pinned_fields:
+            values = {value_of(state, field_name) for state in states if state is not None}
             for value in values:
-                yield from self._pinned.get((name, value), {}).values()
+                yield from self._pinned.get((field_name, value), {}).values()

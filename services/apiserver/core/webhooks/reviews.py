@@ -115,14 +115,14 @@ def verdict(version: str, uid: str, body: Json, *, is_mutating: bool) -> Verdict
     )
 
 
-def refusal(name: str, status: Json) -> ApiError:
+def refusal(webhook_name: str, status: Json) -> ApiError:
     """Return the API error for a webhook's denial."""
-    text = f'admission webhook "{name}" denied the request'
+    denial = f'admission webhook "{webhook_name}" denied the request'
     reason = status.get("message") or status.get("reason")
     failure = {
         **status,
         "status": "Failure",
-        "message": f"{text}: {reason}" if reason else f"{text} without explanation",
+        "message": f"{denial}: {reason}" if reason else f"{denial} without explanation",
         "code": max(status.get("code", 0), REFUSED_CODE_MIN),
     }
     return errors.Quoted(failure)  # the client gets this Status unchanged

@@ -15,7 +15,7 @@ from pybernetes.rules import quota
 
 from .. import trees
 
-_REQUIRED = frozenset(
+_REQUIRED_OF_CONTAINERS = frozenset(
     f"{prefix}{name}" for prefix in ("", "requests.", "limits.") for name in ("cpu", "memory")
 )
 """If a quota tracks one of these, every container must specify it."""
@@ -61,29 +61,31 @@ def charge(
     is_pod_itself = (group_resource, subresource) == (quota.PODS, "")
     # Except through `resize`, an update of a pod matters only if it moves the pod into or out of
     # the Terminating scope, which has the pods with activeDeadlineSeconds.
-    if old is not None and is_pod_itself and quota.is_terminating(old) == quota.is_terminating(new):
-        return []
-    matching = [
+    if old is not None and is_pod_itself:
+        keeps_scope = quota.is_terminating(old) == quota.is_terminating(new)
+        if keeps_scope:
+            return []
+    matching_quotas = [
         resource_quota for resource_quota in quotas if _matches(resource_quota, group_resource, new)
     ]
-    for resource_quota in matching:
+    for resource_quota in matching_quotas:
         _check_chargeable(resource_quota, group_resource, new)
-    if not matching:
+    if not matching_quotas:
         return []
     usage = usage or quota.usage(group_resource, new, now)
     _check_not_negative(usage)
     old_usage = {} if old is None else quota.usage(group_resource, old, now)
-    changed = []
-    for resource_quota in matching:
+    charged_quotas = []
+    for resource_quota in matching_quotas:
         charged_before = bool(old_usage) and _matches(resource_quota, group_resource, old or {})
         increase = _increase(usage, old_usage if charged_before else {})
-        hard = trees.members(resource_quota, "status.hard")
-        delta = {name: amount for name, amount in increase.items() if name in hard}
+        hard_limits = trees.members(resource_quota, "status.hard")
+        delta = {name: amount for name, amount in increase.items() if name in hard_limits}
         if delta:
-            changed.append(
+            charged_quotas.append(
                 _with_added_usage(resource_quota, delta, is_forced=subresource == "status")
             )
-    return changed
+    return charged_quotas
 
 
 def _matches(resource_quota: Json, group_resource: quota.GroupResource, obj: Json) -> bool:
@@ -106,7 +108,7 @@ def _check_chargeable(resource_quota: Json, group_resource: quota.GroupResource,
     """Raise RefusedError if a pod omits a limited resource, or the quota's usage is unknown."""
     limited = _limited_names(resource_quota, group_resource)
     if group_resource == quota.PODS:
-        missing = _missing_resources(new, _REQUIRED.intersection(limited))
+        missing = _missing_resources(new, _REQUIRED_OF_CONTAINERS.intersection(limited))
         if missing:
             quota_name = trees.name_of(resource_quota)
             raise RefusedError(f"failed quota: {quota_name}: must specify {missing}")
@@ -141,11 +143,11 @@ def _check_not_negative(usage: Mapping[str, str]) -> None:
         raise RefusedError(f"quota usage is negative for resource(s): {','.join(negative)}")
 
 
-def _increase(usage: Mapping[str, str], before: Mapping[str, str]) -> dict[str, str]:
-    """Return the increase in usage since `before`."""
+def _increase(usage: Mapping[str, str], old_usage: Mapping[str, str]) -> dict[str, str]:
+    """Return the increase in usage since `old_usage`."""
     increases = {}
     for name, amount in usage.items():
-        delta = quantity.parse(amount) - quantity.parse(before.get(name, "0"))
+        delta = quantity.parse(amount) - quantity.parse(old_usage.get(name, "0"))
         if delta > 0:
             increases[name] = quantity.format_like(delta, amount)
     return increases
@@ -153,18 +155,20 @@ def _increase(usage: Mapping[str, str], before: Mapping[str, str]) -> dict[str, 
 
 def _with_added_usage(resource_quota: Json, delta: Mapping[str, str], *, is_forced: bool) -> Json:
     """Add usage to a quota. Raises RefusedError if that exceeds a hard limit, unless forced."""
-    hard = trees.members(resource_quota, "status.hard")
+    hard_limits = trees.members(resource_quota, "status.hard")
     used = trees.members(resource_quota, "status.used")
     new_totals = {
         name: quota.total((used.get(name, "0"), amount)) for name, amount in delta.items()
     }
     exceeded = [
-        name for name in delta if quantity.parse(new_totals[name]) > quantity.parse(hard[name])
+        name
+        for name in delta
+        if quantity.parse(new_totals[name]) > quantity.parse(hard_limits[name])
     ]
     if exceeded and not is_forced:
         details = ", ".join(
             f"{title}: {_format_amounts(amounts, exceeded)}"
-            for title, amounts in (("requested", delta), ("used", used), ("limited", hard))
+            for title, amounts in (("requested", delta), ("used", used), ("limited", hard_limits))
         )
         raise ExceededError(f"exceeded quota: {trees.name_of(resource_quota)}, {details}")
     status = {**trees.members(resource_quota, "status"), "used": {**used, **new_totals}}

@@ -49,11 +49,13 @@ _ALWAYS_IN_V1: Json = {"involvedObject": {}, "source": {}, "reportingComponent":
 """The fields that a stored v1 Event always has, with their empty values."""
 
 CPU_UTILIZATION_PERCENT = 80
-_METRICS = "autoscaling.alpha.kubernetes.io/metrics"
-_BEHAVIOR = "autoscaling.alpha.kubernetes.io/behavior"
-_CONDITIONS = "autoscaling.alpha.kubernetes.io/conditions"
-_CURRENT_METRICS = "autoscaling.alpha.kubernetes.io/current-metrics"
-ANNOTATIONS = frozenset({_METRICS, _BEHAVIOR, _CONDITIONS, _CURRENT_METRICS})
+_METRICS_ANNOTATION = "autoscaling.alpha.kubernetes.io/metrics"
+_BEHAVIOR_ANNOTATION = "autoscaling.alpha.kubernetes.io/behavior"
+_CONDITIONS_ANNOTATION = "autoscaling.alpha.kubernetes.io/conditions"
+_CURRENT_METRICS_ANNOTATION = "autoscaling.alpha.kubernetes.io/current-metrics"
+ANNOTATIONS = frozenset(
+    {_METRICS_ANNOTATION, _BEHAVIOR_ANNOTATION, _CONDITIONS_ANNOTATION, _CURRENT_METRICS_ANNOTATION}
+)
 """The annotations that exist only in autoscaling/v1."""
 
 
@@ -118,30 +120,31 @@ def _event_from_storage(event: Json) -> Json:
 def _autoscaler_to_storage(autoscaler: Json) -> Json:
     """Convert an HPA from autoscaling/v1 to v2. Malformed annotations are dropped."""
     spec = dict(trees.members(autoscaler, "spec"))
-    status = trees.members(autoscaler, "status")
+    status = dict(trees.members(autoscaler, "status"))
     annotations = dict(trees.annotations_of(autoscaler))
-    v1_metrics = _pop_annotation(annotations, _METRICS)
-    v1_behavior = _pop_annotation(annotations, _BEHAVIOR)
-    v1_current = _pop_annotation(annotations, _CURRENT_METRICS)
-    v1_conditions = _pop_annotation(annotations, _CONDITIONS)
+    v1_metrics = _pop_annotation(annotations, _METRICS_ANNOTATION)
+    v1_behavior = _pop_annotation(annotations, _BEHAVIOR_ANNOTATION)
+    v1_current_metrics = _pop_annotation(annotations, _CURRENT_METRICS_ANNOTATION)
+    v1_conditions = _pop_annotation(annotations, _CONDITIONS_ANNOTATION)
 
     metrics = _as_v2_field("Spec", "metrics", hpa_metrics.to_v2(v1_metrics, "target")) or []
-    utilization = spec.pop("targetCPUUtilizationPercentage", None)
-    if utilization is not None:
-        metrics.append(_cpu_metric("target", utilization))
+    target_utilization = spec.pop("targetCPUUtilizationPercentage", None)
+    if target_utilization is not None:
+        metrics.append(_cpu_metric("target", target_utilization))
     spec["metrics"] = metrics or [default_metric()]
     if behavior := _as_v2_field("Spec", "behavior", hpa_behavior.to_v2(v1_behavior)):
         spec["behavior"] = hpa_behavior.with_defaults(behavior)
 
-    status = dict(status)
     if not status.get("currentReplicas"):  # v2 omits a zero
         status.pop("currentReplicas", None)
-    current = _as_v2_field("Status", "currentMetrics", hpa_metrics.to_v2(v1_current, "current"))
-    cpu_utilization = status.pop("currentCPUUtilizationPercentage", None)
-    if not current and cpu_utilization is not None:
-        current = [_cpu_metric("current", cpu_utilization)]
-    if current:
-        status["currentMetrics"] = current
+    current_metrics = _as_v2_field(
+        "Status", "currentMetrics", hpa_metrics.to_v2(v1_current_metrics, "current")
+    )
+    current_utilization = status.pop("currentCPUUtilizationPercentage", None)
+    if not current_metrics and current_utilization is not None:
+        current_metrics = [_cpu_metric("current", current_utilization)]
+    if current_metrics:
+        status["currentMetrics"] = current_metrics
     if conditions := _as_v2_field("Status", "conditions", v1_conditions):
         status["conditions"] = conditions
     return _build_autoscaler(autoscaler, "autoscaling/v2", annotations, spec, status)
@@ -163,20 +166,23 @@ def _autoscaler_from_storage(autoscaler: Json) -> Json:
     spec = dict(trees.members(autoscaler, "spec"))
     status = dict(trees.members(autoscaler, "status"))
     annotations = dict(trees.annotations_of(autoscaler))
-    utilization, metrics = _split_cpu(spec.pop("metrics", None) or [], "target")
-    if utilization is not None:
-        spec["targetCPUUtilizationPercentage"] = utilization
-    current = status.pop("currentMetrics", None) or []
-    cpu_utilization, _ = _split_cpu(current[::-1], "current")  # the last one counts
-    if cpu_utilization is not None:
-        status["currentCPUUtilizationPercentage"] = cpu_utilization
+    target_utilization, other_metrics = _split_cpu(spec.pop("metrics", None) or [], "target")
+    if target_utilization is not None:
+        spec["targetCPUUtilizationPercentage"] = target_utilization
+    current_metrics = status.pop("currentMetrics", None) or []
+    current_utilization, _ = _split_cpu(current_metrics[::-1], "current")  # the last one counts
+    if current_utilization is not None:
+        status["currentCPUUtilizationPercentage"] = current_utilization
     status.setdefault("currentReplicas", 0)
     status.setdefault("desiredReplicas", 0)
     for key, value in (
-        (_METRICS, hpa_metrics.to_v1(metrics, "target")),
-        (_BEHAVIOR, hpa_behavior.to_v1(spec.pop("behavior", None))),
-        (_CURRENT_METRICS, hpa_metrics.to_v1(current, "current")),
-        (_CONDITIONS, [_condition_to_v1(condition) for condition in status.pop("conditions", ())]),
+        (_METRICS_ANNOTATION, hpa_metrics.to_v1(other_metrics, "target")),
+        (_BEHAVIOR_ANNOTATION, hpa_behavior.to_v1(spec.pop("behavior", None))),
+        (_CURRENT_METRICS_ANNOTATION, hpa_metrics.to_v1(current_metrics, "current")),
+        (
+            _CONDITIONS_ANNOTATION,
+            [_condition_to_v1(condition) for condition in status.pop("conditions", ())],
+        ),
     ):
         if value:
             annotations[key] = json.dumps(value, separators=(",", ":"), ensure_ascii=False)
@@ -186,10 +192,9 @@ def _autoscaler_from_storage(autoscaler: Json) -> Json:
 def _condition_to_v1(condition: Any) -> Any:
     """Return a condition with its keys in the order in which Kubernetes writes the annotation."""
     # A union of dicts keeps the key order of its left side, and takes the values of its right side.
-    # The keys of `head` always appear, and those of `tail` only if they are set.
-    head = {"type": "", "status": "", "lastTransitionTime": None}
-    tail = {key: None for key in ("reason", "message") if trees.text(condition, key)}
-    return head | tail | condition if isinstance(condition, dict) else condition
+    required_keys = {"type": "", "status": "", "lastTransitionTime": None}
+    optional_keys = {key: None for key in ("reason", "message") if trees.text(condition, key)}
+    return required_keys | optional_keys | condition if isinstance(condition, dict) else condition
 
 
 def _build_autoscaler(

@@ -33,7 +33,7 @@ FINALIZER_FOREGROUND = "foregroundDeletion"
 FINALIZER_ORPHAN = "orphan"
 GRACE_MAX_S = 1 << 33
 """About 270 years. Unlike in Kubernetes, longer periods are cut, to keep the date valid."""
-_OPTIONS = Resource("meta.k8s.io", "v1", "DeleteOptions", "deleteoptions", namespaced=False)
+_DELETE_OPTIONS = Resource("meta.k8s.io", "v1", "DeleteOptions", "deleteoptions", namespaced=False)
 _POLICIES = ("Foreground", "Background", "Orphan")
 _FINALIZER_BY_POLICY = {"Orphan": FINALIZER_ORPHAN, "Foreground": FINALIZER_FOREGROUND}
 _PRECONDITIONS = {
@@ -99,38 +99,45 @@ def decide(
     marked: Json = {**obj, "metadata": {**trees.members(obj, "metadata")}}
     metadata = marked["metadata"]
     is_terminating = bool(metadata.get("deletionTimestamp"))
-    # None means that this is the first DELETE, and 0 that no grace period is running.
-    stored_grace_s = metadata.get("deletionGracePeriodSeconds", 0) if is_terminating else None
-    if stored_grace_s and options.get("gracePeriodSeconds", stored_grace_s) >= stored_grace_s:
-        return Keep()  # the request does not shorten the running grace period
+    stored_grace_s = metadata.get("deletionGracePeriodSeconds", 0)
+    is_in_grace_period = is_terminating and bool(stored_grace_s)
+    if is_in_grace_period and not _shortens_grace_period(options, stored_grace_s):
+        return Keep()
 
     # The first DELETE of a CRD or a namespace only marks it, for its controller to empty it.
     is_crd = resource == DEFINITIONS
     if is_crd and not is_terminating:
         return _mark_for_controller(marked, strategy, now)  # whatever the options say
-    is_first_of_namespace = (resource.group, resource.plural) == _NAMESPACES and not is_terminating
-    if is_first_of_namespace and options.get("orphanDependents") is False:
+    is_namespace = (resource.group, resource.plural) == _NAMESPACES
+    starts_namespace_deletion = is_namespace and not is_terminating
+    if starts_namespace_deletion and options.get("orphanDependents") is False:
         options = {"propagationPolicy": "Foreground"}
     _set_finalizers(metadata, options, resource)
-    if is_first_of_namespace:
+    if starts_namespace_deletion:
         return _mark_for_controller(marked, strategy, now)
 
-    # If a grace period is running, the check above has ensured that the options name a shorter one.
-    if is_terminating:
-        grace_s = options["gracePeriodSeconds"] if stored_grace_s else 0
+    if is_in_grace_period:
+        grace_s = options["gracePeriodSeconds"]
+    elif is_terminating:
+        grace_s = 0
     _set_deadline(metadata, grace_s, now)
     if not is_terminating:
         strategy.mark_deleted(marked)
     # A pod is stored with a grace period of 0 before it is removed.
-    must_be_marked_first = strategy.has_grace_period and stored_grace_s != 0
+    is_stored_without_grace = is_terminating and stored_grace_s == 0
+    must_be_marked_first = strategy.has_grace_period and not is_stored_without_grace
     if is_removable(marked, strategy) and not must_be_marked_first:
         return Remove(obj)
     return Keep() if marked == obj else Mark(marked)
 
 
+def _shortens_grace_period(options: Json, stored_grace_s: int) -> bool:
+    return "gracePeriodSeconds" in options and options["gracePeriodSeconds"] < stored_grace_s
+
+
 def _set_finalizers(metadata: Json, options: Json, resource: Resource) -> None:
     """Record the request's propagation policy in the finalizers, in place."""
-    finalizers = _finalizers(metadata.get("finalizers") or [], options, resource)
+    finalizers = _finalizers_for_policy(metadata.get("finalizers") or [], options, resource)
     if finalizers:
         metadata["finalizers"] = finalizers
     else:
@@ -203,7 +210,7 @@ def _propagation_policy(options: Json, resource: Resource) -> str | None:
     return policy
 
 
-def _finalizers(existing: list[str], options: Json, resource: Resource) -> list[str]:
+def _finalizers_for_policy(existing: list[str], options: Json, resource: Resource) -> list[str]:
     """Return the finalizers, adjusted for the propagation policy."""
     policy = _propagation_policy(options, resource)
     if policy is None:  # the object's own finalizers decide, or else the resource's default
@@ -230,7 +237,7 @@ def _validate_options(options: Json) -> Json:
     if any(value != "All" for value in options.get("dryRun") or ()):
         causes.append(checks.not_supported("dryRun", options["dryRun"], ("All",)))
     if causes:
-        raise errors.invalid(_OPTIONS, "", causes)
+        raise errors.invalid(_DELETE_OPTIONS, "", causes)
     grace_s = options.get("gracePeriodSeconds")
     if isinstance(grace_s, int) and grace_s < 0:
         # As Kubernetes: a negative period means the shortest possible one.

@@ -106,7 +106,7 @@ def spend(pdb: Json, pod: str, now: datetime, resource: Resource) -> Json:
             "DisruptedPods map too big - too many evictions not confirmed by PDB controller",
         )
     if allowed == 0:
-        raise _too_many(f"The disruption budget {name} {_refusal(status)}")
+        raise _too_many_requests(f"The disruption budget {name} {_why_no_disruption(status)}")
     status["disruptionsAllowed"] = allowed - 1
     status["disruptedPods"] = {**disrupted, pod: timestamps.format(now)}
     if allowed == 1:  # this eviction uses up the last allowed disruption
@@ -125,24 +125,24 @@ def spend(pdb: Json, pod: str, now: datetime, resource: Resource) -> Json:
 def stale_status_error(pdb: str) -> TooManyRequests:
     """Return the error for a PDB whose status is not up to date."""
     message = f"The disruption budget {pdb} is still being processed by the server."
-    return _too_many(message, RETRY_S)
+    return _too_many_requests(message, RETRY_S)
 
 
-def _refusal(status: Json) -> str:
+def _why_no_disruption(status: Json) -> str:
     """Explain why no disruption is allowed. The counts are unreliable after a failed sync."""
     healthy = trees.count(status, "currentHealthy")
     desired = trees.count(status, "desiredHealthy")
     condition = conditions.get(trees.items(status, "conditions"), _ALLOWED_CONDITION) or {}
     message = condition.get("message") if condition.get("status") == "False" else ""
-    refuses = "does not allow evicting pods currently"
+    refusal = "does not allow evicting pods currently"
     if message and condition.get("reason") == "SyncFailed":
-        return f"{refuses} because it failed sync: {message}"
+        return f"{refusal} because it failed sync: {message}"
     if healthy <= desired:
         return f"needs {desired} healthy pods and has {healthy} currently"
-    return f"{refuses} ({condition.get('reason')}): {message}" if message else refuses
+    return f"{refusal} ({condition.get('reason')}): {message}" if message else refusal
 
 
-def _too_many(message: str, retry_after_s: int = 0) -> TooManyRequests:
+def _too_many_requests(message: str, retry_after_s: int = 0) -> TooManyRequests:
     """Build the 429 error. Without Retry-After, clients use their own backoff."""
     return TooManyRequests(
         _VIOLATION_MESSAGE,

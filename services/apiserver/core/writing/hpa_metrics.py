@@ -20,7 +20,7 @@ _AVERAGES: Final = {
     "{}AverageUtilization": "{}.averageUtilization",
     "{}AverageValue": "{}.averageValue",
 }
-_PATHS: Final = {
+_V2_PATHS: Final = {
     "object": {
         "target": "describedObject",
         "metricName": "metric.name",
@@ -43,7 +43,7 @@ _PATHS: Final = {
     },
 }
 """For each kind of source, v1's fields and their paths in v2; `{}` stands for the member."""
-_REQUIRED: Final = {
+_REQUIRED_IN_V1: Final = {
     "target": {"object": "targetValue", "pods": "targetAverageValue"},
     "current": {
         "object": "currentValue",
@@ -75,46 +75,58 @@ def to_v2(metrics: Any, member: str) -> list[Json]:
 def to_v1(metrics: list[Json], member: str) -> list[Json]:
     """Convert v2 metrics to the form of v1's annotations."""
     return [
-        {key: _source_to_v1(key, metric[key], member) for key in ("type", *_PATHS) if key in metric}
+        {
+            key: _source_to_v1(key, metric[key], member)
+            for key in ("type", *_V2_PATHS)
+            if key in metric
+        }
         for metric in metrics
     ]
 
 
-def _is_v2(kind: str, source: Json, member: str) -> bool:
+def _is_v2(source_kind: str, source: Json, member: str) -> bool:
     """Return whether a source has v2's form. An `object` source has a `target` in v1 too."""
-    return "metric" in source or (kind != "object" and member in source)
+    return "metric" in source or (source_kind != "object" and member in source)
 
 
-def _source_to_v2(kind: str, source: Any, member: str) -> Any:
-    """Convert the field `kind` of a metric to v2. Anything but a v1 source stays as it is."""
-    if kind not in _PATHS or not isinstance(source, dict) or _is_v2(kind, source, member):
+def _source_to_v2(source_kind: str, source: Any, member: str) -> Any:
+    """Convert one field of a metric to v2. Anything but a v1 source stays as it is."""
+    if (
+        source_kind not in _V2_PATHS
+        or not isinstance(source, dict)
+        or _is_v2(source_kind, source, member)
+    ):
         return source
     result: Json = {member: {}}
-    for field, path in _PATHS[kind].items():
+    for field, path in _V2_PATHS[source_kind].items():
         if (value := source.get(field.format(member))) is not None:
             parent_key, _, key = path.format(member).rpartition(".")
             parent = trees.ensure(result, parent_key) if parent_key else result
             parent[key] = value
     if member == "target":
-        amounts = result[member]
-        if "averageValue" in amounts and amounts.get("value") == "0":
-            del amounts["value"]  # only there because v1 requires it
-        types = (name for key, name in _TARGET_TYPES.items() if key in amounts)
-        amounts["type"] = next(types, "AverageValue")
+        target = result[member]
+        if "averageValue" in target and target.get("value") == "0":
+            del target["value"]  # only there because v1 requires it
+        types = (name for key, name in _TARGET_TYPES.items() if key in target)
+        target["type"] = next(types, "AverageValue")
     return result
 
 
-def _source_to_v1(kind: str, source: Any, member: str) -> Any:
-    """Convert the field `kind` of a metric to v1. Anything but a v2 source stays as it is."""
-    if kind not in _PATHS or not isinstance(source, dict) or not _is_v2(kind, source, member):
+def _source_to_v1(source_kind: str, source: Any, member: str) -> Any:
+    """Convert one field of a metric to v1. Anything but a v2 source stays as it is."""
+    if (
+        source_kind not in _V2_PATHS
+        or not isinstance(source, dict)
+        or not _is_v2(source_kind, source, member)
+    ):
         return source  # earlier releases stored v1's form unconverted
     result: Json = {}
-    for template, path in _PATHS[kind].items():
+    for template, path in _V2_PATHS[source_kind].items():
         field = template.format(member)
         value = trees.at(source, path.format(member))
         # In v1, `target` is the reference to the object that an `object` source describes.
         if field == "target" and isinstance(value, dict):
             value = {key: value[key] for key in ("kind", "name", "apiVersion") if key in value}
-        if value is not None or field == _REQUIRED[member].get(kind):
+        if value is not None or field == _REQUIRED_IN_V1[member].get(source_kind):
             result[field] = "0" if value is None else value
     return result

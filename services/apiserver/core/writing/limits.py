@@ -19,9 +19,12 @@ def complete(pod: Json, ranges: Iterable[Json]) -> None:
     for limit_range in ranges:
         requests, limits = _defaults(limit_range)
         messages: list[str] = []
-        for key, title in (("containers", "container"), ("initContainers", "init container")):
+        for key, container_kind in (
+            ("containers", "container"),
+            ("initContainers", "init container"),
+        ):
             for container in trees.items(pod, f"spec.{key}"):
-                messages.extend(_set_defaults(container, requests, limits, title))
+                messages.extend(_set_defaults(container, requests, limits, container_kind))
         if messages:
             annotations = trees.ensure(trees.ensure(pod, "metadata"), "annotations")
             annotations[ANNOTATION] = f"LimitRanger plugin set: {'; '.join(messages)}"
@@ -39,7 +42,7 @@ def _defaults(limit_range: Json) -> tuple[dict[str, str], dict[str, str]]:
 
 
 def _set_defaults(
-    container: Json, requests: Mapping[str, str], limits: Mapping[str, str], title: str
+    container: Json, requests: Mapping[str, str], limits: Mapping[str, str], container_kind: str
 ) -> Iterator[str]:
     """Apply defaults in place, and yield notes such as "cpu request for container web".
 
@@ -55,7 +58,7 @@ def _set_defaults(
         if missing:
             resources[key] = {**current, **missing}
             names = ", ".join(sorted(missing))
-            yield f"{names} {key.removesuffix('s')} for {title} {container.get('name')}"
+            yield f"{names} {key.removesuffix('s')} for {container_kind} {container.get('name')}"
 
 
 def problems(group_resource: quota.GroupResource, obj: Json, ranges: Iterable[Json]) -> list[str]:
@@ -101,9 +104,11 @@ def _item_violations(item: Json, requests: Requests, limits: Limits) -> Iterator
             yield f"minimum {name} usage per {type_} is {minimum}{detail}"
     for name, maximum in sorted(trees.members(item, "max").items()):
         if limits is None:
-            detail = _above_max(maximum, {"request": requests.get(name)})
+            detail = _above_max(maximum, "request", requests.get(name))
         else:
-            detail = _above_max(maximum, {"limit": limits.get(name), "request": requests.get(name)})
+            detail = _above_max(maximum, "limit", limits.get(name))
+            if not detail and requests.get(name) is not None:
+                detail = _above_max(maximum, "request", requests[name])
         if detail:
             yield f"maximum {name} usage per {type_} is {maximum}{detail}"
     if limits is None:
@@ -124,17 +129,12 @@ def _below_min(minimum: str, request: str | None, limit: str | None) -> str:
     return ""
 
 
-def _above_max(maximum: str, amounts: Mapping[str, str | None]) -> str:
-    """Return the end of the message for a violated maximum, or "" if it is met.
-
-    `amounts` is, for example, `{"limit": "2", "request": None}`. Its first entry is mandatory, so
-    None there is a violation too.
-    """
-    for number, (title, amount) in enumerate(amounts.items()):
-        if amount is None and number == 0:
-            return f".  No {title} is specified"
-        if amount is not None and quantity.parse(amount) > quantity.parse(maximum):
-            return f", but {title} is {amount}"
+def _above_max(maximum: str, title: str, amount: str | None) -> str:
+    """Return the end of the message if an amount is missing or above the maximum, or else ""."""
+    if amount is None:
+        return f".  No {title} is specified"
+    if quantity.parse(amount) > quantity.parse(maximum):
+        return f", but {title} is {amount}"
     return ""
 
 

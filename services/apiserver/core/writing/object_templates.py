@@ -15,7 +15,7 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.primitives.memo import BoundedCache, size_of
 
 from .. import trees
-from ..watching.entry import value_of
+from ..watching.entry import value_of as encode_for_store
 
 SEEN_MAX: Final = 256
 """Remembered request bodies; far more than the number of workloads that scale up at once."""
@@ -25,9 +25,9 @@ BYTES_MAX: Final = 32 << 10
 
 _PLACEHOLDERS: Final = re.compile(rb"\\u0000(name|uid|time)")
 """Matches the placeholders below in JSON. A request body that contains NUL is not cached."""
-_NAME = "\0name"
-_UID = "\0uid"
-_TIME = "\0time"
+_NAME_PLACEHOLDER = "\0name"
+_UID_PLACEHOLDER = "\0uid"
+_TIME_PLACEHOLDER = "\0time"
 
 Key = tuple[Hashable, bytes]
 """The object's destination and admission inputs, and its JSON without the name."""
@@ -42,7 +42,8 @@ def without_name(body: bytes, name: str) -> bytes | None:
     if len(body) > BYTES_MAX or b"\\u0000" in body or b'"managedFields"' in body:
         return None
     if name:
-        if names.dns1123_label(name):  # returns the name's errors
+        name_errors = names.dns1123_label(name)
+        if name_errors:
             return None
         quoted = b'"%b"' % name.encode()
         if body.count(quoted) != 1:
@@ -96,15 +97,21 @@ class ObjectTemplates:
 
     def add(self, key: Key, obj: Json, warnings: Sequence[str] = ()) -> None:
         """Cache a finished object as a template."""
-        metadata = {**obj["metadata"], "name": _NAME, "uid": _UID, "creationTimestamp": _TIME}
+        metadata = {
+            **obj["metadata"],
+            "name": _NAME_PLACEHOLDER,
+            "uid": _UID_PLACEHOLDER,
+            "creationTimestamp": _TIME_PLACEHOLDER,
+        }
         entries = metadata.get("managedFields") or ()
-        metadata["managedFields"] = [{**entry, "time": _TIME} for entry in entries]
+        metadata["managedFields"] = [{**entry, "time": _TIME_PLACEHOLDER} for entry in entries]
         tree = {**obj, "metadata": metadata}
         if conditions := trees.items(obj, "status.conditions"):
-            timed = [{**condition, "lastTransitionTime": _TIME} for condition in conditions]
+            timed = [
+                {**condition, "lastTransitionTime": _TIME_PLACEHOLDER} for condition in conditions
+            ]
             tree["status"] = {**obj["status"], "conditions": timed}
-        # `value_of` encodes an object as it is stored.
-        parts = _PLACEHOLDERS.split(value_of(tree))
+        parts = _PLACEHOLDERS.split(encode_for_store(tree))
         template = ObjectTemplate(parts, tuple(warnings))
         _, body = key
         self._templates.put(key, template, size_of(body, template))

@@ -36,7 +36,8 @@ from pybernetes.schema.types import Type
 from .. import trees
 from .client_side import with_last_applied
 
-_TEMPLATE: Final = "f:spec.f:template"
+_TEMPLATE_FIELD: Final = "f:spec.f:template"
+_ITEM_STEP_PREFIX: Final = "k:"
 _ORDER_DIRECTIVE: Final = "$setElementOrder/"
 
 
@@ -45,33 +46,42 @@ def hand_over(type_: Type, new: Json, old: Json, rollback: Manager) -> None:
 
     Changes the managedFields and the last-applied annotation of `new` in place.
     """
-    before = _managers(old)
-    after = _managers(new)
-    restored = after.pop(rollback, None)
+    old_managers = _managers(old)
+    new_managers = _managers(new)
+    restored = new_managers.pop(rollback, None)
     template_managers = [
-        manager for manager, owned in before.items() if trees.at(owned.fields, _TEMPLATE)
+        manager
+        for manager, owned in old_managers.items()
+        if trees.at(owned.fields, _TEMPLATE_FIELD)
     ]
     if restored is not None and template_managers:
-        user = max(template_managers, key=lambda manager: _rank_as_user(manager, before, after))
-        kept = after[user].fields if user in after else {}
-        after[user] = Owned(fieldsets.union(kept, restored.fields), before[user].time)
+        user = max(
+            template_managers,
+            key=lambda manager: _rank_as_user(manager, old_managers, new_managers),
+        )
+        kept = new_managers[user].fields if user in new_managers else {}
+        new_managers[user] = Owned(fieldsets.union(kept, restored.fields), old_managers[user].time)
     # An object that had no managedFields does not get any here.
-    if before:
-        new["metadata"]["managedFields"] = entries.write(after)
+    if old_managers:
+        new["metadata"]["managedFields"] = entries.write(new_managers)
     with suppress(ValueError, TypeError, KeyError):  # the annotation is missing or malformed
         _update_last_applied(of_type(type_), new, old)
 
 
-def _rank_as_user(manager: Manager, before: Managers, after: Managers) -> tuple[object, ...]:
+def _rank_as_user(
+    manager: Manager, old_managers: Managers, new_managers: Managers
+) -> tuple[object, ...]:
     """Return a sort key that is highest for the manager that most likely stands for the user.
 
     That is an applier that has lost fields to the rollback, or else whoever defines the containers.
     """
     is_apply = manager.operation == APPLY
-    lost_fields = manager not in after or after[manager].fields != before[manager].fields
+    lost_fields = (
+        manager not in new_managers or new_managers[manager].fields != old_managers[manager].fields
+    )
     applied_failed_rollout = is_apply and lost_fields
-    defines_containers = _names_containers(before[manager].fields)
-    last_write = before[manager].time or ""
+    defines_containers = _names_containers(old_managers[manager].fields)
+    last_write = old_managers[manager].time or ""
     return applied_failed_rollout, defines_containers, is_apply, lost_fields, last_write
 
 
@@ -97,19 +107,25 @@ def _unnamed_items(shape: Shape, patch: Any, owned: Fields) -> Fields:
     unnamed: Fields = {}
     if shape.items is not None:
         for step, item in steps(shape, patch):
-            if step in owned and (below := _unnamed_items(shape.items, item, owned[step])):
-                unnamed[step] = below
+            if step in owned and (unnamed_below := _unnamed_items(shape.items, item, owned[step])):
+                unnamed[step] = unnamed_below
     elif shape is not ATOMIC and isinstance(patch, dict):
         for name, value in patch.items():
             member = name.removeprefix(_ORDER_DIRECTIVE)
             if (step := fieldsets.member_step(member)) not in owned:
                 continue
             if name.startswith(_ORDER_DIRECTIVE):
-                item_steps = [key for key in owned[step] if key.startswith("k:")]
-                below = {key: LEAF for key in item_steps if not _is_listed(key, value)}
+                item_steps = [
+                    item_step
+                    for item_step in owned[step]
+                    if item_step.startswith(_ITEM_STEP_PREFIX)
+                ]
+                unnamed_below = {
+                    item_step: LEAF for item_step in item_steps if not _is_listed(item_step, value)
+                }
             else:
-                below = _unnamed_items(shape.at(name), value, owned[step])
-            unnamed = fieldsets.union(unnamed, {step: below} if below else {})
+                unnamed_below = _unnamed_items(shape.at(name), value, owned[step])
+            unnamed = fieldsets.union(unnamed, {step: unnamed_below} if unnamed_below else {})
     return unnamed
 
 
@@ -120,7 +136,7 @@ def _is_listed(step: str, order: Any) -> bool:
     `k:{"containerPort":80,"protocol":"TCP"}`. A directive that is not a list counts as naming every
     item, so that nothing is removed.
     """
-    keys = json.loads(step.removeprefix("k:")).items()
+    keys = json.loads(step.removeprefix(_ITEM_STEP_PREFIX)).items()
     return not isinstance(order, list) or any(members(item).items() <= keys for item in order)
 
 
@@ -132,7 +148,7 @@ def names_containers(obj: Json, writer: Manager) -> bool:
 
 def _names_containers(fields: Fields) -> bool:
     """Whether a field set has a container's `name`, and not just a field such as its image."""
-    containers = trees.members(fields, f"{_TEMPLATE}.f:spec.f:containers")
+    containers = trees.members(fields, f"{_TEMPLATE_FIELD}.f:spec.f:containers")
     return any("f:name" in container for container in containers.values())
 
 
@@ -163,7 +179,8 @@ def _extract_fields(shape: Shape, value: Any, fields: Fields) -> Any:
         return value
     if shape.items is not None:
         return [
-            json.loads(step.removeprefix("k:")) | _extract_fields(shape.items, item, fields[step])
+            json.loads(step.removeprefix(_ITEM_STEP_PREFIX))
+            | _extract_fields(shape.items, item, fields[step])
             for step, item in steps(shape, value)
             if step in fields
         ]

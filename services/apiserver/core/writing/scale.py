@@ -120,12 +120,10 @@ def _scale_resource_type() -> ResourceType:
 
 
 def with_managers(obj: Json, served: ResourceType) -> Json:
-    """Return a workload's Scale, with a managedFields entry for each manager of the replica
-    count.
-    """
+    """Return a workload's Scale, with a managedFields entry for each manager of the replicas."""
     managers = {
-        replace(key, api_version=SCALE.api_version): Owned(_SCALE_REPLICAS, owned.time)
-        for key, owned in _managers(obj).items()
+        replace(manager, api_version=SCALE.api_version): Owned(_SCALE_REPLICAS, owned.time)
+        for manager, owned in _managers(obj).items()
         if fieldsets.intersection(owned.fields, _replicas_field(served))
     }
     result = view(obj, served)
@@ -134,43 +132,42 @@ def with_managers(obj: Json, served: ResourceType) -> Json:
     return result
 
 
-def parent_managers(obj: Json, of_scale: list[Json], served: ResourceType) -> list[Json]:
+def parent_managers(obj: Json, scale_entries: list[Json], served: ResourceType) -> list[Json]:
     """Return a workload's managedFields after a write to its Scale.
 
-    `of_scale` are the Scale's new managedFields, which decide who owns the replicas. For example,
-    if `helm` has applied a Deployment and `kubectl` then scales it, `spec.replicas` leaves the
-    entry of `helm`, and `kubectl` gets a new entry with only that field. As in Kubernetes, a new
-    entry has no time.
+    `scale_entries` are the Scale's new managedFields, which decide who owns the replicas. For
+    example, if `helm` has applied a Deployment and `kubectl` then scales it, `spec.replicas` leaves
+    the entry of `helm`, and `kubectl` gets a new entry with only that field. As in Kubernetes, a
+    new entry has no time.
 
     Kubernetes: `ToParent`. There is one difference. If an Update entry keeps the replicas,
     Kubernetes splits it into two entries of the same name, and the next write drops one of them.
     Here, the entry stays whole.
     """
-    replicas = _replicas_field(served)
+    replicas_field = _replicas_field(served)
     version = served.resource.api_version
     # For each manager of the Scale, what it owns of the replicas: that field, or nothing.
-    scale_managers = {
+    owned_in_scale = {
         replace(key, api_version=version): fieldsets.intersection(owned.fields, _SCALE_REPLICAS)
-        for key, owned in entries.read(of_scale, is_stored=True).items()
+        for key, owned in entries.read(scale_entries, is_stored=True).items()
     }
     managers = _managers(obj)
     for manager, owned in managers.items():
-        other_fields = fieldsets.difference(owned.fields, replicas)
+        other_fields = fieldsets.difference(owned.fields, replicas_field)
         scale_manager = replace(manager, api_version=version)
         is_apply = manager.operation == APPLY
         had_replicas = other_fields != owned.fields
         # A manager that uses server-side apply counts even if its entry in the Scale does not have
         # the replicas.
-        manages_scale = scale_manager in scale_managers and (
-            scale_managers[scale_manager] or is_apply
-        )
+        owns_scale_replicas = bool(owned_in_scale.get(scale_manager))
+        manages_scale = owns_scale_replicas or (is_apply and scale_manager in owned_in_scale)
         if not manages_scale:  # it loses the replicas, if it had them
             managers[manager] = Owned(other_fields, owned.time)
         elif had_replicas and (other_fields or is_apply):
             # Its entry stays as it is, so `added` below must not replace it.
-            del scale_managers[scale_manager]
+            del owned_in_scale[scale_manager]
     # The remaining managers of the Scale get an entry with only the replicas.
-    added = {key: Owned(replicas, "") for key, fields in scale_managers.items() if fields}
+    added = {key: Owned(replicas_field, "") for key, fields in owned_in_scale.items() if fields}
     return entries.write(managers | added)
 
 

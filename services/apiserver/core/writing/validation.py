@@ -39,7 +39,7 @@ def check_create(
         [
             *meta.validate_metadata(obj, resource, strategy),
             *strategy.validate_metadata(obj),
-            *_unreported(structural, strategy_errors, strategy),
+            *_new_schema_errors(structural, strategy_errors, strategy),
             *strategy_errors,
             *strategy.validate_create(obj),
         ],
@@ -72,11 +72,11 @@ def check_update(
     is_status = subresource == "status"
     strategy_errors = () if is_validated or is_status else tuple(strategy.validate(new))
     update_errors = tuple(strategy.validate_update(new, old, subresource=subresource))
-    object_errors = [*_unreported(structural, strategy_errors, strategy), *strategy_errors]
+    object_errors = [*_new_schema_errors(structural, strategy_errors, strategy), *strategy_errors]
     if strategy_errors and strategy.tolerates_stored_errors:
         stored_errors = set(strategy.validate(old))
         object_errors = [cause for cause in object_errors if cause not in stored_errors]
-    change_errors = [*_unreported(changed, update_errors, strategy), *update_errors]
+    change_errors = [*_new_schema_errors(changed, update_errors, strategy), *update_errors]
     if strategy.update_errors_first:
         ordered_errors = change_errors + object_errors
     else:
@@ -95,14 +95,14 @@ def check_update(
     return not strategy_errors  # nothing was raised, so any such errors were tolerated
 
 
-def _unreported(
-    structural: Iterable[Cause], strategy_errors: Iterable[Cause], strategy: Strategy
+def _new_schema_errors(
+    schema_errors: Iterable[Cause], strategy_errors: Iterable[Cause], strategy: Strategy
 ) -> list[Cause]:
     """Return the schema errors that the strategy, whose messages are better, did not report."""
     if strategy.skips_schema_validation:
         return []
     reported = {(cause.field, cause.reason) for cause in strategy_errors}
-    return [cause for cause in structural if (cause.field, cause.reason) not in reported]
+    return [cause for cause in schema_errors if (cause.field, cause.reason) not in reported]
 
 
 def _raise_if_any(

@@ -43,8 +43,8 @@ _DEFAULT_CAPABILITIES: Final = frozenset(
     ]
 )
 _ALLOWED_PROFILES: Final = ("Localhost", "RuntimeDefault")
-_APPARMOR: Final = "container.apparmor.security.beta.kubernetes.io/"
-_SECCOMP_OF_CONTAINER: Final = "container.seccomp.security.alpha.kubernetes.io/"
+_APPARMOR_ANNOTATION_PREFIX: Final = "container.apparmor.security.beta.kubernetes.io/"
+_SECCOMP_ANNOTATION_PREFIX: Final = "container.seccomp.security.alpha.kubernetes.io/"
 _SELINUX_TYPES: Final = ("", "container_t", "container_init_t", "container_kvm_t")
 _SYSCTLS: Final = (
     "kernel.shm_rmid_forced",
@@ -71,23 +71,22 @@ _SYSCTLS_37: Final = (
 
 def app_armor_profile(metadata: Json, spec: Json) -> Finding | None:
     """Forbid disabling or overriding the default AppArmor profile."""
-    key = "appArmorProfile"
-    is_pod_bad, bad_containers, forbidden_values = _forbidden_profiles(spec, key)
-    annotations = sorted(
+    is_pod_bad, bad_containers, forbidden_values = _forbidden_profiles(spec, "appArmorProfile")
+    forbidden_annotations = sorted(
         f"{name}={_go_quoted(value)}"
         for name, value in trees.members(metadata, "annotations").items()
-        if name.startswith(_APPARMOR)
+        if name.startswith(_APPARMOR_ANNOTATION_PREFIX)
         and value not in ("", "runtime/default")
         and not value.startswith("localhost/")
     )
     subjects = []
     if bad_containers or is_pod_bad:
         subjects.append(parts.format_subjects(bad_containers, pod=is_pod_bad))
-    if annotations:
-        subjects.append(parts.plural("annotation", annotations))
+    if forbidden_annotations:
+        subjects.append(parts.plural("annotation", forbidden_annotations))
     if not subjects:
         return None
-    forbidden_values += annotations
+    forbidden_values += forbidden_annotations
     quoted_values = parts.quoted(forbidden_values)
     detail = f"{' and '.join(subjects)} must not set AppArmor profile type to {quoted_values}"
     return Finding(parts.plural("forbidden AppArmor profile", forbidden_values), detail)
@@ -162,10 +161,10 @@ def host_ports(_: Json, spec: Json) -> Finding | None:
             forbidden_ports |= used_ports
     if not bad_containers:
         return None
-    use = "uses" if len(bad_containers) == 1 else "use"
+    verb = "uses" if len(bad_containers) == 1 else "use"
     ports = sorted(forbidden_ports)
     detail_text = f"{parts.plural('hostPort', ports)} {', '.join(ports)}"
-    return Finding("hostPort", f"{parts.format_names(bad_containers)} {use} {detail_text}")
+    return Finding("hostPort", f"{parts.format_names(bad_containers)} {verb} {detail_text}")
 
 
 def _ports(container: Json) -> list[Json]:
@@ -177,23 +176,23 @@ def probed_hosts(_: Json, spec: Json) -> Finding | None:
     bad_containers = set[str]()
     forbidden_hosts = set[str]()
     for container in containers(spec):
-        if hosts := set(_hosts(container)):
+        if hosts := set(_probe_and_hook_hosts(container)):
             bad_containers.add(container.get("name") or "")
             forbidden_hosts |= hosts
     if not bad_containers:
         return None
-    use = "uses" if len(bad_containers) == 1 else "use"
+    verb = "uses" if len(bad_containers) == 1 else "use"
     hosts_found = sorted(forbidden_hosts)
     detail_text = (
         f"{parts.plural('probe or lifecycle host', hosts_found)} {parts.quoted(hosts_found)}"
     )
     return Finding(
         "probe or lifecycle host",
-        f"{parts.format_names(sorted(bad_containers))} {use} {detail_text}",
+        f"{parts.format_names(sorted(bad_containers))} {verb} {detail_text}",
     )
 
 
-def _hosts(container: Json) -> Iterator[str]:
+def _probe_and_hook_hosts(container: Json) -> Iterator[str]:
     probes = ("livenessProbe", "readinessProbe", "startupProbe")
     for path in (*probes, "lifecycle.postStart", "lifecycle.preStop"):
         for action in ("httpGet", "tcpSocket"):
@@ -237,29 +236,29 @@ def proc_mount_35(metadata: Json, spec: Json) -> Finding | None:
 
 def _selinux(allowed: tuple[str, ...], _: Json, spec: Json) -> Finding | None:
     """Forbid setting the SELinux user or role, and restrict the type."""
-    holders = [(spec, True), *((container, False) for container in containers(spec))]
+    pod_and_containers = [(spec, True), *((container, False) for container in containers(spec))]
     is_pod_bad = False
     bad_containers = list[str]()
-    types = set[str]()
+    forbidden_types = set[str]()
     forbidden_fields = set[str]()
-    for holder, is_pod in holders:
-        options = parts.security_setting(holder, "seLinuxOptions")
+    for pod_or_container, is_pod in pod_and_containers:
+        options = parts.security_setting(pod_or_container, "seLinuxOptions")
         if options is None:
             continue
-        set_fields = {key for key in ("user", "role") if options.get(key)}
+        user_and_role = {key for key in ("user", "role") if options.get(key)}
         has_forbidden_type = (options.get("type") or "") not in allowed
-        if not has_forbidden_type and not set_fields:
+        if not has_forbidden_type and not user_and_role:
             continue
         if has_forbidden_type:
-            types.add(options["type"])
-        forbidden_fields |= set_fields
+            forbidden_types.add(options["type"])
+        forbidden_fields |= user_and_role
         if is_pod:
             is_pod_bad = True
         else:
-            bad_containers.append(holder.get("name") or "")
+            bad_containers.append(pod_or_container.get("name") or "")
     if not bad_containers and not is_pod_bad:
         return None
-    problems = [parts.format_names(sorted(types), "type")] if types else []
+    problems = [parts.format_names(sorted(forbidden_types), "type")] if forbidden_types else []
     problems += [f"{key} may not be set" for key in ("user", "role") if key in forbidden_fields]
     subjects = parts.format_subjects(bad_containers, pod=is_pod_bad)
     detail = f"{subjects} set forbidden securityContext.seLinuxOptions: {'; '.join(problems)}"
@@ -275,7 +274,7 @@ def seccomp_annotations(metadata: Json, spec: Json) -> Finding | None:
     annotations = trees.members(metadata, "annotations")
     keys = (
         well_known.POD_SECCOMP,
-        *(f"{_SECCOMP_OF_CONTAINER}{container.get('name')}" for container in containers(spec)),
+        *(f"{_SECCOMP_ANNOTATION_PREFIX}{container.get('name')}" for container in containers(spec)),
     )
     forbidden_annotations = sorted(
         {

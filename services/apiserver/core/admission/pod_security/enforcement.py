@@ -79,30 +79,30 @@ def is_significant_update(new: Json | None, old: Json | None) -> bool:
         if new_images != old_images:
             return True
     path = "spec.ephemeralContainers"
-    old_by_name = {
+    old_image_by_name = {
         container.get("name"): container.get("image") for container in trees.items(old, path)
     }
     return any(
-        old_by_name.get(container.get("name"), "") != container.get("image")
+        old_image_by_name.get(container.get("name"), "") != container.get("image")
         for container in trees.items(new, path)
     )
 
 
 def prioritize_pods(pods: Iterable[Json]) -> list[Json]:
     """Order pods so that one pod per controller comes first, followed by the remaining replicas."""
-    first = list[Json]()
-    others = list[Json]()
-    owners = set[str]()
+    representatives = list[Json]()
+    replicas = list[Json]()
+    seen_owners = set[str]()
     for pod in pods:
         references = trees.items(pod, "metadata.ownerReferences")
         owner = next((ref.get("uid") or "" for ref in references if ref.get("controller")), None)
-        if owner is not None and owner in owners:
-            others.append(pod)
+        if owner is not None and owner in seen_owners:
+            replicas.append(pod)
             continue
-        first.append(pod)
+        representatives.append(pod)
         if owner is not None:
-            owners.add(owner)
-    return first + others
+            seen_owners.add(owner)
+    return representatives + replicas
 
 
 class ExistingPodsCheck:

@@ -13,25 +13,31 @@ from . import baseline, parts, restricted
 from .levels import BASELINE, LATEST, PRIVILEGED, Level
 from .parts import Check, Finding
 
+_ALWAYS: Final = 0
+"""The minor version of Kubernetes 1.0."""
+
 _BASELINE: Final[Mapping[str, Mapping[int, Check]]] = {
-    "appArmorProfile": {0: baseline.app_armor_profile},
-    "capabilities_baseline": {0: baseline.capabilities},
-    "hostNamespaces": {0: baseline.host_namespaces},
-    "hostPathVolumes": {0: baseline.host_path_volumes},
-    "hostPorts": {0: baseline.host_ports},
+    "appArmorProfile": {_ALWAYS: baseline.app_armor_profile},
+    "capabilities_baseline": {_ALWAYS: baseline.capabilities},
+    "hostNamespaces": {_ALWAYS: baseline.host_namespaces},
+    "hostPathVolumes": {_ALWAYS: baseline.host_path_volumes},
+    "hostPorts": {_ALWAYS: baseline.host_ports},
     "hostProbesAndHostLifecycle": {34: baseline.probed_hosts},
-    "privileged": {0: baseline.privileged},
-    "procMount": {0: baseline.proc_mount, 35: baseline.proc_mount_35},
-    "seLinuxOptions": {0: baseline.selinux_options, 31: baseline.selinux_options_31},
-    "seccompProfile_baseline": {0: baseline.seccomp_annotations, 19: baseline.seccomp_profile},
+    "privileged": {_ALWAYS: baseline.privileged},
+    "procMount": {_ALWAYS: baseline.proc_mount, 35: baseline.proc_mount_35},
+    "seLinuxOptions": {_ALWAYS: baseline.selinux_options, 31: baseline.selinux_options_31},
+    "seccompProfile_baseline": {
+        _ALWAYS: baseline.seccomp_annotations,
+        19: baseline.seccomp_profile,
+    },
     "sysctls": {
-        0: baseline.sysctls,
+        _ALWAYS: baseline.sysctls,
         27: baseline.sysctls_27,
         29: baseline.sysctls_29,
         32: baseline.sysctls_32,
         37: baseline.sysctls_37,
     },
-    "windowsHostProcess": {0: baseline.windows_host_process},
+    "windowsHostProcess": {_ALWAYS: baseline.windows_host_process},
 }
 """Each check's implementations, keyed by the minor version that introduced them."""
 
@@ -45,9 +51,9 @@ _RESTRICTED: Final[Mapping[str, Mapping[int, Check]]] = {
         25: restricted.unless(parts.is_windows, restricted.capabilities),
     },
     "procMount_restricted": {35: baseline.proc_mount},
-    "restrictedVolumes": {0: restricted.volumes},
+    "restrictedVolumes": {_ALWAYS: restricted.volumes},
     "runAsNonRoot": {
-        0: restricted.run_as_non_root,
+        _ALWAYS: restricted.run_as_non_root,
         35: restricted.unless(parts.has_user_namespace, restricted.run_as_non_root),
     },
     "runAsUser": {
@@ -63,7 +69,7 @@ _RESTRICTED: Final[Mapping[str, Mapping[int, Check]]] = {
 
 `unless(is_exempt, check)` skips the check for the pods that are exempt.
 """
-_REPLACED: Final = {
+_OVERRIDDEN_BASELINE_CHECK: Final = {
     "capabilities_restricted": "capabilities_baseline",
     "procMount_restricted": "procMount",
     "restrictedVolumes": "hostPathVolumes",
@@ -76,31 +82,31 @@ def findings(level: Level, metadata: Json, spec: Json) -> list[Finding]:
     """Return the pod's violations of a Pod Security level."""
     if level.name == PRIVILEGED:
         return []
-    results = (check(metadata, spec) for check in _checks(level))
+    results = (check(metadata, spec) for check in _checks_of_level(level))
     return [finding for finding in results if finding is not None]
 
 
 @memoized
-def _checks(level: Level) -> tuple[Check, ...]:
+def _checks_of_level(level: Level) -> tuple[Check, ...]:
     """Return the checks of the baseline or the restricted level, in the level's version."""
     version = level.newest  # the cluster's own minor version, such as 35 for v1.35
     if level.version != LATEST:
         version = min(int(level.version.removeprefix("v1.")), version)
-    baseline_checks = _as_of(_BASELINE, version)
-    restricted_checks = _as_of(_RESTRICTED, version)
+    baseline_checks = _checks_in_version(_BASELINE, version)
+    restricted_checks = _checks_in_version(_RESTRICTED, version)
     if level.name == BASELINE:
         return tuple(baseline_checks.values())
     for name in restricted_checks:
-        if name in _REPLACED:
-            baseline_checks.pop(_REPLACED[name], None)
+        if name in _OVERRIDDEN_BASELINE_CHECK:
+            baseline_checks.pop(_OVERRIDDEN_BASELINE_CHECK[name], None)
     return (*baseline_checks.values(), *restricted_checks.values())
 
 
-def _as_of(checks: Mapping[str, Mapping[int, Check]], version: int) -> dict[str, Check]:
+def _checks_in_version(checks: Mapping[str, Mapping[int, Check]], version: int) -> dict[str, Check]:
     """Return the implementation that each check has in a minor version, if it exists by then."""
     checks_by_name = {}
-    for name, versions in checks.items():
-        applicable = [since for since in versions if since <= version]
+    for name, by_first_version in checks.items():
+        applicable = [since for since in by_first_version if since <= version]
         if applicable:
-            checks_by_name[name] = versions[max(applicable)]
+            checks_by_name[name] = by_first_version[max(applicable)]
     return checks_by_name

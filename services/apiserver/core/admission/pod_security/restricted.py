@@ -29,7 +29,7 @@ _ALLOWED_VOLUMES: Final = frozenset(
         "secret",
     ]
 )
-_OTHER_VOLUMES: Final = (
+_FORBIDDEN_VOLUMES: Final = (
     "hostPath",
     "gcePersistentDisk",
     "awsElasticBlockStore",
@@ -55,79 +55,86 @@ _OTHER_VOLUMES: Final = (
 """The forbidden volume types. They are listed only to name them in messages."""
 
 
-def unless(exempt: Callable[[Json], bool], check: Check) -> Check:
+def unless(is_exempt: Callable[[Json], bool], check: Check) -> Check:
     """Wrap a check so that it skips exempt pods."""
 
     def checked(metadata: Json, spec: Json) -> Finding | None:
-        return None if exempt(spec) else check(metadata, spec)
+        return None if is_exempt(spec) else check(metadata, spec)
 
     return checked
 
 
 def allow_privilege_escalation(_: Json, spec: Json) -> Finding | None:
     """Require allowPrivilegeEscalation=false."""
-    bad = parts.names(
+    bad_containers = parts.names(
         container
         for container in containers(spec)
         if parts.security_setting(container, "allowPrivilegeEscalation") is not False
     )
-    if not bad:
+    if not bad_containers:
         return None
-    detail = f"{parts.format_names(bad)} must set securityContext.allowPrivilegeEscalation=false"
+    subjects = parts.format_names(bad_containers)
+    detail = f"{subjects} must set securityContext.allowPrivilegeEscalation=false"
     return Finding("allowPrivilegeEscalation != false", detail)
 
 
 def capabilities(_: Json, spec: Json) -> Finding | None:
     """Require dropping ALL capabilities; only NET_BIND_SERVICE may be added back."""
-    not_dropping = list[str]()
-    adding = list[str]()
-    added = set[str]()
+    containers_not_dropping = list[str]()
+    containers_adding = list[str]()
+    added_capabilities = set[str]()
     for container in containers(spec):
         container_capabilities = parts.security_setting(container, "capabilities") or {}
         if "ALL" not in (container_capabilities.get("drop") or ()):
-            not_dropping.append(container.get("name") or "")
+            containers_not_dropping.append(container.get("name") or "")
         if forbidden := {*(container_capabilities.get("add") or ())} - {"NET_BIND_SERVICE"}:
-            adding.append(container.get("name") or "")
-            added |= forbidden
+            containers_adding.append(container.get("name") or "")
+            added_capabilities |= forbidden
     details = []
     path = "securityContext.capabilities"
-    if not_dropping:
-        details.append(f'{parts.format_names(not_dropping)} must set {path}.drop=["ALL"]')
-    if adding:
-        values_text = parts.quoted(sorted(added))
-        details.append(f"{parts.format_names(adding)} must not include {values_text} in {path}.add")
+    if containers_not_dropping:
+        details.append(
+            f'{parts.format_names(containers_not_dropping)} must set {path}.drop=["ALL"]'
+        )
+    if containers_adding:
+        values_text = parts.quoted(sorted(added_capabilities))
+        details.append(
+            f"{parts.format_names(containers_adding)} must not include {values_text} in {path}.add"
+        )
     return Finding("unrestricted capabilities", "; ".join(details)) if details else None
 
 
 def volumes(_: Json, spec: Json) -> Finding | None:
     """Allow only the volume types in `_ALLOWED_VOLUMES`."""
-    bad = list[str]()
+    bad_volumes = list[str]()
     forbidden_types = set[str]()
     for volume in trees.items(spec, "volumes"):
         if not any(volume.get(key) is not None for key in _ALLOWED_VOLUMES):
-            bad.append(volume.get("name") or "")
-            volume_types = (key for key in _OTHER_VOLUMES if volume.get(key) is not None)
+            bad_volumes.append(volume.get("name") or "")
+            volume_types = (key for key in _FORBIDDEN_VOLUMES if volume.get(key) is not None)
             forbidden_types.add(next(volume_types, "unknown"))
-    if not bad:
+    if not bad_volumes:
         return None
-    use = "uses" if len(bad) == 1 else "use"
+    verb = "uses" if len(bad_volumes) == 1 else "use"
     values_text = parts.format_names(sorted(forbidden_types), "restricted volume type")
     return Finding(
-        "restricted volume types", f"{parts.format_names(bad, 'volume')} {use} {values_text}"
+        "restricted volume types",
+        f"{parts.format_names(bad_volumes, 'volume')} {verb} {values_text}",
     )
 
 
 def run_as_non_root(_: Json, spec: Json) -> Finding | None:
     """Require runAsNonRoot=true."""
     pod_setting = parts.security_setting(spec, "runAsNonRoot")
-    key = "runAsNonRoot"
     reason = "runAsNonRoot != true"
-    bad, unset = _bad_and_unset(spec, key, lambda value: value is True)
-    if bad or pod_setting is False:
-        subjects = parts.format_subjects(bad, pod=pod_setting is False)
+    bad_containers, containers_without = _bad_and_unset(
+        spec, "runAsNonRoot", is_good=lambda value: value is True
+    )
+    if bad_containers or pod_setting is False:
+        subjects = parts.format_subjects(bad_containers, pod=pod_setting is False)
         return Finding(reason, f"{subjects} must not set securityContext.runAsNonRoot=false")
-    if unset and not pod_setting:
-        subjects = parts.format_names(unset)
+    if containers_without and not pod_setting:
+        subjects = parts.format_names(containers_without)
         return Finding(reason, f"pod or {subjects} must set securityContext.runAsNonRoot=true")
     return None
 
@@ -136,25 +143,26 @@ def _bad_and_unset(
     spec: Json, key: str, is_good: Callable[[Any], bool]
 ) -> tuple[list[str], list[str]]:
     """Return the containers with a bad value in a securityContext field, and those with none."""
-    bad = []
-    unset = []
+    bad_containers = []
+    containers_without = []
     for container in containers(spec):
         setting = parts.security_setting(container, key)
         if setting is None:
-            unset.append(container.get("name") or "")
+            containers_without.append(container.get("name") or "")
         elif not is_good(setting):
-            bad.append(container.get("name") or "")
-    return bad, unset
+            bad_containers.append(container.get("name") or "")
+    return bad_containers, containers_without
 
 
 def run_as_user(_: Json, spec: Json) -> Finding | None:
     """Forbid runAsUser=0."""
-    bad, _unset = _bad_and_unset(spec, "runAsUser", lambda value: value != 0)
+    bad_containers, _unset = _bad_and_unset(spec, "runAsUser", is_good=lambda value: value != 0)
     is_pod_bad = parts.security_setting(spec, "runAsUser") == 0
-    if not bad and not is_pod_bad:
+    if not bad_containers and not is_pod_bad:
         return None
     return Finding(
-        "runAsUser=0", f"{parts.format_subjects(bad, pod=is_pod_bad)} must not set runAsUser=0"
+        "runAsUser=0",
+        f"{parts.format_subjects(bad_containers, pod=is_pod_bad)} must not set runAsUser=0",
     )
 
 
@@ -165,8 +173,10 @@ def seccomp_profile(metadata: Json, spec: Json) -> Finding | None:
     baseline_finding = baseline.seccomp_profile(metadata, spec)
     if baseline_finding is not None or parts.security_setting(spec, "seccompProfile") is not None:
         return baseline_finding
-    _, unset = _bad_and_unset(spec, "seccompProfile", is_good=bool)
-    if not unset:
+    _, containers_without = _bad_and_unset(spec, "seccompProfile", is_good=bool)
+    if not containers_without:
         return None
     values_text = 'securityContext.seccompProfile.type to "RuntimeDefault" or "Localhost"'
-    return Finding("seccompProfile", f"pod or {parts.format_names(unset)} must set {values_text}")
+    return Finding(
+        "seccompProfile", f"pod or {parts.format_names(containers_without)} must set {values_text}"
+    )

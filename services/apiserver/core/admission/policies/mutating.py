@@ -98,8 +98,8 @@ def _apply_configuration(obj: Json, config: Object, type_: Type) -> Json:
         message = f"failed to convert patch object to typed object: {typed.listed(faults)}"
         raise Fault(f"error applying patch: {message}")
     shape = shapes.of_type(type_)
-    if atomics := [*_atomic_paths(shape, patch, "")]:
-        atomics_text = ", ".join(atomics)
+    if atomic_paths := [*_atomic_paths(shape, patch, "")]:
+        atomics_text = ", ".join(atomic_paths)
         raise Fault(
             "error applying patch: invalid ApplyConfiguration: may not mutate atomic arrays, maps "
             f"or structs: {atomics_text}"
@@ -120,11 +120,11 @@ def _atomic_paths(shape: Shape, value: Any, path: str) -> Iterator[str]:
     if shape is ATOMIC:
         yield path
     elif isinstance(value, dict):
-        for key, part in value.items():
-            yield from _atomic_paths(shape.at(key), part, f"{path}.{key}")
+        for key, child in value.items():
+            yield from _atomic_paths(shape.at(key), child, f"{path}.{key}")
     elif shape.items is not None:
-        for index, part in enumerate(value):
-            yield from _atomic_paths(shape.items, part, f"{path}[{index}]")
+        for index, child in enumerate(value):
+            yield from _atomic_paths(shape.items, child, f"{path}[{index}]")
 
 
 def _check_type_names(value: Any, *, path: str | None) -> None:
@@ -147,20 +147,20 @@ def _type_name_errors(value: Any, path: str | None) -> Iterator[str]:
                 f'unexpected type name "{name}", expected "{path}", which matches field name path '
                 "from root Object type"
             )
-        for key, part in value.items():
-            yield from _type_name_errors(part, f"{path}.{key}")
+        for key, child in value.items():
+            yield from _type_name_errors(child, f"{path}.{key}")
     elif isinstance(value, dict | list):
         children = value.values() if isinstance(value, dict) else value
-        for part in children:
-            yield from _type_name_errors(part, path)
+        for child in children:
+            yield from _type_name_errors(child, path)
 
 
 def to_json(value: Any) -> Any:
     """Convert a CEL value to JSON. Raises Fault if JSON cannot represent it."""
     if isinstance(value, dict):
-        return {key: to_json(part) for key, part in value.items()}
+        return {key: to_json(child) for key, child in value.items()}
     if isinstance(value, list):
-        return [to_json(part) for part in value]
+        return [to_json(child) for child in value]
     if value is None or isinstance(value, bool | int | float | str):
         return value
     raise Fault(f"a value of type {type(value).__name__} cannot be part of an object")

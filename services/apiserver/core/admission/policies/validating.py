@@ -9,7 +9,7 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/vali
 
 from collections.abc import Iterator, Mapping
 from dataclasses import field
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from pybernetes.cel.types import BOOL, NULL, STRING
 from pybernetes.machinery.resource import Json
@@ -56,6 +56,14 @@ class PolicyResult:
     """
 
 
+class _Validation(NamedTuple):
+    """One item of `spec.validations`, with its compiled expressions."""
+
+    spec: Json
+    expression: Expression
+    message_expression: Expression | None
+
+
 class ValidatingPolicy:
     """The compiled variables, match conditions, validations and audit annotations of a policy."""
 
@@ -71,10 +79,10 @@ class ValidatingPolicy:
             for condition in trees.items(spec, "matchConditions")
         }
         self._validations = [
-            (
-                validation,
-                compiler.compile(validation["expression"], (BOOL,)),
-                _compile_message(compiler, validation.get("messageExpression")),
+            _Validation(
+                spec=validation,
+                expression=compiler.compile(validation["expression"], (BOOL,)),
+                message_expression=_compile_message(compiler, validation.get("messageExpression")),
             )
             for validation in trees.items(spec, "validations")
         ]
@@ -98,11 +106,11 @@ class ValidatingPolicy:
         return policy_result
 
     def _denials(self, run: Run) -> Iterator[Denial]:
-        for index, (validation, expression, message) in enumerate(self._validations):
+        for index, (spec, expression, message_expression) in enumerate(self._validations):
             try:
                 if run.value(expression) is not True:
-                    reason = validation.get("reason") or "Invalid"
-                    yield Denial(_denial_message(validation, message, run), reason, index)
+                    reason = spec.get("reason") or "Invalid"
+                    yield Denial(_denial_message(spec, message_expression, run), reason, index)
             except OutOfBudget:
                 raise
             except Fault as error:
@@ -127,16 +135,16 @@ def _compile_message(compiler: Compiler, text: str | None) -> Expression | None:
     return compiler.compile(text, (STRING,), has_authorizer=False) if text else None
 
 
-def _denial_message(validation: Json, expression: Expression | None, run: Run) -> str:
+def _denial_message(validation: Json, message_expression: Expression | None, run: Run) -> str:
     """Return the message for a failed validation.
 
-    This is the result of its messageExpression (`expression`), if that is one line and not too
+    This is the result of its messageExpression, if that is one line and not too
     long. Otherwise it is the static message, or else a text that quotes the failed check.
     """
     evaluated = ""
-    if expression is not None:
+    if message_expression is not None:
         try:
-            evaluated = str(run.value(expression)).strip()
+            evaluated = str(run.value(message_expression)).strip()
         except OutOfBudget as error:
             raise Fault(f"failed messageExpression: {error}") from None
         except Fault:

@@ -149,6 +149,6 @@ def test_rule_and_total_runtime_costs_are_limited() -> None:
 def test_rules_are_skipped_after_structural_errors() -> None:
     schema = _schema({"rule": "self.replicas > 0"}, replicas=_INT)
     structural_errors = [Cause("spec.replicas", "FieldValueTypeInvalid", "")]
-    (cause,) = Rules(schema).validate({"spec": {"replicas": "a"}}, known=structural_errors)
+    (cause,) = Rules(schema).validate({"spec": {"replicas": "a"}}, schema_errors=structural_errors)
     assert cause.field == "<nil>"
     assert cause.message.startswith("Invalid value: null: some validation rules were not checked")
