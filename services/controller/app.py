@@ -92,6 +92,7 @@ def _should_run(controller: str, config: Config) -> bool:
     """Whether a controller is enabled, and the Kubernetes release has the API that it needs."""
     if not config.is_enabled(controller):
         return False
-    return controller not in REQUIRED_RESOURCES or config.release.serves(
-        *REQUIRED_RESOURCES[controller]
-    )
+    if controller not in REQUIRED_RESOURCES:
+        return True
+    group, plural = REQUIRED_RESOURCES[controller]
+    return config.release.serves(group, plural)

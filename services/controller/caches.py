@@ -31,12 +31,13 @@ from pybernetes.client.kinds import Kind, T
 from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Resource
 
-from .core import pods
 from .core.actions import Object
 from .core.certificates import root_ca
 from .core.networking import endpointslice
 from .core.ownership import controller_of
+from .core.pods import is_terminal
 from .core.storage import consumers
+from .discovery import GroupResource
 
 NODE_LEASES = "kube-node-lease"
 
@@ -54,8 +55,8 @@ class Caches:
     def __init__(self, informers: Informers) -> None:
         self._informers = informers
         self._by_kind: dict[type[Kind], Informer[Any]] = {}
-        self._unfiltered: dict[tuple[str, str], Informer[Any]] = {}
-        self.drop_handlers: list[Callable[[tuple[str, str]], None]] = []
+        self._unfiltered: dict[GroupResource, Informer[Any]] = {}
+        self.drop_handlers: list[Callable[[GroupResource], None]] = []
         """Called with the group and plural of each informer that is dropped."""
         self.pods = self.of(Pod)
         self.replicasets = self.of(ReplicaSet)
@@ -79,7 +80,8 @@ class Caches:
         If a kind has several informers, `find` returns the unfiltered one, or else the first.
         """
         informer = self._informers.of(kind, field_selector=field_selector, namespace=namespace)
-        if not field_selector and not namespace:
+        is_unfiltered = not field_selector and not namespace
+        if is_unfiltered:
             self._by_kind[kind] = informer
             self._unfiltered[kind.resource.group, kind.resource.plural] = informer
         elif kind not in self._by_kind:
@@ -109,7 +111,7 @@ class Caches:
         """Return the informer for a kind, if there is one."""
         return self._by_kind.get(kind)
 
-    def unfiltered(self) -> dict[tuple[str, str], Informer[Kind]]:
+    def unfiltered(self) -> dict[GroupResource, Informer[Kind]]:
         """Return the unfiltered informers, by (group, plural)."""
         return dict(self._unfiltered)
 
@@ -122,7 +124,7 @@ class Caches:
         self.pods.add_index("node", lambda pod: (pod.spec.node_name,))
         self.pods.add_index("claim", consumers.claim_keys)
         # All terminal pods share the one key "", so that a single lookup lists them.
-        self.pods.add_index("terminal", lambda pod: ("",) if pods.is_terminal(pod) else ())
+        self.pods.add_index("terminal", lambda pod: ("",) if is_terminal(pod) else ())
         self.replicasets.add_index("selector", lambda rs: (selector_key(rs, rs.spec.selector),))
         self.deployments.add_index("selector", lambda d: (selector_key(d, d.spec.selector),))
         self.services.add_index("selector", _service_keys)
@@ -131,17 +133,17 @@ class Caches:
 
 def metadata_type(resource: Resource) -> type[Metadata]:
     """Return a type that reads the metadata of one resource's objects."""
-    # This is a frozen subclass of Metadata, with two class attributes that the lambda sets.
+    class_attributes = {"resource": resource, "metadata_only": True}
     kind = types.new_class(
         f"{resource.kind}Metadata",
-        (Metadata,),
-        {"frozen": True},
-        lambda body: body.update(resource=resource, metadata_only=True),
+        bases=(Metadata,),
+        kwds={"frozen": True},
+        exec_body=lambda body: body.update(class_attributes),
     )
     return cast("type[Metadata]", kind)
 
 
-def key_for(namespace: str, labels: Mapping[str, str]) -> str:
+def match_labels_key(namespace: str, labels: Mapping[str, str]) -> str:
     """Return one index key that every object with all these labels has among its `label_keys`."""
     if not labels:
         return f"{namespace}/"
@@ -153,8 +155,8 @@ def label_keys(obj: Object) -> Iterator[str]:
     """Yield an object's index keys: one for its namespace, and one for each label."""
     namespace = obj.metadata.namespace
     yield f"{namespace}/"
-    for key, value in obj.metadata.labels.items():
-        yield f"{namespace}/{key}={value}"
+    for label, value in obj.metadata.labels.items():
+        yield f"{namespace}/{label}={value}"
 
 
 def candidates(
@@ -205,13 +207,13 @@ def _orphan_keys(obj: Object) -> Iterable[str]:
 
 def selector_key(owner: Object, selector: LabelSelector | None) -> str:
     """Return the index key under which `owners_of` finds this owner for an orphan."""
-    return key_for(owner.metadata.namespace, selector.match_labels if selector else {})
+    return match_labels_key(owner.metadata.namespace, selector.match_labels if selector else {})
 
 
 def _service_keys(service: Service) -> Iterable[str]:
     if not service.spec.selector:
         return ()
-    return (key_for(service.metadata.namespace, service.spec.selector),)
+    return (match_labels_key(service.metadata.namespace, service.spec.selector),)
 
 
 def _slice_keys(endpoint_slice: EndpointSlice) -> Iterable[str]:

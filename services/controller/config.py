@@ -96,7 +96,7 @@ class Config(ComponentOptions):
         ComponentOptions.__post_init__(self)
         # ACCOUNTS has a key for each controller: its name without `-controller`.
         for entry in self.controllers:
-            if entry != "*" and _controller_of(entry) not in ACCOUNTS:
+            if entry != "*" and _controller_name(entry) not in ACCOUNTS:
                 names = ", ".join(f"{name}-controller" for name in ACCOUNTS)
                 raise ValueError(
                     f'--controllers: "{entry}" is not in the list of known controllers: {names}'
@@ -136,7 +136,7 @@ class Config(ComponentOptions):
         Kubernetes: `IsControllerEnabled`.
         """
         for entry in self.controllers:
-            if _controller_of(entry) == controller:
+            if _controller_name(entry) == controller:
                 return not entry.startswith("-")
         return "*" in self.controllers
 
@@ -145,7 +145,7 @@ def _flag(name: str) -> str:
     return f"--{name.replace('_', '-')}"
 
 
-def _controller_of(entry: str) -> str:
+def _controller_name(entry: str) -> str:
     """Return the name in `ACCOUNTS` that an entry of --controllers stands for."""
     name = entry.removeprefix("-")
     return ALIASES.get(name) or name.removesuffix("-controller")

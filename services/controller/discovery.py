@@ -26,8 +26,8 @@ class DiscoveredResources:
         self._client = client
         self._informer_for = informer_for
         self._resources: Mapping[GroupResource, ApiResource] = {}
-        self._versions: Mapping[tuple[str, str], Resource] = {}
-        """Every served version of every resource, by (apiVersion, kind)."""
+        self._by_version_and_kind: Mapping[tuple[str, str], Resource] = {}
+        """Every served version of every resource."""
         self._is_stale = True
         self._refresh_lock = asyncio.Lock()
         self._is_watching_crds = False
@@ -52,11 +52,11 @@ class DiscoveredResources:
     async def of_version(self, api_version: str, kind: str) -> Resource | None:
         """Return the resource of a kind in one version. Raises the server's ApiError."""
         await self.all()
-        return self._versions.get((api_version, kind))
+        return self._by_version_and_kind.get((api_version, kind))
 
     def has(self, resource: Resource) -> bool:
         """Whether the last discovery included a resource in this version."""
-        return (resource.api_version, resource.kind) in self._versions
+        return (resource.api_version, resource.kind) in self._by_version_and_kind
 
     async def of_kind(self, group: str, kind: str) -> Resource | None:
         """Return the resource of a kind, in its preferred version. Raises the server's ApiError."""
@@ -77,7 +77,7 @@ class DiscoveredResources:
             for entry in preferred(response)
             if "/" not in entry.resource.plural  # skips subresources, such as pods/status
         }
-        self._versions = {
+        self._by_version_and_kind = {
             (entry.resource.api_version, entry.resource.kind): entry.resource for entry in response
         }
         if _CRDS in resources and not self._is_watching_crds:

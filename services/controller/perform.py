@@ -187,13 +187,16 @@ class Performer:
 
         Kubernetes: `slowStartBatch`.
         """
-        creates = iter([action for action in batch.actions if isinstance(action, Create)])
+        creates = [action for action in batch.actions if isinstance(action, Create)]
         others = [action for action in batch.actions if not isinstance(action, Create)]
         failures: list[errors.ApiError] = []
         create_workers = 1
 
         async def work(
-            actions: Iterator[Create | Delete | Patch], tasks: asyncio.TaskGroup
+            actions: Iterator[Create | Delete | Patch],
+            tasks: asyncio.TaskGroup,
+            *,
+            slow_start: bool,
         ) -> None:
             nonlocal create_workers
             for action in actions:
@@ -203,23 +206,22 @@ class Performer:
                     failures.append(error)
                 if failures:
                     break
-                is_create_worker = actions is creates
-                if is_create_worker and create_workers < CONCURRENCY_MAX:
+                if slow_start and create_workers < CONCURRENCY_MAX:
                     create_workers += 1
-                    tasks.create_task(work(actions, tasks))
+                    tasks.create_task(work(actions, tasks, slow_start=True))
 
         # Workers share an iterator, so each action is taken by exactly one of them.
         async with TaskGroup() as tasks:
-            tasks.create_task(work(creates, tasks))
+            tasks.create_task(work(iter(creates), tasks, slow_start=True))
             shared_others = iter(others)
-            for _ in others[:CONCURRENCY_MAX]:
-                tasks.create_task(work(shared_others, tasks))
+            for _ in range(min(len(others), CONCURRENCY_MAX)):
+                tasks.create_task(work(shared_others, tasks, slow_start=False))
         if failures:
             # Prefer an error whose write may have been stored, such as a timeout: the caller must
             # then wait for its cache.
             raise next(filter(is_outcome_unknown, failures), failures[0])
 
-    async def _delete_contents(self, contents: tuple[Resource, ...], namespace: str) -> None:
+    async def _delete_contents(self, resources: tuple[Resource, ...], namespace: str) -> None:
         """Delete all that can be deleted, then raise ContentsRemain if something could not.
 
         Kubernetes: `deleteAllContent`, `deleteAllContentForGroupVersionResource`,
@@ -227,22 +229,22 @@ class Performer:
         """
         failures: list[str] = []
 
-        async def delete(content: Resource) -> None:
+        async def delete(resource: Resource) -> None:
             try:
                 await self._client.delete_collection_raw(
-                    content, namespace, propagation="Background"
+                    resource, namespace, propagation="Background"
                 )
             except errors.NotFound:  # the resource was just removed
                 return
             except errors.ApiError as error:
                 failures.append(error.message)
             else:
-                self._log.info("contents deleted", namespace=namespace, resource=content.plural)
+                self._log.info("contents deleted", namespace=namespace, resource=resource.plural)
 
-        for start in range(0, len(contents), COLLECTIONS_MAX):
+        for start in range(0, len(resources), COLLECTIONS_MAX):
             async with TaskGroup() as tasks:
-                for content in contents[start : start + COLLECTIONS_MAX]:
-                    tasks.create_task(delete(content))
+                for resource in resources[start : start + COLLECTIONS_MAX]:
+                    tasks.create_task(delete(resource))
         if failures:
             raise ContentsRemain(sorted(failures))
 

@@ -125,12 +125,12 @@ class Controller(Generic[K, S]):
         self.last_error: SyncError | None = None
         progress.add(self)
         self._observe = observe
-        self._size = size
+        self._count_objects = size
         self._workers_min = workers_min
         self._reconcile = reconcile
         self._perform = perform
-        self._keys = keys
-        self._needs = tuple(needs)
+        self._initial_keys = keys
+        self._required_informers = tuple(needs)
         self._caches = caches
         self._clock = clock
         self._request_progress = request_progress
@@ -151,8 +151,9 @@ class Controller(Generic[K, S]):
             failure = self.queue.failure(key)
             text = name if failure is None else f"{name} ({failure})"
             keeps_failing = self.queue.retries(key) > RACES_TOLERATED
-            is_blocked = keeps_failing and not isinstance(failure, _RACES)
-            yield Blocked(text) if is_blocked and self.queue.is_delayed(key) else text
+            is_race = isinstance(failure, _RACES)
+            is_blocked = keeps_failing and not is_race and self.queue.is_delayed(key)
+            yield Blocked(text) if is_blocked else text
 
     async def request_bookmark_if_overdue(self, key: K) -> None:
         """Request a watch bookmark if a key has been retried often because the caches were too old.
@@ -166,9 +167,9 @@ class Controller(Generic[K, S]):
 
     async def run(self, workers: int) -> None:
         """Wait for the caches to sync, enqueue all keys, and run the workers until cancelled."""
-        for informer in self._needs:
+        for informer in self._required_informers:
             await informer.synced.wait()
-        for key in self._keys():
+        for key in self._initial_keys():
             self.queue.add(key)
         try:
             async with TaskGroup() as tasks:
@@ -185,7 +186,8 @@ class Controller(Generic[K, S]):
         while True:
             key = await self.queue.get()
             try:
-                if await self._sync(key):
+                has_run = await self._reconcile_if_settled(key)
+                if has_run:
                     self.queue.forget(key)  # resets the key's backoff
             except _RACES as error:
                 self._log.debug("requeueing", key=key, reason=error.reason)
@@ -220,7 +222,7 @@ class Controller(Generic[K, S]):
             return failure.message
         return ""
 
-    async def _sync(self, key: K) -> bool:
+    async def _reconcile_if_settled(self, key: K) -> bool:
         """Reconcile a key if the caches show its previous writes; return whether it ran.
 
         Kubernetes: `SatisfiedExpectations`.
@@ -233,7 +235,7 @@ class Controller(Generic[K, S]):
         if observed is None:
             self._writes.forget(key)
             return True
-        cooldown_s = self._size(observed) * COOLDOWN_S_PER_OBJECT
+        cooldown_s = self._count_objects(observed) * COOLDOWN_S_PER_OBJECT
         if cooldown_s >= COOLDOWN_MIN_S:
             self.queue.rest(key, cooldown_s)  # no worker gets this key during the cooldown
         for action in self._reconcile(observed):

@@ -52,7 +52,7 @@ def test_each_scheduled_run_starts_exactly_once(
         complete_jobs(world)
     world.settle()
     scheduled_times = {
-        tree["metadata"]["uid"]: tree["metadata"]["annotations"][cronjob.SCHEDULED]
+        tree["metadata"]["uid"]: tree["metadata"]["annotations"][cronjob.SCHEDULED_ANNOTATION]
         for past in world.snapshots
         for (plural, _), tree in past.items()
         if plural == "jobs"

@@ -128,7 +128,7 @@ def test_stale_disruption_target_condition_is_reset(faults: Faults) -> None:
     assert disruption.stale_at(world.one(Pod, pod.metadata.name)) is not None
     world.now += disruption.STALE_AFTER
     world.settle(faults)
-    condition = pods.condition(world.one(Pod, pod.metadata.name), disruption.TARGET)
+    condition = pods.condition(world.one(Pod, pod.metadata.name), disruption.DISRUPTION_TARGET)
     assert condition is not None
     assert (condition.status, condition.reason) == ("False", "")
     assert controller_of(world.one(Pod, pod.metadata.name).metadata) is not None

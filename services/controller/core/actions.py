@@ -198,7 +198,7 @@ def replacement_patch(struct: msgspec.Struct) -> Json:
     return {name: tree.get(name) for name in struct.__struct_encode_fields__}
 
 
-def labels_patch(old: Mapping[str, str], new: Mapping[str, str]) -> Json:
+def string_map_patch(old: Mapping[str, str], new: Mapping[str, str]) -> Json:
     """Return the merge patch from one map of strings to another."""
     changed: Json = {key: value for key, value in new.items() if old.get(key) != value}
     return changed | {key: None for key in old if key not in new}

@@ -42,7 +42,7 @@ Source: --concurrent-gc-syncs.
 RECHECK_AFTER = timedelta(seconds=30)
 """The requeue delay for an object whose owner is not in the caches yet."""
 
-SYNC_S = 10.0
+SYNC_TIMEOUT_S = 10.0
 """How long to wait for a resource's informer to sync before continuing without it."""
 
 DEBOUNCE_S = 0.1
@@ -74,14 +74,14 @@ class GarbageCollector:
         self._crds_changed = asyncio.Event()
         self._is_resyncing = False
         """Whether new resources are being discovered and added to the graph."""
-        self._unconfirmed: dict[Uid, None] = {}
+        self._with_unconfirmed_owner: dict[Uid, None] = {}
         """Objects with an owner that is neither in the graph nor known to be absent.
 
         They are enqueued again after a CRD change. The dictionary serves as an ordered set.
         """
         context.discovery.add_handler(self._crds_changed.set)
-        # Clients wait through `progress` until the controllers are idle. It calls `left`, and calls
-        # it again after each `moved()`.
+        # Clients can wait until the controllers are idle. `progress` asks `left` for the pending
+        # work, and asks again after each `moved()`.
         self._progress = context.client.progress
         self._progress.add(self)
         self._controller = context.controller(
@@ -103,7 +103,7 @@ class GarbageCollector:
     async def run(self, workers: int) -> None:
         """Wait for the graph to be complete, then collect garbage and track new resources."""
         if not self._informers:
-            await self._sync_informers()
+            await self._update_informers()
         async with TaskGroup() as tasks:
             tasks.create_task(self._resync_on_crd_change(), name="garbage-collector-kinds")
             tasks.create_task(self._controller.run(workers), name="garbage-collector")
@@ -114,38 +114,39 @@ class GarbageCollector:
             await asyncio.sleep(DEBOUNCE_S)
             self._is_resyncing = True
             self._crds_changed.clear()
-            await self._sync_informers()
-            for uid in self._unconfirmed:
+            await self._update_informers()
+            for uid in self._with_unconfirmed_owner:
                 self._controller.queue.add(uid)
-            self._unconfirmed.clear()
+            self._with_unconfirmed_owner.clear()
             self._is_resyncing = False
             self._progress.moved()
 
-    async def _sync_informers(self) -> None:
+    async def _update_informers(self) -> None:
         """Start and stop informers so that the graph covers exactly the discovered resources.
 
         Kubernetes: `Sync`, `syncMonitors`, `GetDeletableResources`.
         """
         discovered = await self._discover()
         deletable = {
-            key: entry.resource
-            for key, entry in discovered.items()
-            if key not in _IGNORED and _REQUIRED_VERBS.issubset(entry.verbs)
+            group_resource: entry.resource
+            for group_resource, entry in discovered.items()
+            if group_resource not in _IGNORED and _REQUIRED_VERBS.issubset(entry.verbs)
         }
-        superseded = self._drop_informers(deletable)
-        for key, resource in deletable.items():
-            if key not in self._informers:
-                self._informers[key] = informer = self._context.caches.of_resource(resource)
-                informer.add_handler(cast("Any", self._on_change))
+        superseded_objects = self._drop_informers(deletable)
+        for group_resource, resource in deletable.items():
+            if group_resource not in self._informers:
+                informer = self._context.caches.of_resource(resource)
+                self._informers[group_resource] = informer
+                informer.add_handler(cast("Any", self._update_graph))
         for informer in self._informers.values():
             with suppress(TimeoutError):  # a resource that was removed again never syncs
-                async with asyncio.timeout(SYNC_S):
+                async with asyncio.timeout(SYNC_TIMEOUT_S):
                     await informer.synced.wait()
         # The new informer has put its own copy of each existing object into the graph. So if the
         # graph still holds the old informer's copy, the object was deleted in between.
-        for obj in superseded:
+        for obj in superseded_objects:
             if self._graph.get(obj.metadata.uid) is obj:
-                self._on_change(obj, None)
+                self._update_graph(obj, None)
         self._progress.moved()
 
     def _drop_informers(self, deletable: Mapping[GroupResource, Resource]) -> list[Object]:
@@ -154,25 +155,28 @@ class GarbageCollector:
         Returns the objects of the resources whose version changed. They stay in the graph until
         they are listed again: an owner that is deleted meanwhile must still find its dependents.
         """
-        superseded = []
+        superseded_objects = []
         # These are the informers without a selector, of all controllers.
-        for key, informer in self._context.caches.unfiltered().items():
+        for group_resource, informer in self._context.caches.unfiltered().items():
             resource = informer.kind.resource
             is_typed = not is_metadata_only(informer.kind)
             # Other controllers' typed informers stay. Their metadata informers, such as the quota
             # controller's, are checked like ours, because their CRD may be gone.
-            if key not in self._informers and is_typed:
+            is_ours = group_resource in self._informers
+            if is_typed and not is_ours:
                 continue
-            is_undeletable = key in self._informers and key not in deletable
-            is_superseded = not is_typed and deletable.get(key, resource) != resource
-            if is_undeletable or is_superseded or not self._context.discovery.has(resource):
-                self._informers.pop(key, None)
+            is_deletable = group_resource in deletable
+            has_other_version = is_deletable and deletable[group_resource] != resource
+            is_superseded = has_other_version and not is_typed
+            is_unneeded = is_ours and not is_deletable
+            if is_unneeded or is_superseded or not self._context.discovery.has(resource):
+                self._informers.pop(group_resource, None)
                 for obj in self._context.caches.drop(resource):
                     if is_superseded:
-                        superseded.append(obj)
+                        superseded_objects.append(obj)
                     else:
-                        self._on_change(obj, None)
-        return superseded
+                        self._update_graph(obj, None)
+        return superseded_objects
 
     async def _discover(self) -> Mapping[GroupResource, ApiResource]:
         """Return the API server's resources, retrying until it responds."""
@@ -188,7 +192,7 @@ class GarbageCollector:
                 )
                 attempt += 1
 
-    def _on_change(self, old: Object | None, new: Object | None) -> None:
+    def _update_graph(self, old: Object | None, new: Object | None) -> None:
         """Update the graph, and enqueue the objects that the change affects.
 
         Kubernetes: `processGraphChanges`.
@@ -201,7 +205,7 @@ class GarbageCollector:
         for uid in self._graph.change(old, new):
             self._controller.queue.add(uid)
         if old is not None and new is None:
-            self._unconfirmed.pop(old.metadata.uid, None)
+            self._with_unconfirmed_owner.pop(old.metadata.uid, None)
             for handler in self._context.removal_handlers:
                 handler(old.metadata.namespace)
 
@@ -213,18 +217,18 @@ class GarbageCollector:
         item = self._graph.get(uid)
         if item is None:
             return None
-        owners = []
-        recheck = False
+        owner_states = []
+        needs_recheck = False
         for ref in item.metadata.owner_references:
             state = self._owners.known(item, ref)
             if state is None:
                 state = await self._live_owner_state(item, ref)
                 if state is not Owner.ABSENT:
-                    recheck = True
-                    self._unconfirmed[uid] = None
-            owners.append(state)
-        when = self._context.clock.now() + RECHECK_AFTER if recheck else None
-        return garbage.Observed(item, tuple(owners), self._graph.dependents(uid), when)
+                    needs_recheck = True
+                    self._with_unconfirmed_owner[uid] = None
+            owner_states.append(state)
+        recheck_at = self._context.clock.now() + RECHECK_AFTER if needs_recheck else None
+        return garbage.Observed(item, tuple(owner_states), self._graph.dependents(uid), recheck_at)
 
     async def _live_owner_state(self, item: Object, ref: OwnerReference) -> Owner:
         """Get an owner's state from the API server.

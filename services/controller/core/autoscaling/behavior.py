@@ -9,7 +9,6 @@ may double its replicas (or go to 4) in one step, and may scale down at any rate
 """
 
 import math
-from collections.abc import Callable, Iterable
 from datetime import datetime, timedelta
 
 from pybernetes.api.autoscaling_v2 import (
@@ -21,6 +20,9 @@ from pybernetes.primitives.dataclass import dataclass
 
 SCALE_UP_LIMIT_MIN = 4
 """Without policies, scaling up to this count is always allowed. Source: scaleUpLimitMinimum."""
+
+_TOO_FAST = "the desired replica count is {} faster than the maximum scale rate"
+_OUTSIDE = "the desired replica count is {} than the {} replica count"
 
 TimedCounts = tuple[tuple[datetime, int], ...]
 """Timestamped replica counts."""
@@ -39,27 +41,33 @@ class History:
 
     def with_recommendation(self, replicas: int, now: datetime, window_s: float) -> "History":
         """Return the history with a new recommendation, and none older than the window."""
-        recent = _since(self.recommendations, now, window_s)
-        return History((*recent, (now, replicas)), self.added, self.removed)
+        recent = _entries_within(self.recommendations, now, window_s)
+        return History(
+            recommendations=(*recent, (now, replicas)), added=self.added, removed=self.removed
+        )
 
     def with_scale_event(self, change: int, now: datetime, period_s: float) -> "History":
         """Return the history with a new scale event, and none older than the period.
 
         Kubernetes: `storeScaleEvent`.
         """
-        added = _since(self.added, now, period_s)
-        removed = _since(self.removed, now, period_s)
+        added = _entries_within(self.added, now, period_s)
+        removed = _entries_within(self.removed, now, period_s)
         if change > 0:
-            return History(self.recommendations, (*added, (now, change)), removed)
-        return History(self.recommendations, added, (*removed, (now, -change)))
+            return History(
+                recommendations=self.recommendations, added=(*added, (now, change)), removed=removed
+            )
+        return History(
+            recommendations=self.recommendations, added=added, removed=(*removed, (now, -change))
+        )
 
     def replicas_before(self, replicas: int, period_s: int, now: datetime) -> int:
         """Return the replica count of `period_s` ago, derived from the scale events since.
 
         Kubernetes: `getReplicasChangePerPeriod`.
         """
-        added = sum(_counts_since(self.added, now, period_s))
-        removed = sum(_counts_since(self.removed, now, period_s))
+        added = sum(_counts_within(self.added, now, period_s))
+        removed = sum(_counts_within(self.removed, now, period_s))
         return replicas - added + removed
 
 
@@ -85,11 +93,17 @@ class Bounds:
     """The default scale-down stabilization window."""
 
     @property
+    def is_legacy(self) -> bool:
+        return self.up is None and self.down is None
+
+    @property
     def windows_s(self) -> tuple[float, float]:
         """Return the scale-up and scale-down stabilization windows."""
         up = self.up.stabilization_window_seconds if self.up else None
         down = self.down.stabilization_window_seconds if self.down else None
-        return up or 0, self.down_window_s if down is None else down
+        up_s = up or 0
+        down_s = self.down_window_s if down is None else down
+        return up_s, down_s
 
     @property
     def period_s(self) -> int:
@@ -103,11 +117,21 @@ def bounds_of(hpa: HorizontalPodAutoscaler, down_window_s: float) -> Bounds:
     min_replicas = 1 if spec.min_replicas is None else spec.min_replicas
     if spec.behavior is None:
         return Bounds(
-            min_replicas, spec.max_replicas, up=None, down=None, down_window_s=down_window_s
+            min_replicas=min_replicas,
+            max_replicas=spec.max_replicas,
+            up=None,
+            down=None,
+            down_window_s=down_window_s,
         )
     up = spec.behavior.scale_up or HPAScalingRules()
     down = spec.behavior.scale_down or HPAScalingRules()
-    return Bounds(min_replicas, spec.max_replicas, up, down, down_window_s)
+    return Bounds(
+        min_replicas=min_replicas,
+        max_replicas=spec.max_replicas,
+        up=up,
+        down=down,
+        down_window_s=down_window_s,
+    )
 
 
 def stabilize(
@@ -118,13 +142,13 @@ def stabilize(
     Kubernetes: `stabilizeRecommendation`, `stabilizeRecommendationWithBehaviors`.
     """
     up_s, down_s = bounds.windows_s
-    lowest = min([desired, *_counts_since(history.recommendations, now, up_s)])
-    highest = max([desired, *_counts_since(history.recommendations, now, down_s)])
-    # The legacy rules take the highest. Otherwise, clamp the current count to [lowest, highest].
-    replicas = highest if bounds.up is None else min(max(current, lowest), highest)
+    lowest = min([desired, *_counts_within(history.recommendations, now, up_s)])
+    highest = max([desired, *_counts_within(history.recommendations, now, down_s)])
+    clamped = min(max(current, lowest), highest)
+    replicas = highest if bounds.is_legacy else clamped
     if replicas == desired:
         return ScaleDecision(replicas, "ReadyForNewScale", "recommended size matches current size")
-    is_up = bounds.up is not None and desired >= current
+    is_up = not bounds.is_legacy and desired >= current
     direction, extreme = ("lower", "lowest") if is_up else ("higher", "highest")
     return ScaleDecision(
         replicas,
@@ -141,8 +165,8 @@ def limit(
 
     Kubernetes: `convertDesiredReplicasWithRules`, `convertDesiredReplicasWithBehaviorRate`.
     """
-    # The legacy rules (`up` and `down` are None) check both limits, whatever the direction.
-    if desired > current or bounds.up is None:
+    # The legacy rules check both limits, whatever the direction.
+    if desired > current or bounds.is_legacy:
         rate_limit = _scale_up_limit(current, history, bounds.up, now)
         if desired > min(bounds.max_replicas, rate_limit):
             if bounds.max_replicas > rate_limit:
@@ -150,7 +174,7 @@ def limit(
             return ScaleDecision(
                 bounds.max_replicas, "TooManyReplicas", _OUTSIDE.format("more", "maximum")
             )
-    if desired < current or bounds.down is None:
+    if desired < current or bounds.is_legacy:
         rate_limit = _scale_down_limit(current, history, bounds.down, now)
         if desired < max(bounds.min_replicas, rate_limit):
             if bounds.min_replicas < rate_limit:
@@ -160,10 +184,6 @@ def limit(
             )
     text = "the desired count is within the acceptable range"
     return ScaleDecision(desired, "DesiredWithinRange", text)
-
-
-_TOO_FAST = "the desired replica count is {} faster than the maximum scale rate"
-_OUTSIDE = "the desired replica count is {} than the {} replica count"
 
 
 def _scale_up_limit(
@@ -183,8 +203,11 @@ def _scale_up_limit(
         # round up, or a single pod would never scale
         return math.ceil(before * (1 + policy.value / 100))
 
-    limits = map(limit_of, rules.policies)
-    return max(current, _select_policy(rules, limits, current, max_change=max, min_change=min))
+    if rules.select_policy == "Disabled" or not rules.policies:
+        return current
+    limits = [limit_of(policy) for policy in rules.policies]
+    selected = min(limits) if rules.select_policy == "Min" else max(limits)
+    return max(current, selected)
 
 
 def _scale_down_limit(
@@ -203,35 +226,19 @@ def _scale_down_limit(
             return before - policy.value
         return int(before * (1 - policy.value / 100))
 
-    limits = map(limit_of, rules.policies)
-    return min(current, _select_policy(rules, limits, current, max_change=min, min_change=max))
-
-
-def _select_policy(
-    rules: HPAScalingRules,
-    limits: Iterable[int],
-    current: int,
-    max_change: Callable[[Iterable[int]], int],
-    min_change: Callable[[Iterable[int]], int],
-) -> int:
-    """Return the limit of the policy that selectPolicy chooses.
-
-    `max_change` picks the limit that allows the biggest change: `max` when scaling up, `min` when
-    scaling down. `min_change` does the opposite.
-    """
-    replica_limits = [*limits]
-    if rules.select_policy == "Disabled" or not replica_limits:
+    if rules.select_policy == "Disabled" or not rules.policies:
         return current
-    return (
-        min_change(replica_limits) if rules.select_policy == "Min" else max_change(replica_limits)
-    )
+    limits = [limit_of(policy) for policy in rules.policies]
+    # "Min" asks for the smallest change, which on the way down is the highest count.
+    selected = max(limits) if rules.select_policy == "Min" else min(limits)
+    return min(current, selected)
 
 
-def _since(entries: TimedCounts, now: datetime, period_s: float) -> TimedCounts:
+def _entries_within(entries: TimedCounts, now: datetime, period_s: float) -> TimedCounts:
     """Return the entries from the last `period_s` seconds."""
     start = now - timedelta(seconds=period_s)
     return tuple((time, count) for time, count in entries if time > start)
 
 
-def _counts_since(entries: TimedCounts, now: datetime, period_s: float) -> list[int]:
-    return [count for _, count in _since(entries, now, period_s)]
+def _counts_within(entries: TimedCounts, now: datetime, period_s: float) -> list[int]:
+    return [count for _, count in _entries_within(entries, now, period_s)]

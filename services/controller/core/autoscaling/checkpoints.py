@@ -40,12 +40,12 @@ def save_checkpoints(
     vpa: VerticalPodAutoscaler, usage: Mapping[str, Usage], stored: StoredCheckpoints, now: datetime
 ) -> Iterator[Action]:
     """Write a checkpoint for each container, unless its checkpoint is recent."""
-    for name in sorted(usage):
-        old = stored.by_container.get(name)
-        last = old.status.last_update_time if old else None
-        if last is not None and now < last + stored.period:
+    for container in sorted(usage):
+        old = stored.by_container.get(container)
+        updated_at = old.status.last_update_time if old else None
+        if updated_at is not None and now < updated_at + stored.period:
             continue
-        status = tree_of(_status(usage[name], now))
+        status = tree_of(_status(usage[container], now))
         if old is not None:
             # Only this controller writes checkpoints, so no resourceVersion precondition is needed.
             yield Patch(
@@ -53,11 +53,11 @@ def save_checkpoints(
             )
             continue
         metadata: Json = {
-            "name": f"{vpa.metadata.name}-{name}",
+            "name": f"{vpa.metadata.name}-{container}",
             "namespace": vpa.metadata.namespace,
             "ownerReferences": [controller_reference(vpa)],
         }
-        spec = {"vpaObjectName": vpa.metadata.name, "containerName": name}
+        spec = {"vpaObjectName": vpa.metadata.name, "containerName": container}
         yield Create(
             VerticalPodAutoscalerCheckpoint, {"metadata": metadata, "spec": spec, "status": status}
         )
@@ -108,21 +108,23 @@ def _load_histogram(checkpoint: HistogramCheckpoint, buckets: Buckets) -> Histog
     total = sum(checkpoint.bucket_weights.values())
     if not total or checkpoint.reference_timestamp is None:
         return Histogram(buckets)
-    unit = checkpoint.total_weight / total
-    weights = {int(index): share * unit for index, share in checkpoint.bucket_weights.items()}
+    weight_per_share = checkpoint.total_weight / total
+    weights = {
+        int(index): share * weight_per_share for index, share in checkpoint.bucket_weights.items()
+    }
     return Histogram(buckets, weights, checkpoint.reference_timestamp)
 
 
-def _histograms_patch(old: VerticalPodAutoscalerCheckpoint, new: Json) -> Json:
+def _histograms_patch(old: VerticalPodAutoscalerCheckpoint, new_status: Json) -> Json:
     """Return a merge patch for the histograms that also removes buckets that no longer exist."""
-    parts = {
+    old_histograms = {
         "cpuHistogram": old.status.cpu_histogram,
         "memoryHistogram": old.status.memory_histogram,
     }
     patch = {}
-    for name, before in parts.items():
-        histogram = new.get(name, {})
+    for name, old_histogram in old_histograms.items():
+        histogram = new_status.get(name, {})
         # In a merge patch, None removes a key.
-        weights = dict.fromkeys(before.bucket_weights) | histogram.get("bucketWeights", {})
+        weights = dict.fromkeys(old_histogram.bucket_weights) | histogram.get("bucketWeights", {})
         patch[name] = {**histogram, "bucketWeights": weights}
     return patch

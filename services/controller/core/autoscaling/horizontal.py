@@ -29,7 +29,7 @@ from pybernetes.primitives.dataclass import dataclass
 from ..actions import Action, Patch, RecheckAt, RecordEvent, replacement_patch, tree_of
 from .attempts import Outcome, TryPatch
 from .behavior import Bounds, History, ScaleDecision, bounds_of, limit, stabilize
-from .metrics import Failure, Proposal, Reading, Target, propose
+from .metrics import Failure, Proposal, Reading, Workload, propose
 from .replicas import ReadinessDelays, Tolerance
 from .targets import TargetScale
 
@@ -107,11 +107,11 @@ def reconcile(observed: Observed) -> Generator[Action, None, History]:
         text = f"the HPA controller was unable to get the target's current scale: {observed.error}"
         yield RecordEvent(observed.hpa, "Warning", "FailedGetScale", observed.error)
         builder.set_condition("AbleToScale", "False", "FailedGetScale", text)
-        yield from builder.write({})
+        yield from builder.write_conditions()
     else:
         text = "the HPA controller was able to get the target's current scale"
         builder.set_condition("AbleToScale", "True", "SucceededGetScale", text)
-        history = yield from _scale(observed, observed.scale, builder)
+        history = yield from _scale_to_desired(observed, observed.scale, builder)
     yield RecheckAt(observed.now + timedelta(seconds=observed.settings.period_s))
     return history
 
@@ -124,7 +124,7 @@ class _StatusBuilder:
     ) -> None:
         self._hpa = hpa
         self._status = hpa.status
-        self._scales_to_zero = not release.disables("HPAScaleToZero")
+        self._is_scale_to_zero_enabled = not release.disables("HPAScaleToZero")
         self._generation = None if release.disables("HPAGeneration") else hpa.metadata.generation
         self._now = now
         self._conditions = {condition.type: condition for condition in hpa.status.conditions}
@@ -135,21 +135,21 @@ class _StatusBuilder:
         Kubernetes: `setConditionInList`.
         """
         old = self._conditions.get(type_)
-        is_same = old is not None and old.status == status
+        has_same_status = old is not None and old.status == status
         self._conditions[type_] = HorizontalPodAutoscalerCondition(
             type=type_,
             status=status,
-            last_transition_time=old.last_transition_time if old and is_same else self._now,
+            last_transition_time=old.last_transition_time if old and has_same_status else self._now,
             reason=reason,
             message=message,
             observed_generation=self._generation,
         )
 
-    def set_scaled_to_zero(self, is_true: bool) -> None:
+    def set_scaled_to_zero(self, is_zero: bool) -> None:
         """Set the ScaledToZero condition, or remove it if its feature gate is off."""
-        if not self._scales_to_zero:
+        if not self._is_scale_to_zero_enabled:
             self._conditions.pop("ScaledToZero", None)
-        elif is_true:
+        elif is_zero:
             text = "the HPA controller scaled the workload to zero"
             self.set_condition("ScaledToZero", "True", "ScaledToZero", text)
         else:
@@ -173,16 +173,20 @@ class _StatusBuilder:
         }
         if is_scaled:
             changed["last_scale_time"] = self._now.replace(microsecond=0)
-        return self.write(changed)
+        return self._write(changed)
 
-    def write(self, changed: Json) -> Iterator[Action]:
+    def write_conditions(self) -> Iterator[Action]:
+        return self._write({})
+
+    def _write(self, changed: Json) -> Iterator[Action]:
         """Write the conditions and the `changed` attributes, if the status then differs.
 
         Kubernetes: `updateStatusIfNeeded`.
         """
         old = self._status
         conditions = tuple(self._conditions.values())
-        self._status = new = msgspec.structs.replace(old, conditions=conditions, **changed)
+        new = msgspec.structs.replace(old, conditions=conditions, **changed)
+        self._status = new
         if new != old:
             # `type` and `desiredReplicas` are required, so they are written even if empty or zero.
             current_metrics = [
@@ -195,7 +199,7 @@ class _StatusBuilder:
             yield Patch(self._hpa, {"status": tree}, subresource="status", is_versioned=False)
 
 
-def _scale(
+def _scale_to_desired(
     observed: Observed, scale: TargetScale, builder: _StatusBuilder
 ) -> Generator[Action, None, History]:
     """Compute the desired replicas and scale the target; return the new history."""
@@ -204,12 +208,12 @@ def _scale(
     bounds = bounds_of(hpa, observed.settings.down_window_s)
     history = _initial_history(observed, current)
     metrics: tuple[MetricStatus, ...] = ()
-    is_active = uses_metrics(hpa, current, observed.settings.release)
-    if current and _is_scaled_to_zero(hpa):
+    is_metric_driven = uses_metrics(hpa, current, observed.settings.release)
+    if current != 0 and _is_scaled_to_zero(hpa):
         # Clear the condition at once. Kubernetes keeps it until its next rescale, and so would
         # scale up again if the user set the replicas to zero meanwhile.
         builder.set_scaled_to_zero(False)
-    if current == 0 and not is_active:
+    if current == 0 and not is_metric_driven:
         text = "scaling is disabled since the replica count of the target is zero"
         builder.set_condition("ScalingActive", "False", "ScalingDisabled", text)
         yield from builder.write_counts(current, current, ())
@@ -217,7 +221,7 @@ def _scale(
     if current > bounds.max_replicas:
         desired = bounds.max_replicas
         reason = "Current number of replicas above Spec.MaxReplicas"
-    elif not is_active:  # the count is below minReplicas
+    elif not is_metric_driven:  # the count is below minReplicas
         desired = bounds.min_replicas
         reason = _BELOW_MIN
     else:
@@ -228,7 +232,7 @@ def _scale(
             return history
         reason = proposal.reason
         metrics = proposal.metrics
-        desired = _normalize(
+        desired = _stabilize_and_limit(
             current=current,
             recommendation=proposal.replicas,
             history=history,
@@ -249,8 +253,8 @@ def _scale(
         # Unlike Kubernetes, write the condition first. Without it, zero replicas look like the
         # user's choice, so a crash in between would leave the target at zero for good.
         builder.set_scaled_to_zero(True)
-        yield from builder.write({})
-    is_scaled = yield from _rescale(hpa, scale, desired, reason, builder)
+        yield from builder.write_conditions()
+    is_scaled = yield from _patch_replicas(hpa, scale, desired, reason, builder)
     if not is_scaled:
         yield from builder.write_counts(current, hpa.status.desired_replicas, metrics)
         return history
@@ -258,7 +262,7 @@ def _scale(
     return history.with_scale_event(desired - current, observed.now, bounds.period_s)
 
 
-def _rescale(
+def _patch_replicas(
     hpa: HorizontalPodAutoscaler,
     scale: TargetScale,
     desired: int,
@@ -267,15 +271,15 @@ def _rescale(
 ) -> Generator[Action, None, bool]:
     """Patch the target's replicas, and set the conditions; return whether the patch succeeded."""
     outcome = Outcome()  # filled in when the TryPatch is performed
-    size = f"New size: {desired}; reason: {reason}"
+    event_text = f"New size: {desired}; reason: {reason}"
     patch = {"spec": {"replicas": desired}}
     yield TryPatch(scale, patch, subresource="scale", is_versioned=False, outcome=outcome)
     if outcome.error:
-        yield RecordEvent(hpa, "Warning", "FailedRescale", f"{size}; error: {outcome.error}")
+        yield RecordEvent(hpa, "Warning", "FailedRescale", f"{event_text}; error: {outcome.error}")
         text = f"the HPA controller was unable to update the target scale: {outcome.error}"
         builder.set_condition("AbleToScale", "False", "FailedUpdateScale", text)
         return False
-    yield RecordEvent(hpa, "Normal", "SuccessfulRescale", size)
+    yield RecordEvent(hpa, "Normal", "SuccessfulRescale", event_text)
     builder.set_scaled_to_zero(desired == 0)
     text = f"the HPA controller was able to update the target scale to {desired}"
     builder.set_condition("AbleToScale", "True", "SucceededRescale", text)
@@ -292,7 +296,7 @@ def _initial_history(observed: Observed, current: int) -> History:
     return History(recommendations=((observed.now, current),))
 
 
-def _normalize(
+def _stabilize_and_limit(
     current: int,
     recommendation: int,
     history: History,
@@ -319,17 +323,10 @@ def _compute_replicas(
 
     Kubernetes: `computeReplicasForMetrics`.
     """
-    if (error := _selector_failure(observed, scale)) is not None:
-        yield RecordEvent(observed.hpa, "Warning", error.reason, error.message)
-        reason = error.reason
-        text = error.message
-        if reason == "SelectorRequired":
-            reason = "InvalidSelector"
-            text = "the HPA target's scale is missing a selector"
-        builder.set_condition("ScalingActive", "False", reason, text)
-        yield RecordEvent(observed.hpa, "Warning", "FailedComputeMetricsReplicas", error.message)
+    if (selector_failure := _selector_failure(observed, scale)) is not None:
+        yield from _report_selector_failure(observed.hpa, selector_failure, builder)
         return ReplicaProposal(replicas=None, reason="", metrics=())
-    target = Target(
+    workload = Workload(
         namespace=observed.hpa.metadata.namespace,
         spec_replicas=scale.spec.replicas,
         status_replicas=scale.status.replicas,
@@ -341,7 +338,7 @@ def _compute_replicas(
     )
     metric_specs = observed.hpa.spec.metrics
     results = [
-        propose(spec, reading, target)
+        propose(spec, reading, workload)
         for spec, reading in zip(metric_specs, observed.readings, strict=True)
     ]
     metrics = tuple(
@@ -354,30 +351,50 @@ def _compute_replicas(
     for failure in failures:
         yield RecordEvent(observed.hpa, "Warning", failure.reason, failure.message)
     proposals = [result for result in results if isinstance(result, Proposal)]
-    best = max(proposals, key=lambda result: result.replicas, default=None)
+    highest = max(proposals, key=lambda result: result.replicas, default=None)
     current = scale.spec.replicas
-    if best is None or (failures and best.replicas < current):
-        text = f"the HPA was unable to compute the replica count: {failures[0].message}"
-        builder.set_condition("ScalingActive", "False", failures[0].reason, text)
-        count = f"({len(failures)} invalid out of {len(metric_specs)})"
-        first = f"{failures[0].context}{failures[0].message}"
-        text = f"invalid metrics {count}, first error is: {first}"
-        yield RecordEvent(observed.hpa, "Warning", "FailedComputeMetricsReplicas", text)
+    if highest is None or (failures and highest.replicas < current):
+        yield from _report_metric_failures(observed.hpa, failures, builder)
         return ReplicaProposal(replicas=None, reason="", metrics=metrics)
-    text = f"the HPA was able to successfully calculate a replica count from {best.name}"
+    text = f"the HPA was able to successfully calculate a replica count from {highest.name}"
     builder.set_condition("ScalingActive", "True", "ValidMetricFound", text)
-    rescale_reason = f"{best.name} above target" if best.replicas > current else ""
-    if best.replicas < current:
+    if highest.replicas > current:
+        rescale_reason = f"{highest.name} above target"
+    elif highest.replicas < current:
         rescale_reason = "All metrics below target"
-    return ReplicaProposal(best.replicas, rescale_reason, metrics)
+    else:
+        rescale_reason = ""
+    return ReplicaProposal(highest.replicas, rescale_reason, metrics)
+
+
+def _report_selector_failure(
+    hpa: HorizontalPodAutoscaler, failure: Failure, builder: _StatusBuilder
+) -> Iterator[Action]:
+    yield RecordEvent(hpa, "Warning", failure.reason, failure.message)
+    if failure.reason == "SelectorRequired":
+        text = "the HPA target's scale is missing a selector"
+        builder.set_condition("ScalingActive", "False", "InvalidSelector", text)
+    else:
+        builder.set_condition("ScalingActive", "False", failure.reason, failure.message)
+    yield RecordEvent(hpa, "Warning", "FailedComputeMetricsReplicas", failure.message)
+
+
+def _report_metric_failures(
+    hpa: HorizontalPodAutoscaler, failures: Sequence[Failure], builder: _StatusBuilder
+) -> Iterator[Action]:
+    first = failures[0]
+    text = f"the HPA was unable to compute the replica count: {first.message}"
+    builder.set_condition("ScalingActive", "False", first.reason, text)
+    count = f"({len(failures)} invalid out of {len(hpa.spec.metrics)})"
+    text = f"invalid metrics {count}, first error is: {first.context}{first.message}"
+    yield RecordEvent(hpa, "Warning", "FailedComputeMetricsReplicas", text)
 
 
 def _is_new(observed: Observed) -> bool:
     """Whether the HPA is within its first sync period, when new pods have no metrics yet."""
     created = observed.hpa.metadata.creation_timestamp
-    return created is not None and observed.now < created + timedelta(
-        seconds=observed.settings.period_s
-    )
+    period = timedelta(seconds=observed.settings.period_s)
+    return created is not None and observed.now < created + period
 
 
 def _selector_failure(observed: Observed, scale: TargetScale) -> Failure | None:

@@ -1,8 +1,7 @@
 """Evaluates each metric of an HPA to a replica count, or to the reason why it has none.
 
-Two things are called a target: `Target` is the workload that is scaled, and `MetricTarget` is the
-value that a metric should have. The module `replicas` does the arithmetic: `group_pods` sorts the
-pods into ready, unready and missing, and the `for_*` functions return a desired replica count.
+The module `replicas` does the arithmetic: `group_pods` sorts the pods into ready, unready and
+missing, and the `for_*` functions return a desired replica count.
 
 Source: Kubernetes pkg/controller/podautoscaler/horizontal.go (computeStatusFor...).
 """
@@ -37,6 +36,10 @@ from . import replicas
 from .replicas import MetricError, ReadinessDelays, Sample, Samples, Tolerance
 
 _NS_PER_S = 1_000_000_000
+_WHOLE_POD = ""
+"""The container name of a metric that covers all containers."""
+_NO_RESOURCE = ""
+"""The resource name of a custom or external metric."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +55,7 @@ class Reading:
 
 
 @dataclass(frozen=True, slots=True)
-class Target:
+class Workload:
     """The state of the scale target that metrics are evaluated against."""
 
     namespace: str
@@ -85,7 +88,7 @@ class Failure:
     """A message prefix that identifies the metric."""
 
 
-def propose(metric: MetricSpec, reading: Reading, target: Target) -> Proposal | Failure:
+def propose(metric: MetricSpec, reading: Reading, workload: Workload) -> Proposal | Failure:
     """Return the replica count that one metric proposes, or the failure.
 
     Kubernetes: `computeReplicasForMetric`.
@@ -111,14 +114,14 @@ def propose(metric: MetricSpec, reading: Reading, target: Target) -> Proposal | 
             context = f"failed to get {source.metric.name} external"
         case _:
             text = f'unknown metric source type "{metric.type}"'
-            return Failure("InvalidMetricSourceType", text, "")
+            return Failure("InvalidMetricSourceType", text, context="")
     try:
-        return _propose(metric, reading, target)
+        return _propose_or_raise(metric, reading, workload)
     except MetricError as error:
-        return Failure(reason, str(error), f"{context} metric value: {_detail(metric)}")
+        return Failure(reason, str(error), f"{context} metric value: {_extra_error_prefix(metric)}")
 
 
-def _detail(metric: MetricSpec) -> str:
+def _extra_error_prefix(metric: MetricSpec) -> str:
     """Return the additional prefix that Kubernetes puts before the error."""
     if metric.external is not None:
         name = metric.external.metric.name
@@ -131,41 +134,43 @@ def _detail(metric: MetricSpec) -> str:
     return ""
 
 
-def _propose(metric: MetricSpec, reading: Reading, target: Target) -> Proposal:
+def _propose_or_raise(metric: MetricSpec, reading: Reading, workload: Workload) -> Proposal:
     if metric.resource is not None:
         source = metric.resource
-        desired, name, current = _propose_resource(source.name, "", source.target, reading, target)
+        desired, description, current = _propose_resource(
+            source.name, _WHOLE_POD, source.target, reading, workload
+        )
         status = ResourceMetricStatus(name=source.name, current=current)
-        return Proposal(desired, name, MetricStatus(type=metric.type, resource=status))
+        return Proposal(desired, description, MetricStatus(type=metric.type, resource=status))
     if metric.container_resource is not None:
         container_source = metric.container_resource
-        desired, name, current = _propose_resource(
+        desired, description, current = _propose_resource(
             container_source.name,
             container_source.container,
             container_source.target,
             reading,
-            target,
+            workload,
         )
         container_status = ContainerResourceMetricStatus(
             name=container_source.name, container=container_source.container, current=current
         )
         return Proposal(
-            desired, name, MetricStatus(type=metric.type, container_resource=container_status)
+            desired,
+            description,
+            MetricStatus(type=metric.type, container_resource=container_status),
         )
     if metric.pods is not None:
-        return _propose_pods(metric.pods, reading, target)
+        return _propose_pods(metric.pods, reading, workload)
     if metric.object is not None:
-        return _propose_object(metric.object, reading, target)
+        return _propose_object(metric.object, reading, workload)
     assert metric.external is not None
-    return _propose_external(metric.external, reading, target)
+    return _propose_external(metric.external, reading, workload)
 
 
 def _propose_resource(
-    resource: str, container: str, metric_target: MetricTarget, reading: Reading, target: Target
+    resource: str, container: str, metric_target: MetricTarget, reading: Reading, workload: Workload
 ) -> tuple[int, str, MetricValueStatus]:
     """Return the replica count, the metric's description and its value. Raises MetricError.
-
-    `container` is "" for a metric of the whole pod.
 
     Kubernetes: `computeStatusForResourceMetricGeneric`.
     """
@@ -175,19 +180,21 @@ def _propose_resource(
         if reading.samples is None:
             raise MetricError(f"unable to get metrics for resource {resource}: {reading.error}")
         groups = replicas.group_pods(
-            target.pods, reading.samples, resource, target.readiness_delays, target.now
+            workload.pods, reading.samples, resource, workload.readiness_delays, workload.now
         )
         milli_by_pod = {pod: sample.milli for pod, sample in groups.samples.items()}
         if metric_target.average_value is not None:
-            average = replicas.Average(quantity.milli(metric_target.average_value))
-            desired = replicas.for_pods(target.spec_replicas, groups, average, target.tolerance)
+            average_target = replicas.Average(quantity.milli(metric_target.average_value))
+            desired = replicas.for_pods(
+                workload.spec_replicas, groups, average_target, workload.tolerance
+            )
             value = MetricValueStatus(
-                average_value=_format_quantity(resource, average.average(milli_by_pod))
+                average_value=_format_quantity(resource, replicas.Average.average(milli_by_pod))
             )
             return desired, f"{resource} resource", value
-        requested = replicas.requests(target.pods, resource, container)
+        requested = replicas.requests(workload.pods, resource, container)
         utilization = replicas.Utilization(metric_target.average_utilization or 0, requested)
-        desired = replicas.for_pods(target.spec_replicas, groups, utilization, target.tolerance)
+        desired = replicas.for_pods(workload.spec_replicas, groups, utilization, workload.tolerance)
         matched = {pod: used for pod, used in milli_by_pod.items() if pod in requested}
         value = MetricValueStatus(
             average_utilization=utilization.percent(milli_by_pod),
@@ -199,7 +206,7 @@ def _propose_resource(
     return desired, f"{resource} {source_kind} utilization (percentage of request)", value
 
 
-def _propose_pods(source: PodsMetricSource, reading: Reading, target: Target) -> Proposal:
+def _propose_pods(source: PodsMetricSource, reading: Reading, workload: Workload) -> Proposal:
     """Evaluate a metric of type Pods. Raises MetricError.
 
     Kubernetes: `computeStatusForPodsMetric`.
@@ -207,18 +214,18 @@ def _propose_pods(source: PodsMetricSource, reading: Reading, target: Target) ->
     if reading.samples is None:
         raise MetricError(f"unable to get metric {source.metric.name}: {reading.error}")
     groups = replicas.group_pods(
-        target.pods, reading.samples, "", target.readiness_delays, target.now
+        workload.pods, reading.samples, _NO_RESOURCE, workload.readiness_delays, workload.now
     )
-    average = replicas.Average(quantity.milli(source.target.average_value or "0"))
-    desired = replicas.for_pods(target.spec_replicas, groups, average, target.tolerance)
-    used = average.average({pod: sample.milli for pod, sample in groups.samples.items()})
-    current = MetricValueStatus(average_value=_format_quantity("", used))
+    average_target = replicas.Average(quantity.milli(source.target.average_value or "0"))
+    desired = replicas.for_pods(workload.spec_replicas, groups, average_target, workload.tolerance)
+    used = replicas.Average.average({pod: sample.milli for pod, sample in groups.samples.items()})
+    current = MetricValueStatus(average_value=_format_quantity(_NO_RESOURCE, used))
     status = PodsMetricStatus(metric=source.metric, current=current)
     name = f"pods metric {source.metric.name}"
     return Proposal(desired, name, MetricStatus(type="Pods", pods=status))
 
 
-def _propose_object(source: ObjectMetricSource, reading: Reading, target: Target) -> Proposal:
+def _propose_object(source: ObjectMetricSource, reading: Reading, workload: Workload) -> Proposal:
     """Evaluate a metric of type Object. Raises MetricError.
 
     Kubernetes: `computeStatusForObjectMetric`.
@@ -226,18 +233,18 @@ def _propose_object(source: ObjectMetricSource, reading: Reading, target: Target
     name = source.metric.name
     object_ref = source.described_object
     is_average = source.target.type == "AverageValue"
-    values = {"Value": source.target.value, "AverageValue": source.target.average_value}
-    if values.get(source.target.type) is None:
+    target_by_type = {"Value": source.target.value, "AverageValue": source.target.average_value}
+    if target_by_type.get(source.target.type) is None:
         text = "neither a value target nor an average value target was set"
         raise MetricError(f"invalid object metric source: {text}")
     if reading.error:
         # Before 1.37, Kubernetes had the separators of this message in the wrong places.
         text = "unable to get metric {} on {} {}/{}: {}"
-        if target.release.disables("1.37"):  # the emulated release is older than 1.37
+        if workload.release.disables("1.37"):  # the emulated release is older than 1.37
             text = "unable to get metric {}: {} on {} {}/{}"
-        where = (object_ref.kind, target.namespace, object_ref.name)
+        where = (object_ref.kind, workload.namespace, object_ref.name)
         raise MetricError(text.format(name, *where, reading.error))
-    desired, current = _propose_single_value(source.target, reading, target)
+    desired, current = _propose_single_value(source.target, reading, workload)
     status = ObjectMetricStatus(metric=source.metric, described_object=object_ref, current=current)
     description = f"{object_ref.kind} metric {name}"
     if is_average:  # Kubernetes, too, calls such a metric external
@@ -245,7 +252,9 @@ def _propose_object(source: ObjectMetricSource, reading: Reading, target: Target
     return Proposal(desired, description, MetricStatus(type="Object", object=status))
 
 
-def _propose_external(source: ExternalMetricSource, reading: Reading, target: Target) -> Proposal:
+def _propose_external(
+    source: ExternalMetricSource, reading: Reading, workload: Workload
+) -> Proposal:
     """Evaluate a metric of type External. Raises MetricError.
 
     Kubernetes: `computeStatusForExternalMetric`.
@@ -253,16 +262,16 @@ def _propose_external(source: ExternalMetricSource, reading: Reading, target: Ta
     name = source.metric.name
     selector = _format_selector(source.metric.selector)
     if reading.error:
-        metric_id = f"{target.namespace}/{name}/{selector}"
+        metric_id = f"{workload.namespace}/{name}/{selector}"
         raise MetricError(f"unable to get external metric {metric_id}: {reading.error}")
-    desired, current = _propose_single_value(source.target, reading, target)
+    desired, current = _propose_single_value(source.target, reading, workload)
     status = ExternalMetricStatus(metric=source.metric, current=current)
     description = f"external metric {name}({selector})"
     return Proposal(desired, description, MetricStatus(type="External", external=status))
 
 
 def _propose_single_value(
-    metric_target: MetricTarget, reading: Reading, target: Target
+    metric_target: MetricTarget, reading: Reading, workload: Workload
 ) -> tuple[int, MetricValueStatus]:
     """Evaluate an Object or External metric, which has one value for all pods.
 
@@ -273,13 +282,13 @@ def _propose_single_value(
     if metric_target.average_value is not None and not has_value_target:
         per_pod = quantity.milli(metric_target.average_value)
         desired = replicas.for_average_value(
-            target.status_replicas, total, per_pod, target.tolerance
+            workload.status_replicas, total, per_pod, workload.tolerance
         )
-        mean = -(-total // (target.status_replicas or 1))  # rounds up
-        return desired, MetricValueStatus(average_value=_format_quantity("", mean))
+        mean = -(-total // (workload.status_replicas or 1))  # rounds up
+        return desired, MetricValueStatus(average_value=_format_quantity(_NO_RESOURCE, mean))
     ratio = total / quantity.milli(metric_target.value or "0")
-    desired = replicas.for_value(target.spec_replicas, target.pods, ratio, target.tolerance)
-    return desired, MetricValueStatus(value=_format_quantity("", total))
+    desired = replicas.for_value(workload.spec_replicas, workload.pods, ratio, workload.tolerance)
+    return desired, MetricValueStatus(value=_format_quantity(_NO_RESOURCE, total))
 
 
 def samples_of(metrics: Iterable[PodMetrics], resource: str, container: str) -> dict[str, Sample]:
@@ -289,7 +298,9 @@ def samples_of(metrics: Iterable[PodMetrics], resource: str, container: str) -> 
     """
     samples: dict[str, Sample] = {}
     for pod_metrics in metrics:
-        usages = [part.usage for part in pod_metrics.containers if container in ("", part.name)]
+        usages = [
+            part.usage for part in pod_metrics.containers if container in (_WHOLE_POD, part.name)
+        ]
         if usages and pod_metrics.timestamp and all(resource in usage for usage in usages):
             milli = sum(quantity.milli(usage[resource]) for usage in usages)
             window_s = durations.parse(pod_metrics.window or "0s") / _NS_PER_S
@@ -298,10 +309,7 @@ def samples_of(metrics: Iterable[PodMetrics], resource: str, container: str) -> 
 
 
 def _format_quantity(resource: str, milli: int) -> str:
-    """Format milli-units as a Kubernetes quantity, with binary suffixes for memory.
-
-    `resource` is "" for a custom or external metric.
-    """
+    """Format milli-units as a Kubernetes quantity, with binary suffixes for memory."""
     return quantity.format_like(Decimal(milli) / 1000, "1Ki" if resource == "memory" else "1")
 
 

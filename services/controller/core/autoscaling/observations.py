@@ -48,8 +48,8 @@ def update_history(
             key = (pod.metadata.uid, container.name)
             if {"cpu", "memory"} <= container.usage.keys():
                 cores = float(quantity.parse(container.usage["cpu"]))
-                used = quantity.value(container.usage["memory"])
-                builder.add_sample(key, cores, used, pod_metrics.timestamp)
+                used_bytes = quantity.value(container.usage["memory"])
+                builder.add_sample(key, cores, used_bytes, pod_metrics.timestamp)
     for pod in pods_by_name.values():
         requests = {
             container.name: container.resources.requests for container in pod.spec.containers
@@ -57,8 +57,8 @@ def update_history(
         for status in pod.status.container_statuses:
             killed_at = oom_killed_at(status.last_state.terminated)
             if killed_at is not None:
-                requested = quantity.value(requests.get(status.name, {}).get("memory", "0"))
-                builder.add_oom_kill((pod.metadata.uid, status.name), requested, killed_at)
+                requested_bytes = quantity.value(requests.get(status.name, {}).get("memory", "0"))
+                builder.add_oom_kill((pod.metadata.uid, status.name), requested_bytes, killed_at)
     return builder.build()
 
 
@@ -74,34 +74,30 @@ def oom_killed_at(terminated: ContainerStateTerminated | None) -> datetime | Non
 class _HistoryBuilder:
     """Builds an updated history, dropping the state of deleted pods."""
 
-    def __init__(self, history: UsageHistory, uids: set[str]) -> None:
+    def __init__(self, history: UsageHistory, pod_uids: set[str]) -> None:
         self._usage = dict(history.usage)
-        self._peaks = _for_pods(uids, history.peaks)
-        self._measured = _for_pods(uids, history.measured)
-        self._killed = _for_pods(uids, history.killed)
+        self._peaks = _entries_of_pods(pod_uids, history.peaks)
+        self._last_sampled_at = _entries_of_pods(pod_uids, history.measured)
+        self._last_killed_at = _entries_of_pods(pod_uids, history.killed)
 
     def add_sample(
         self, key: ContainerKey, cores: float, memory_bytes: int, sampled_at: datetime
     ) -> None:
         """Add a sample, unless it was already counted."""
-        if key in self._measured and sampled_at <= self._measured[key]:
+        if key in self._last_sampled_at and sampled_at <= self._last_sampled_at[key]:
             return
-        self._measured[key] = sampled_at
+        self._last_sampled_at[key] = sampled_at
         usage = self._usage_of(key).with_cpu(cores, sampled_at)
         usage, peak = with_memory(usage, self._peaks.get(key), memory_bytes, sampled_at)
         self._store(key, usage, peak)
 
-    def add_oom_kill(self, key: ContainerKey, requested: int, killed_at: datetime) -> None:
-        """Count an OOM kill as a memory sample of the estimated need, unless it was already
-        counted.
-
-        `requested` is the container's memory request in bytes.
-        """
-        if key in self._killed and killed_at <= self._killed[key]:
+    def add_oom_kill(self, key: ContainerKey, requested_bytes: int, killed_at: datetime) -> None:
+        """Count a new OOM kill as a memory sample of the estimated need."""
+        if key in self._last_killed_at and killed_at <= self._last_killed_at[key]:
             return
-        self._killed[key] = killed_at
+        self._last_killed_at[key] = killed_at
         peak = self._peaks.get(key)
-        needed = needed_after_oom(requested, peak)
+        needed = needed_after_oom(requested_bytes, peak)
         usage, peak = with_memory(self._usage_of(key), peak, needed, killed_at, is_oom=True)
         self._store(key, usage, peak)
 
@@ -115,8 +111,15 @@ class _HistoryBuilder:
         self._peaks[key] = peak
 
     def build(self) -> UsageHistory:
-        return UsageHistory(self._usage, self._peaks, self._measured, self._killed)
+        return UsageHistory(
+            usage=self._usage,
+            peaks=self._peaks,
+            measured=self._last_sampled_at,
+            killed=self._last_killed_at,
+        )
 
 
-def _for_pods(uids: set[str], by_container: Mapping[ContainerKey, T]) -> dict[ContainerKey, T]:
-    return {(uid, name): value for (uid, name), value in by_container.items() if uid in uids}
+def _entries_of_pods(
+    pod_uids: set[str], by_container: Mapping[ContainerKey, T]
+) -> dict[ContainerKey, T]:
+    return {(uid, name): value for (uid, name), value in by_container.items() if uid in pod_uids}

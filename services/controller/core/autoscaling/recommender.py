@@ -82,9 +82,14 @@ class Peak:
 
 
 def with_memory(
-    usage: Usage, peak: Peak | None, used: int, sampled_at: datetime, *, is_oom: bool = False
+    usage: Usage,
+    peak: Peak | None,
+    sample_bytes: int,
+    sampled_at: datetime,
+    *,
+    is_oom: bool = False,
 ) -> tuple[Usage, Peak]:
-    """Return the usage and the container's peak after a memory sample of `used` bytes.
+    """Return the usage and the container's peak after a memory sample.
 
     The histogram holds one peak per container and day, so a higher sample replaces that day's
     entry.
@@ -95,12 +100,12 @@ def with_memory(
         # Advance by whole days, to the first end of an interval that is after the sample.
         periods = (sampled_at - peak.until) // PEAK_PERIOD + 1
         peak = Peak(peak.until + periods * PEAK_PERIOD)
-    elif used <= peak.bytes:
+    elif sample_bytes <= peak.bytes:
         return usage, peak
     elif peak.bytes:  # take this day's previous peak out of the histogram
         memory = memory.minus(peak.bytes, peak.until)
-    peak = replace(peak, oom=used) if is_oom else replace(peak, used=used)
-    return replace(usage, memory=memory.plus(used, peak.until)), peak
+    peak = replace(peak, oom=sample_bytes) if is_oom else replace(peak, used=sample_bytes)
+    return replace(usage, memory=memory.plus(sample_bytes, peak.until)), peak
 
 
 def needed_after_oom(requested: int, peak: Peak | None) -> int:
@@ -118,25 +123,29 @@ class Recommendation:
     upper: Resources
 
 
-def recommend(usage: Usage, containers: int) -> Recommendation:
-    """Return the recommendation for one container of a pod with `containers` containers."""
+def recommend(usage: Usage, container_count: int) -> Recommendation:
+    """Return the recommendation for one container of a pod."""
     days = usage.days
     # Both factors approach 1 as the history grows; after one day they are 2 and 0.998.
     upper_factor = 1 + 1 / days if days else float("inf")
     lower_factor = (1 + 0.001 / days) ** -2 if days else 0.0
     return Recommendation(
-        target=_resources(usage, TARGET_PERCENTILE, 1, containers),
-        lower=_resources(usage, LOWER_PERCENTILE, lower_factor, containers),
-        upper=_resources(usage, UPPER_PERCENTILE, upper_factor, containers),
+        target=_resources(usage, TARGET_PERCENTILE, factor=1, container_count=container_count),
+        lower=_resources(
+            usage, LOWER_PERCENTILE, factor=lower_factor, container_count=container_count
+        ),
+        upper=_resources(
+            usage, UPPER_PERCENTILE, factor=upper_factor, container_count=container_count
+        ),
     )
 
 
-def _resources(usage: Usage, percentile: float, factor: float, containers: int) -> Resources:
+def _resources(usage: Usage, percentile: float, factor: float, container_count: int) -> Resources:
     """Return a usage percentile with the margin, times `factor`, but at least the minimum."""
     cpu_milli = usage.cpu.percentile(percentile) * 1_000 * (1 + MARGIN)
     memory_bytes = usage.memory.percentile(percentile) * (1 + MARGIN)
-    cpu = max(_scaled(cpu_milli, factor), POD_CPU_MILLI_MIN // containers)
-    memory = max(_scaled(memory_bytes, factor), POD_MEMORY_BYTES_MIN // containers)
+    cpu = max(_scaled(cpu_milli, factor), POD_CPU_MILLI_MIN // container_count)
+    memory = max(_scaled(memory_bytes, factor), POD_MEMORY_BYTES_MIN // container_count)
     return {"cpu": quantity.canonical(f"{cpu}m"), "memory": quantity.canonical(memory)}
 
 

@@ -75,7 +75,7 @@ class PodGroups:
 class UsageTarget(Protocol):
     """Compares usage with a metric's target."""
 
-    def ratio(self, milli: Mapping[str, int]) -> float:
+    def ratio(self, milli_by_pod: Mapping[str, int]) -> float:
         """Return current / target, given each pod's usage in milli-units. Raises MetricError."""
         ...
 
@@ -90,15 +90,15 @@ class Average:
 
     target_milli: int
 
-    def ratio(self, milli: Mapping[str, int]) -> float:
-        return self.average(milli) / self.target_milli
+    def ratio(self, milli_by_pod: Mapping[str, int]) -> float:
+        return self.average(milli_by_pod) / self.target_milli
 
     def fallback_usage(self, pod: str) -> int:
         return self.target_milli
 
     @staticmethod
-    def average(milli: Mapping[str, int]) -> int:
-        return sum(milli.values()) // len(milli)
+    def average(milli_by_pod: Mapping[str, int]) -> int:
+        return sum(milli_by_pod.values()) // len(milli_by_pod)
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,23 +108,23 @@ class Utilization:
     target_percent: int
     requests_milli: Mapping[str, int]
 
-    def ratio(self, milli: Mapping[str, int]) -> float:
-        return self.percent(milli) / self.target_percent
+    def ratio(self, milli_by_pod: Mapping[str, int]) -> float:
+        return self.percent(milli_by_pod) / self.target_percent
 
     def fallback_usage(self, pod: str) -> int:
         """Return the pod's request, scaled up if the target is above 100 %."""
         return self.requests_milli[pod] * max(100, self.target_percent) // 100
 
-    def percent(self, milli: Mapping[str, int]) -> int:
+    def percent(self, milli_by_pod: Mapping[str, int]) -> int:
         """Return usage as a percentage of requests. Raises MetricError.
 
         Kubernetes: `GetResourceUtilizationRatio`.
         """
-        matched = [pod for pod in milli if pod in self.requests_milli]
+        matched = [pod for pod in milli_by_pod if pod in self.requests_milli]
         requested = sum(self.requests_milli[pod] for pod in matched)
         if not requested:
             raise MetricError("no metrics returned matched known pods")
-        return sum(milli[pod] for pod in matched) * 100 // requested
+        return sum(milli_by_pod[pod] for pod in matched) * 100 // requested
 
 
 def group_pods(
@@ -136,7 +136,7 @@ def group_pods(
     """
     if not selected:
         raise MetricError("no pods returned by selector while calculating replica count")
-    ready = 0
+    ready_count = 0
     unready = set[str]()
     missing = set[str]()
     ignored = set[str]()
@@ -152,12 +152,14 @@ def group_pods(
         elif resource == "cpu" and _is_starting(pod, sample, delays, now):
             unready.add(name)
         else:
-            ready += 1
-    ignored |= unready
-    usable = {pod: sample for pod, sample in samples.items() if pod not in ignored}
+            ready_count += 1
+    excluded = ignored | unready
+    usable = {pod: sample for pod, sample in samples.items() if pod not in excluded}
     if not usable:
         raise MetricError("did not receive metrics for targeted pods (pods might be unready)")
-    return PodGroups(usable, ready, frozenset(unready), frozenset(missing))
+    return PodGroups(
+        samples=usable, ready=ready_count, unready=frozenset(unready), missing=frozenset(missing)
+    )
 
 
 def _is_starting(pod: Pod, sample: Sample, delays: ReadinessDelays, now: datetime) -> bool:
@@ -167,13 +169,15 @@ def _is_starting(pod: Pod, sample: Sample, delays: ReadinessDelays, now: datetim
     if ready is None or started is None:
         return True
     is_unready = ready.status == "False"
-    since = ready.last_transition_time or started
+    readiness_changed_at = ready.last_transition_time or started
     if started + timedelta(seconds=delays.cpu_initialization_s) > now:
-        sample_began_before_ready = sample.at < since + timedelta(seconds=sample.window_s)
+        window = timedelta(seconds=sample.window_s)
+        sample_began_before_ready = sample.at < readiness_changed_at + window
         return is_unready or sample_began_before_ready
     # An older pod is still starting only if it has never been ready. That is assumed if its Ready
     # condition last changed within the initial readiness delay.
-    return is_unready and started + timedelta(seconds=delays.initial_readiness_delay_s) > since
+    initial_delay_end = started + timedelta(seconds=delays.initial_readiness_delay_s)
+    return is_unready and readiness_changed_at < initial_delay_end
 
 
 def for_pods(current: int, groups: PodGroups, target: UsageTarget, tolerance: Tolerance) -> int:
@@ -181,29 +185,27 @@ def for_pods(current: int, groups: PodGroups, target: UsageTarget, tolerance: To
 
     Kubernetes: `GetResourceReplicas`, `calcPlainMetricReplicas`.
     """
-    milli = {pod: sample.milli for pod, sample in groups.samples.items()}
-    ratio = target.ratio(milli)
+    milli_by_pod = {pod: sample.milli for pod, sample in groups.samples.items()}
+    ratio = target.ratio(milli_by_pod)
     scales_up_with_unready = bool(groups.unready) and ratio > 1.0
     if not scales_up_with_unready and not groups.missing:
         return current if tolerance.contains(ratio) else _ceil(ratio * groups.ready)
     # Compute the ratio again, assuming for the pods without a usable sample a usage that works
     # against the change: a high one on scale-down, and none on scale-up.
     if ratio < 1.0:
-        milli |= {pod: target.fallback_usage(pod) for pod in groups.missing}
+        milli_by_pod |= {pod: target.fallback_usage(pod) for pod in groups.missing}
     elif ratio > 1.0:
-        milli |= dict.fromkeys(groups.missing, 0)
+        milli_by_pod |= dict.fromkeys(groups.missing, 0)
     if scales_up_with_unready:
-        milli |= dict.fromkeys(groups.unready, 0)
-    adjusted_ratio = target.ratio(milli)
-    # The product is negative if one ratio is above 1 and the other below.
-    has_crossed_target = (ratio - 1.0) * (adjusted_ratio - 1.0) < 0
+        milli_by_pod |= dict.fromkeys(groups.unready, 0)
+    adjusted_ratio = target.ratio(milli_by_pod)
+    has_crossed_target = ratio < 1.0 < adjusted_ratio or adjusted_ratio < 1.0 < ratio
     if tolerance.contains(adjusted_ratio) or has_crossed_target:
         return current
-    desired = _ceil(adjusted_ratio * len(milli))
-    is_reversed = (adjusted_ratio < 1.0 and desired > current) or (
-        adjusted_ratio > 1.0 and desired < current
-    )
-    return current if is_reversed else desired
+    desired = _ceil(adjusted_ratio * len(milli_by_pod))
+    grows_despite_low_usage = adjusted_ratio < 1.0 and desired > current
+    shrinks_despite_high_usage = adjusted_ratio > 1.0 and desired < current
+    return current if grows_despite_low_usage or shrinks_despite_high_usage else desired
 
 
 def for_value(current: int, selected: Sequence[Pod], ratio: float, tolerance: Tolerance) -> int:
@@ -218,19 +220,19 @@ def for_value(current: int, selected: Sequence[Pod], ratio: float, tolerance: To
     if not selected:
         text = "no pods returned by selector while calculating replica count"
         raise MetricError(f"unable to calculate ready pods: {text}")
-    ready = sum(pod.status.phase == "Running" and pods.is_ready(pod) for pod in selected)
-    return _ceil(ratio * ready)
+    ready_count = sum(pod.status.phase == "Running" and pods.is_ready(pod) for pod in selected)
+    return _ceil(ratio * ready_count)
 
 
 def for_average_value(
-    running: int, total_milli: int, target_milli: int, tolerance: Tolerance
+    running_count: int, total_milli: int, target_milli: int, tolerance: Tolerance
 ) -> int:
     """Return the replica count for an AverageValue target of an Object or External metric.
 
     Kubernetes: `GetObjectPerPodMetricReplicas`, `GetExternalPerPodMetricReplicas`.
     """
-    if running and tolerance.contains(total_milli / (target_milli * running)):
-        return running
+    if running_count and tolerance.contains(total_milli / (target_milli * running_count)):
+        return running_count
     return _ceil(total_milli / target_milli)
 
 
@@ -257,7 +259,7 @@ def _request(pod: Pod, resource: str, container_name: str) -> int:
     containers = [
         container
         for container in _long_running_containers(pod)
-        if container_name in ("", container.name)
+        if not container_name or container.name == container_name
     ]
     if container_name and not containers:
         raise MetricError(f"container {container_name} not found in Pod {name}")

@@ -38,7 +38,7 @@ RESIZE_MAX = timedelta(hours=1)
 """A resize that is in progress for longer counts as stuck too."""
 MIN_REPLICAS = 2
 """The default of `minReplicas`: with fewer live pods, none is evicted."""
-TOLERANCE = 0.5
+EVICTION_TOLERANCE = 0.5
 """The fraction of replicas that may be evicted at once."""
 
 
@@ -59,17 +59,17 @@ class UpdateContext:
     """A VPA's latest recommendation, and the LimitRanges of its namespace."""
 
     vpa: VerticalPodAutoscaler
-    tree: Json
+    vpa_json: Json
     """The VPA as JSON, with its latest recommendation."""
     ranges: Sequence[Json] = ()
     """The LimitRanges."""
     can_resize: bool = True
     """Whether the API has pods/resize."""
 
-    def resources_of(self, pod: Pod) -> Iterator[tuple[Json, Json]]:
+    def desired_resources(self, pod: Pod) -> Iterator[tuple[Json, Json]]:
         """Yield each container that is scaled, and the resources that it should have."""
         for container in tree_of(pod.spec)["containers"]:
-            resources = vertical_scaling.resources_of(container, self.tree, self.ranges)
+            resources = vertical_scaling.resources_of(container, self.vpa_json, self.ranges)
             if resources is not None:
                 yield container, resources
 
@@ -78,7 +78,7 @@ def update(
     context: UpdateContext, candidates: Sequence[Pod], desired_replicas: int, now: datetime
 ) -> Iterator[Action]:
     """Resize or evict pods according to updateMode, the most urgent ones first."""
-    mode = vertical_scaling.mode_of(context.tree)
+    mode = vertical_scaling.mode_of(context.vpa_json)
     if mode not in ("Recreate", "InPlaceOrRecreate"):
         return
     live = [pod for pod in candidates if pods.is_active(pod) and controller_of(pod.metadata)]
@@ -101,25 +101,28 @@ def _urgency(candidate: tuple[UpdatePriority, Pod]) -> tuple[bool, float]:
 
 def update_priority(pod: Pod, context: UpdateContext) -> UpdatePriority:
     """Compare a pod's requests with the recommendation."""
-    is_outside = grows = False
-    recommended: dict[str, int] = {}
-    requested: dict[str, int] = {}
-    for container, resources in context.resources_of(pod):
-        bounds = _bounds(context.tree, container["name"])
+    is_outside = False
+    grows = False
+    recommended_totals: dict[str, int] = {}
+    requested_totals: dict[str, int] = {}
+    for container, resources in context.desired_resources(pod):
+        recommendation = _container_recommendation(context.vpa_json, container["name"])
         requests = (container.get("resources") or {}).get("requests") or {}
-        for name in bounds["target"]:
-            target = quantity.milli(resources["requests"][name])
-            request = quantity.milli(requests.get(name, "0"))
-            recommended[name] = recommended.get(name, 0) + target
-            requested[name] = requested.get(name, 0) + request
+        for resource in recommendation["target"]:
+            target = quantity.milli(resources["requests"][resource])
+            request = quantity.milli(requests.get(resource, "0"))
+            recommended_totals[resource] = recommended_totals.get(resource, 0) + target
+            requested_totals[resource] = requested_totals.get(resource, 0) + request
             grows |= target > request
-            lower = bounds.get("lowerBound", {}).get(name)
-            upper = bounds.get("upperBound", {}).get(name)
-            is_outside |= name not in requests
+            lower = recommendation.get("lowerBound", {}).get(resource)
+            upper = recommendation.get("upperBound", {}).get(resource)
+            is_outside |= resource not in requests
             is_outside |= lower is not None and request < quantity.milli(lower)
             is_outside |= upper is not None and request > quantity.milli(upper)
     difference = sum(
-        abs(recommended[name] - requested[name]) / max(requested[name], 1) for name in recommended
+        abs(recommended_totals[resource] - requested_totals[resource])
+        / max(requested_totals[resource], 1)
+        for resource in recommended_totals
     )
     return UpdatePriority(is_outside, grows, difference)
 
@@ -144,10 +147,8 @@ def is_stuck(pod: Pod, now: datetime) -> bool:
     in_progress = pods.condition(pod, "PodResizeInProgress")
     if in_progress is None or in_progress.status != "True":
         return False
-    return (
-        in_progress.reason == "Error"
-        or now > (in_progress.last_transition_time or now) + RESIZE_MAX
-    )
+    since = in_progress.last_transition_time or now
+    return in_progress.reason == "Error" or now > since + RESIZE_MAX
 
 
 def _is_resizing(pod: Pod) -> bool:
@@ -169,16 +170,16 @@ def _had_quick_oom(pod: Pod) -> bool:
     return False
 
 
-def _bounds(tree: Json, container: str) -> Mapping[str, Mapping[str, str]]:
+def _container_recommendation(vpa_json: Json, container: str) -> Mapping[str, Mapping[str, str]]:
     """Return a container's recommendation: `target`, `lowerBound` and `upperBound`, by resource."""
-    recommended = tree["status"]["recommendation"]["containerRecommendations"]
+    recommended = vpa_json["status"]["recommendation"]["containerRecommendations"]
     return next(entry for entry in recommended if entry["containerName"] == container)
 
 
 def _resize(pod: Pod, context: UpdateContext, evictions: "_Evictions") -> Iterator[Action]:
     """Resize a pod in place; evict it if the API server rejects the resize."""
     recommended = {
-        container["name"]: resources for container, resources in context.resources_of(pod)
+        container["name"]: resources for container, resources in context.desired_resources(pod)
     }
     containers = [
         {
@@ -204,27 +205,28 @@ class _Evictions:
         policy = context.vpa.spec.update_policy
         min_replicas = policy.min_replicas if policy else None
         self._context = context
-        self._running = sum(pod.status.phase != "Pending" for pod in live)
+        self._running_count = sum(pod.status.phase != "Pending" for pod in live)
         self._desired_replicas = desired_replicas
-        self._has_min_replicas = len(live) >= (
-            MIN_REPLICAS if min_replicas is None else min_replicas
-        )
-        self._evicted = 0
+        if min_replicas is None:
+            min_replicas = MIN_REPLICAS
+        self._has_min_replicas = len(live) >= min_replicas
+        self._evicted_count = 0
 
     def evict(self, pod: Pod) -> Iterator[Action]:
         """Evict a pod, if that is allowed now."""
-        if (
-            not self._has_min_replicas
-            or not self._is_within_tolerance(pod)
-            or not _meets_eviction_requirements(self._context, pod)
-        ):
+        may_evict = (
+            self._has_min_replicas
+            and self._is_within_tolerance(pod)
+            and _meets_eviction_requirements(self._context, pod)
+        )
+        if not may_evict:
             return
         outcome = Outcome()
         yield TryEvict(pod, outcome=outcome)
         if outcome.error:
             return  # blocked by a PDB: the next reconcile retries
         if pod.status.phase != "Pending":
-            self._evicted += 1
+            self._evicted_count += 1
         text = "Pod was evicted by VPA Updater to apply resource recommendation."
         yield RecordEvent(pod, "Normal", "EvictedByVPA", text)
         text = f"VPA Updater evicted Pod {pod.metadata.name} to apply resource recommendation."
@@ -234,13 +236,14 @@ class _Evictions:
         """Whether enough other pods are running to evict this one."""
         if pod.status.phase == "Pending":
             return True
-        tolerated = int(self._desired_replicas * TOLERANCE)
-        still_running = self._running - self._evicted
+        tolerated = int(self._desired_replicas * EVICTION_TOLERANCE)
+        still_running = self._running_count - self._evicted_count
         running_min = self._desired_replicas - tolerated
         if still_running > running_min:
             return True
         # If the tolerance rounds down to zero, one pod may still be evicted while all are running.
-        return not tolerated and not self._evicted and self._running == self._desired_replicas
+        are_all_running = self._evicted_count == 0 and self._running_count == self._desired_replicas
+        return tolerated == 0 and are_all_running
 
 
 def _meets_eviction_requirements(context: UpdateContext, pod: Pod) -> bool:
@@ -248,7 +251,7 @@ def _meets_eviction_requirements(context: UpdateContext, pod: Pod) -> bool:
     policy = context.vpa.spec.update_policy
     increased = set[str]()
     decreased = set[str]()
-    for container, resources in context.resources_of(pod):
+    for container, resources in context.desired_resources(pod):
         requests = (container.get("resources") or {}).get("requests") or {}
         for name, target in resources["requests"].items():
             change = quantity.parse(target) - quantity.parse(requests.get(name, "0"))

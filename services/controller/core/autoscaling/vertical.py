@@ -107,7 +107,7 @@ def _recommendation(observed: Observed, vpa_json: Json) -> RecommendedPodResourc
         policy = vertical_scaling.policy_of(vpa_json, name)
         if not vertical_scaling.is_scaled(policy):
             continue
-        recommended = recommend(observed.usage[name], containers=len(observed.usage))
+        recommended = recommend(observed.usage[name], container_count=len(observed.usage))
         target = vertical_scaling.clamp(recommended.target, policy)
         lower = vertical_scaling.clamp(recommended.lower, policy)
         upper = vertical_scaling.clamp(recommended.upper, policy)

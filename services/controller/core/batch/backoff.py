@@ -16,8 +16,8 @@ from pybernetes.primitives.dataclass import dataclass
 from .. import pods
 from .job_pods import has_failed, was_removed
 
-INITIAL = timedelta(seconds=10)
-LONGEST = timedelta(minutes=10)
+INITIAL_DELAY = timedelta(seconds=10)
+DELAY_MAX = timedelta(minutes=10)
 COUNTED_MAX = 7
 """The number of consecutive failures beyond which the backoff no longer grows."""
 
@@ -63,7 +63,7 @@ def delay(failures: int) -> timedelta:
     Kubernetes: `getRemainingTimeForFailuresCount`.
     """
     doublings = min(failures, COUNTED_MAX) - 1
-    return min(INITIAL * (1 << doublings), LONGEST)
+    return min(INITIAL_DELAY * (1 << doublings), DELAY_MAX)
 
 
 def finish_time(pod: Pod) -> datetime:
@@ -80,11 +80,11 @@ def finish_time(pod: Pod) -> datetime:
         *pod.status.container_statuses,
         *(status for status in pod.status.init_container_statuses if status.name in sidecars),
     )
-    moments = [_finished_at(status) for status in statuses]
-    finished = [timestamp for timestamp in moments if timestamp is not None]
-    have_all_containers_finished = finished and len(finished) == len(moments)
+    finish_times = [_finished_at(status) for status in statuses]
+    known_times = [timestamp for timestamp in finish_times if timestamp is not None]
+    have_all_containers_finished = known_times and len(known_times) == len(finish_times)
     if have_all_containers_finished:
-        return max(finished)
+        return max(known_times)
     ready = pods.condition(pod, "Ready")
     if ready is not None and ready.status == "False" and ready.last_transition_time:
         return ready.last_transition_time

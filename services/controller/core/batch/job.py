@@ -85,14 +85,18 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     # A pod is "tracked" while it has the finalizer that keeps it until the status has counted it.
     # Its `Step` is what that bookkeeping does next; RELEASE removes the finalizer.
     counts = tracking.count(job, owned)
-    interim = job_conditions.interim_condition(job)
-    new_interim = None if interim else job_conditions.decide(job, owned, counts, observed.now)
+    stored_interim = job_conditions.interim_condition(job)
+    new_interim = (
+        None if stored_interim else job_conditions.decide(job, owned, counts, observed.now)
+    )
     if job_conditions.is_failure(new_interim):
         interim_type = "FailureTarget"
+    elif stored_interim is not None:
+        interim_type = stored_interim.type
     else:
-        interim_type = interim.type if interim else ""
+        interim_type = ""
     steps = {
-        pod.metadata.uid: tracking.next_step(job, pod, counts, target=interim_type)
+        pod.metadata.uid: tracking.next_step(job, pod, counts, interim_type=interim_type)
         for pod in owned
         if is_tracked(pod)
     }
@@ -100,13 +104,15 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         pod for pod in owned if steps.get(pod.metadata.uid) is Step.RELEASE
     )
     yield from write_status(
-        job=job, owned=owned, steps=steps, counts=counts, new=new_interim, now=observed.now
+        job=job, owned=owned, steps=steps, counts=counts, new_interim=new_interim, now=observed.now
     )
-    if interim:
+    if stored_interim:
         # The Job is ending. Delete its active pods, except those that the status has yet to count.
-        tracked = {uid for uid, step in steps.items() if step is not Step.RELEASE}
-        active = (pod for pod in owned if pods.is_active(pod) and pod.metadata.uid not in tracked)
-        yield from _delete(job, active)
+        uncounted_uids = {uid for uid, step in steps.items() if step is not Step.RELEASE}
+        active = (
+            pod for pod in owned if pods.is_active(pod) and pod.metadata.uid not in uncounted_uids
+        )
+        yield from _delete_pods(job, active)
     elif new_interim is None and job.metadata.deletion_timestamp is None:
         yield from _scale(observed, owned, counts)
         if (deadline := job_conditions.deadline(job)) is not None:
@@ -119,32 +125,32 @@ def _scale(observed: Observed, owned: list[Pod], counts: Counts) -> Iterator[Act
     Kubernetes: `manageJob`.
     """
     job = observed.job
-    spec = observed.job.spec
+    spec = job.spec
     active = [pod for pod in owned if pods.is_active(pod)]
     desired = _desired_active(job, len(active), counts)
-    removed = surplus(spec, active, len(active) - desired)[:BURST]
-    if removed:
+    surplus_pods = surplus(spec, active, len(active) - desired)[:BURST]
+    if surplus_pods:
         # The finalizers go first, so that these deletions do not count as failures.
-        yield from _remove_finalizers(removed)
-        yield from _delete(job, removed)
+        yield from _remove_finalizers(surplus_pods)
+        yield from _delete_pods(job, surplus_pods)
         return
     # If only failed pods may be replaced, a terminating pod still takes up its place.
     terminating = (
         [pod for pod in owned if pods.is_terminating(pod)] if replaces_failed_only(spec) else []
     )
-    missing = min(desired - len(active) - len(terminating), BURST)
-    if missing <= 0:
+    missing_count = min(desired - len(active) - len(terminating), BURST)
+    if missing_count <= 0:
         return
     if spec.backoff_limit_per_index is None:
-        until = observed.failures.until()
-        if until is not None and until > observed.now:
-            yield RecheckAt(until)
+        backoff_until = observed.failures.until()
+        if backoff_until is not None and backoff_until > observed.now:
+            yield RecheckAt(backoff_until)
             return
     if is_indexed(spec):
-        pending = _pending_indexes(job, [*active, *terminating], counts, missing)
+        pending = _pending_indexes(job, [*active, *terminating], counts, missing_count)
         yield from _create_indexed_pods(observed, pending, counts)
     else:
-        yield Batch((Create(Pod, new_pod(job), pod_create_events(job)),) * missing)
+        yield Batch((Create(Pod, new_pod(job), pod_create_events(job)),) * missing_count)
 
 
 def _create_indexed_pods(
@@ -155,12 +161,12 @@ def _create_indexed_pods(
     Kubernetes: `getPodCreationInfoForIndependentIndexes`.
     """
     job = observed.job
-    # `counts.replaced` has the last failed pod of each index, whose failure count the new pod
-    # inherits.
-    backoffs = {index: _index_backoff_until(counts.replaced.get(index)) for index in pending}
+    backoffs = {
+        index: _index_backoff_until(counts.last_failed_pods.get(index)) for index in pending
+    }
     later = [until for until in backoffs.values() if until is not None and until > observed.now]
     creates = tuple(
-        Create(Pod, new_pod(job, index, counts.replaced.get(index)), pod_create_events(job))
+        Create(Pod, new_pod(job, index, counts.last_failed_pods.get(index)), pod_create_events(job))
         for index, until in backoffs.items()
         if until is None or until <= observed.now
     )
@@ -170,12 +176,12 @@ def _create_indexed_pods(
         yield RecheckAt(min(later))
 
 
-def _desired_active(job: Job, active: int, counts: Counts) -> int:
+def _desired_active(job: Job, active_count: int, counts: Counts) -> int:
     parallelism = 1 if job.spec.parallelism is None else job.spec.parallelism
     if job.spec.suspend:
         return 0
     if job.spec.completions is None:  # once a pod has succeeded, the others finish their work
-        return active if counts.succeeded else parallelism
+        return active_count if counts.succeeded else parallelism
     return max(0, min(parallelism, job.spec.completions - counts.succeeded))
 
 
@@ -191,14 +197,14 @@ def _pending_indexes(job: Job, busy: Iterable[Pod], counts: Counts, missing: int
     yield from islice(indexes.absent(unavailable, job.spec.completions or 0), missing)
 
 
-def _index_backoff_until(replaced: Pod | None) -> datetime | None:
+def _index_backoff_until(last_failed: Pod | None) -> datetime | None:
     """Return when the backoff of a failed pod's index expires.
 
     Kubernetes: `getRemainingTimePerIndex`.
     """
-    if replaced is None:
+    if last_failed is None:
         return None
-    return finish_time(replaced) + delay(all_failures_before(replaced) + 1)
+    return finish_time(last_failed) + delay(all_failures_before(last_failed) + 1)
 
 
 def _remove_finalizers(job_pods: Iterable[Pod]) -> Iterator[Action]:
@@ -215,7 +221,7 @@ def _remove_finalizers(job_pods: Iterable[Pod]) -> Iterator[Action]:
         yield Batch(patches)
 
 
-def _delete(job: Job, job_pods: Iterable[Pod]) -> Iterator[Action]:
+def _delete_pods(job: Job, job_pods: Iterable[Pod]) -> Iterator[Action]:
     """Delete pods of the Job. Kubernetes: `deleteJobPods`, `deleteActivePods`."""
     events = pod_delete_events(job)
     if deletes := tuple(Delete(pod, events=events) for pod in job_pods):

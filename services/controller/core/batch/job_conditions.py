@@ -29,7 +29,7 @@ def final_condition(job: Job) -> JobCondition | None:
     Kubernetes: `FinishedCondition`.
     """
     return next(
-        (condition for condition in job.status.conditions if _is_true(condition, FINAL.values())),
+        (entry for entry in job.status.conditions if _is_true(entry, FINAL.values())),
         None,
     )
 
@@ -37,19 +37,19 @@ def final_condition(job: Job) -> JobCondition | None:
 def interim_condition(job: Job) -> JobCondition | None:
     """Return the Job's SuccessCriteriaMet or FailureTarget condition, if it has one."""
     for type_ in ("SuccessCriteriaMet", "FailureTarget"):
-        for condition in job.status.conditions:
-            if _is_true(condition, (type_,)):
-                return condition
+        for entry in job.status.conditions:
+            if _is_true(entry, (type_,)):
+                return entry
     return None
 
 
-def is_failure(condition: JobCondition | None) -> bool:
+def is_failure(entry: JobCondition | None) -> bool:
     """Whether the interim condition is FailureTarget."""
-    return condition is not None and condition.type == "FailureTarget"
+    return entry is not None and entry.type == "FailureTarget"
 
 
-def _is_true(condition: JobCondition, types: Iterable[str]) -> bool:
-    return condition.status == "True" and condition.type in types
+def _is_true(entry: JobCondition, types: Iterable[str]) -> bool:
+    return entry.status == "True" and entry.type in types
 
 
 def condition(
@@ -69,11 +69,12 @@ def condition(
 def decide(job: Job, owned: list[Pod], counts: Counts, now: datetime) -> JobCondition | None:
     """Return the interim condition that a Job reaches now, if any. `owned` holds its pods."""
     if failure := _failure(job, owned, counts, now):
-        return condition("FailureTarget", *failure, now)
+        reason, message = failure
+        return condition("FailureTarget", reason, message, now)
     if is_indexed(job.spec) and (
-        rule := policies.match_success_policy(job.spec, counts.completed_indexes)
+        rule_description := policies.match_success_policy(job.spec, counts.completed_indexes)
     ):
-        return condition("SuccessCriteriaMet", "SuccessPolicy", rule, now)
+        return condition("SuccessCriteriaMet", "SuccessPolicy", rule_description, now)
     if has_enough_successes(job, counts) and not any(map(pods.is_active, owned)):
         text = "Reached expected number of succeeded pods"
         return condition("SuccessCriteriaMet", "CompletionsReached", text, now)

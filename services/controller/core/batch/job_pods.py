@@ -21,7 +21,7 @@ TRACKING = "batch.kubernetes.io/job-tracking"
 
 FAILURES = "batch.kubernetes.io/job-index-failure-count"
 IGNORED_FAILURES = "batch.kubernetes.io/job-index-ignored-failure-count"
-_VARIABLE = "JOB_COMPLETION_INDEX"
+_INDEX_VARIABLE = "JOB_COMPLETION_INDEX"
 _GENERATED_PREFIX_MAX = 58
 """The longest generateName: 63 characters, less the 5 random ones that the API server adds."""
 
@@ -99,13 +99,14 @@ def new_pod(job: Job, index: int | None = None, replaced: Pod | None = None) -> 
     spec = tree_of(template.spec)
     prefix = f"{name}-"
     if index is not None:
-        labels[well_known.COMPLETION_INDEX] = annotations[well_known.COMPLETION_INDEX] = str(index)
+        labels[well_known.COMPLETION_INDEX] = str(index)
+        annotations[well_known.COMPLETION_INDEX] = str(index)
         suffix = f"-{index}-"
         prefix = f"{name[: _GENERATED_PREFIX_MAX - len(suffix)]}{suffix}"
         spec["hostname"] = f"{name}-{index}"
-        for containers in ("initContainers", "containers"):
-            if containers in spec:
-                spec[containers] = [_with_index_env(container) for container in spec[containers]]
+        for field in ("initContainers", "containers"):
+            if field in spec:
+                spec[field] = [_with_index_env(container) for container in spec[field]]
         if job.spec.backoff_limit_per_index is not None:
             annotations |= _failure_counts(job.spec, replaced)
     finalizers = [finalizer for finalizer in template.metadata.finalizers if finalizer != TRACKING]
@@ -126,10 +127,10 @@ def _with_index_env(container: Json) -> Json:
     Kubernetes: `addCompletionIndexEnvVariables`.
     """
     variables = container.get("env") or []
-    if any(variable["name"] == _VARIABLE for variable in variables):
+    if any(variable["name"] == _INDEX_VARIABLE for variable in variables):
         return container
     source = {"fieldRef": {"fieldPath": f"metadata.labels['{well_known.COMPLETION_INDEX}']"}}
-    return {**container, "env": [*variables, {"name": _VARIABLE, "valueFrom": source}]}
+    return {**container, "env": [*variables, {"name": _INDEX_VARIABLE, "valueFrom": source}]}
 
 
 def _failure_counts(spec: JobSpec, replaced: Pod | None) -> dict[str, str]:
@@ -141,7 +142,7 @@ def _failure_counts(spec: JobSpec, replaced: Pod | None) -> dict[str, str]:
         return {FAILURES: "0"}
     counted = failures_before(replaced)
     ignored = failures_before(replaced, IGNORED_FAILURES)
-    if policies.match_failure_policy(spec.pod_failure_policy, replaced).counts:
+    if policies.match_failure_policy(spec.pod_failure_policy, replaced).is_counted:
         counted += 1
     else:
         ignored += 1
@@ -161,8 +162,8 @@ def surplus(spec: JobSpec, active: Iterable[Pod], at_least: int) -> list[Pod]:
     """
     ranked = sorted(active, key=lambda pod: pods.deletion_rank(pod, neighbours={}))
     invalid = list(_invalid_or_duplicate(spec, ranked)) if is_indexed(spec) else []
-    uids = {pod.metadata.uid for pod in invalid}
-    others = [pod for pod in ranked if pod.metadata.uid not in uids]
+    invalid_uids = {pod.metadata.uid for pod in invalid}
+    others = [pod for pod in ranked if pod.metadata.uid not in invalid_uids]
     return invalid + others[: max(0, at_least - len(invalid))]
 
 

@@ -32,7 +32,7 @@ def write_status(
     owned: list[Pod],
     steps: Mapping[str, Step],
     counts: Counts,
-    new: JobCondition | None,
+    new_interim: JobCondition | None,
     now: datetime,
 ) -> Iterator[Action]:
     """Write the status if it changed, and record Events for the transitions.
@@ -43,8 +43,8 @@ def write_status(
 
     `counts` has the results of all pods, including those that are not in the status yet.
 
-    `new` is the interim condition (FailureTarget or SuccessCriteriaMet) that the Job has just
-    reached, if any. Failed or Complete follows once all pods have ended and are counted.
+    `new_interim` is the FailureTarget or SuccessCriteriaMet that the Job has just reached, if any.
+    Failed or Complete follows once all pods have ended and are counted.
     """
     now = now.replace(microsecond=0)
     active = [pod for pod in owned if pods.is_active(pod)]
@@ -56,18 +56,18 @@ def write_status(
     )
     if status.start_time is None and not job.spec.suspend:
         status = msgspec.structs.replace(status, start_time=now)
-    interim = job_conditions.interim_condition(job)  # reached in an earlier reconcile
+    stored_interim = job_conditions.interim_condition(job)
     events: list[RecordEvent] = []
-    if new is not None:
-        status = _with_condition(status, new)
-    elif interim is not None:
+    if new_interim is not None:
+        status = _with_condition(status, new_interim)
+    elif stored_interim is not None:
         is_counted = all(step is Step.RELEASE for step in steps.values())
         if is_counted and not status.active and not status.terminating:
-            status, events = _finish(job, status, interim, now)
+            status, events = _finish(job, status, stored_interim, now)
     elif job.spec.suspend and job_conditions.has_enough_successes(job, counts):
         pass  # deleting its pods completes the Job, so it is never suspended
     elif job.metadata.deletion_timestamp is None:
-        status, events = _sync_suspension(job, status, now)
+        status, events = _with_suspension(job, status, now)
     if status != job.status:
         yield Patch(job, {"status": _status_patch(status)}, subresource="status")
     yield from events
@@ -80,18 +80,19 @@ def _with_counts(job: Job, steps: Mapping[str, Step], counts: Counts) -> JobStat
     """
     recorded = uncounted(job)  # status.uncountedTerminatedPods
     # Pods that still have the finalizer stay in the lists. Each other uid increments a counter.
-    tracked = {uid for uid, step in steps.items() if step is not Step.RELEASE}
-    succeeded = [uid for uid in recorded.succeeded if uid in tracked]
-    failed = [uid for uid in recorded.failed if uid in tracked]
-    succeeded_total = job.status.succeeded + len(recorded.succeeded) - len(succeeded)
-    failed_total = job.status.failed + len(recorded.failed) - len(failed)
+    tracked_uids = {uid for uid, step in steps.items() if step is not Step.RELEASE}
+    succeeded_uids = [uid for uid in recorded.succeeded if uid in tracked_uids]
+    failed_uids = [uid for uid in recorded.failed if uid in tracked_uids]
+    succeeded_total = job.status.succeeded + len(recorded.succeeded) - len(succeeded_uids)
+    failed_total = job.status.failed + len(recorded.failed) - len(failed_uids)
     for uid, step in steps.items():
-        if len(succeeded) + len(failed) >= UNCOUNTED_MAX:
+        if len(succeeded_uids) + len(failed_uids) >= UNCOUNTED_MAX:
             break
         if step is Step.FAILED:
-            failed.append(uid)
+            failed_uids.append(uid)
         elif step is Step.SUCCEEDED and not is_indexed(job.spec):
-            succeeded.append(uid)  # an Indexed Job records successes in completedIndexes instead
+            # An Indexed Job records successes in completedIndexes instead.
+            succeeded_uids.append(uid)
     failed_indexes = None
     if counts.failed_indexes is not None:
         failed_indexes = indexes.format(counts.failed_indexes)
@@ -100,7 +101,7 @@ def _with_counts(job: Job, steps: Mapping[str, Step], counts: Counts) -> JobStat
         succeeded=counts.succeeded if is_indexed(job.spec) else succeeded_total,
         failed=failed_total,
         uncounted_terminated_pods=UncountedTerminatedPods(
-            succeeded=tuple(succeeded), failed=tuple(failed)
+            succeeded=tuple(succeeded_uids), failed=tuple(failed_uids)
         ),
         completed_indexes=indexes.format(counts.completed_indexes),
         failed_indexes=failed_indexes,
@@ -128,7 +129,7 @@ def _finish(
     return msgspec.structs.replace(status, completion_time=end), events
 
 
-def _sync_suspension(
+def _with_suspension(
     job: Job, status: JobStatus, now: datetime
 ) -> tuple[JobStatus, list[RecordEvent]]:
     """Update the Suspended condition; startTime is reset when the Job resumes."""

@@ -26,7 +26,7 @@ class Failure:
     """The Job's failure message, if the action is FailJob."""
 
     @property
-    def counts(self) -> bool:
+    def is_counted(self) -> bool:
         """Whether the failure counts towards the backoff limit."""
         return self.action != "Ignore"
 
@@ -70,8 +70,9 @@ def _matches_exit_code(
 ) -> bool:
     if requirement.container_name not in (None, container):
         return False
-    # The operator is either In or NotIn.
-    return (code in requirement.values) == (requirement.operator == "In")
+    if requirement.operator == "In":
+        return code in requirement.values
+    return code not in requirement.values
 
 
 def match_success_policy(spec: JobSpec, succeeded: Ranges) -> str:

@@ -48,23 +48,23 @@ def zone_of(name: str | None) -> tzinfo:
         raise ValueError(f"unknown time zone {name}") from None
 
 
-def due(cronjob: CronJob, now: datetime, set_at: datetime | None = None) -> Due | None:
+def due(cronjob: CronJob, now: datetime, schedule_changed_at: datetime | None = None) -> Due | None:
     """Return the start that is due, or None. Raises ValueError if the schedule never fires.
 
-    Scheduled times before `set_at`, when the schedule was last changed, are ignored.
+    Scheduled times before `schedule_changed_at` are ignored.
 
     Kubernetes: `nextScheduleTime`, `mostRecentScheduleTime`.
     """
     schedule, zone = schedule_of(cronjob)
-    since = _last_start(cronjob, now)
-    earliest = max(since, set_at or since)
-    seconds = cronjob.spec.starting_deadline_seconds
-    if seconds is not None:
-        earliest = max(earliest, now - timestamps.span(seconds))
+    last_start = _last_start(cronjob, now)
+    earliest = max(last_start, schedule_changed_at or last_start)
+    deadline_s = cronjob.spec.starting_deadline_seconds
+    if deadline_s is not None:
+        earliest = max(earliest, now - timestamps.span(deadline_s))
     if schedule.every_ns:  # `@every <duration>`, which counts from the last start
         step = _step(schedule)
-        whole_steps = (now - since) // step
-        newest = since + whole_steps * step
+        whole_steps = (now - last_start) // step
+        newest = last_start + whole_steps * step
         if newest <= earliest:
             return None
         # The number of steps from `earliest` to `newest`; the double negation rounds it up.
@@ -77,7 +77,7 @@ def due(cronjob: CronJob, now: datetime, set_at: datetime | None = None) -> Due 
     # Estimate the missed starts as if all were as far apart as the first two.
     second = next_time(schedule, first, zone)
     missed = 1 if second is None else max(0, (now - first) // (second - first)) + 1
-    return Due(_newest(schedule, zone, first, now), missed)
+    return Due(_last_scheduled_time(schedule, zone, first, now), missed)
 
 
 def next_start(cronjob: CronJob, now: datetime) -> datetime | None:
@@ -86,11 +86,13 @@ def next_start(cronjob: CronJob, now: datetime) -> datetime | None:
     if not schedule.every_ns:
         return next_time(schedule, now, zone)
     step = _step(schedule)
-    since = _last_start(cronjob, now)
-    return since + ((now - since) // step + 1) * step
+    last_start = _last_start(cronjob, now)
+    return last_start + ((now - last_start) // step + 1) * step
 
 
-def _newest(schedule: cron.Schedule, zone: tzinfo, first: datetime, now: datetime) -> datetime:
+def _last_scheduled_time(
+    schedule: cron.Schedule, zone: tzinfo, first: datetime, now: datetime
+) -> datetime:
     """Return the last scheduled time up to now, given an earlier one, `first`.
 
     A schedule can only tell its next time, and stepping through a long outage would be slow. So

@@ -4,8 +4,7 @@ A finished pod keeps its finalizer until its outcome is in the Job's status. Fir
 is recorded there, then the finalizer is removed, then the uid is moved into the counter. So at any
 time a pod still exists, is recorded, or is counted.
 
-A pod `is_tracked` while it has the finalizer. `match_failure_policy(...).counts` is whether the
-Job's podFailurePolicy counts a pod's failure, rather than ignoring it.
+A pod `is_tracked` while it has the finalizer.
 
 Source: Kubernetes pkg/controller/job/job_controller.go (trackJobStatusAndRemoveFinalizers).
 """
@@ -31,6 +30,8 @@ from .job_pods import (
     is_tracked,
 )
 
+_NO_INDEX = -1
+
 
 class Step(Enum):
     """The next step for a pod that has the tracking finalizer."""
@@ -53,7 +54,7 @@ class Counts:
     """The `recorded_indexes`, and the indexes of newly succeeded pods."""
     failed_indexes: Ranges | None = None
     """The failed indexes; None if the Job has no backoffLimitPerIndex."""
-    replaced: Mapping[int, Pod] = field(default_factory=dict)
+    last_failed_pods: Mapping[int, Pod] = field(default_factory=dict)
     """The last failed pod of each index; its replacement will inherit its failure count."""
 
 
@@ -67,31 +68,40 @@ def count(job: Job, owned: Iterable[Pod]) -> Counts:
     owned = [pod for pod in owned if _is_countable(job, pod)]
     recorded = uncounted(job)
     recorded_uids = {*recorded.succeeded, *recorded.failed}
-    new = [pod for pod in owned if is_tracked(pod) and pod.metadata.uid not in recorded_uids]
-    failures = [pod for pod in new if has_failed(spec, pod)]
-    successes = [pod for pod in new if pod.status.phase == "Succeeded"]
-    failed = status.failed + len(recorded.failed)
-    failed += sum(
-        policies.match_failure_policy(spec.pod_failure_policy, pod).counts for pod in failures
+    unrecorded = [pod for pod in owned if is_tracked(pod) and pod.metadata.uid not in recorded_uids]
+    failed_pods = [pod for pod in unrecorded if has_failed(spec, pod)]
+    succeeded_pods = [pod for pod in unrecorded if pod.status.phase == "Succeeded"]
+    failed_count = status.failed + len(recorded.failed)
+    failed_count += sum(
+        policies.match_failure_policy(spec.pod_failure_policy, pod).is_counted
+        for pod in failed_pods
     )
     if not is_indexed(spec):
-        return Counts(status.succeeded + len(recorded.succeeded) + len(successes), failed)
+        return Counts(
+            succeeded=status.succeeded + len(recorded.succeeded) + len(succeeded_pods),
+            failed=failed_count,
+        )
     recorded_indexes = indexes.parse(status.completed_indexes, spec.completions or 0)
-    completed = indexes.union((*recorded_indexes, *indexes.of(map(_index, successes))))
-    succeeded = indexes.total(completed)
+    completed = indexes.union((*recorded_indexes, *indexes.of(map(_index, succeeded_pods))))
+    succeeded_count = indexes.total(completed)
     if spec.backoff_limit_per_index is None:
-        return Counts(succeeded, failed, recorded_indexes, completed)
+        return Counts(
+            succeeded=succeeded_count,
+            failed=failed_count,
+            recorded_indexes=recorded_indexes,
+            completed_indexes=completed,
+        )
     recorded_failed = indexes.parse(status.failed_indexes, spec.completions or 0)
-    newly_failed = indexes.of(_index(pod) for pod in failures if _fails_index(job, pod))
+    newly_failed = indexes.of(_index(pod) for pod in failed_pods if _fails_index(job, pod))
     failed_indexes = indexes.union((*recorded_failed, *newly_failed))
-    replaced = _last_failed_pods(job, owned, indexes.union((*completed, *failed_indexes)))
+    last_failed_pods = _last_failed_pods(job, owned, indexes.union((*completed, *failed_indexes)))
     return Counts(
-        succeeded=succeeded,
-        failed=failed,
+        succeeded=succeeded_count,
+        failed=failed_count,
         recorded_indexes=recorded_indexes,
         completed_indexes=completed,
         failed_indexes=failed_indexes,
-        replaced=replaced,
+        last_failed_pods=last_failed_pods,
     )
 
 
@@ -100,10 +110,10 @@ def uncounted(job: Job) -> UncountedTerminatedPods:
     return job.status.uncounted_terminated_pods or UncountedTerminatedPods()
 
 
-def next_step(job: Job, pod: Pod, counts: Counts, *, target: str) -> Step:
+def next_step(job: Job, pod: Pod, counts: Counts, *, interim_type: str) -> Step:
     """Return the next step for a pod that has the tracking finalizer.
 
-    `target` is the Job's interim condition, if any. With FailureTarget, all pods that have not
+    `interim_type` is the Job's interim condition, or "". With FailureTarget, all pods that have not
     succeeded count as failed; with SuccessCriteriaMet, running pods are not counted.
 
     Kubernetes: `trackJobStatusAndRemoveFinalizers`, `canRemoveFinalizer`.
@@ -116,21 +126,21 @@ def next_step(job: Job, pod: Pod, counts: Counts, *, target: str) -> Step:
         is_recorded = is_indexed(job.spec) and indexes.has(counts.recorded_indexes, _index(pod))
         return Step.RELEASE if is_recorded or not _is_countable(job, pod) else Step.SUCCEEDED
     is_deleted = pod.metadata.deletion_timestamp is not None
-    if target == "SuccessCriteriaMet" and (is_deleted or not pods.is_terminal(pod)):
+    if interim_type == "SuccessCriteriaMet" and (is_deleted or not pods.is_terminal(pod)):
         return Step.RELEASE
-    if has_failed(job.spec, pod) or target == "FailureTarget":
-        is_ending = target or job.metadata.deletion_timestamp is not None
-        if not is_ending and counts.replaced.get(_index(pod)) is pod:
+    if has_failed(job.spec, pod) or interim_type == "FailureTarget":
+        is_ending = bool(interim_type) or job.metadata.deletion_timestamp is not None
+        if not is_ending and counts.last_failed_pods.get(_index(pod)) is pod:
             return Step.KEEP  # until its replacement has inherited its failure count
-        is_failure = policies.match_failure_policy(job.spec.pod_failure_policy, pod).counts
+        is_failure = policies.match_failure_policy(job.spec.pod_failure_policy, pod).is_counted
         return Step.FAILED if is_failure and _is_countable(job, pod) else Step.RELEASE
     return Step.RELEASE if job.metadata.deletion_timestamp is not None else Step.KEEP
 
 
 def _index(pod: Pod) -> int:
-    """Return the pod's completion index; -1 if it has none."""
+    """Return the pod's completion index, or _NO_INDEX."""
     index = index_of(pod)
-    return -1 if index is None else index
+    return _NO_INDEX if index is None else index
 
 
 def _is_countable(job: Job, pod: Pod) -> bool:
@@ -145,20 +155,20 @@ def _fails_index(job: Job, pod: Pod) -> bool:
     """
     verdict = policies.match_failure_policy(job.spec.pod_failure_policy, pod)
     limit = job.spec.backoff_limit_per_index or 0
-    return verdict.action == "FailIndex" or (verdict.counts and failures_before(pod) >= limit)
+    return verdict.action == "FailIndex" or (verdict.is_counted and failures_before(pod) >= limit)
 
 
-def _last_failed_pods(job: Job, owned: Iterable[Pod], finished: Ranges) -> dict[int, Pod]:
+def _last_failed_pods(job: Job, owned: Iterable[Pod], finished_indexes: Ranges) -> dict[int, Pod]:
     """Return the last failed pod of each unfinished index that has no active pod.
 
     Kubernetes: `getPodsWithDelayedDeletionPerIndex`.
     """
     owned = list(owned)
-    active = {_index(pod) for pod in owned if pods.is_active(pod)}
+    active_indexes = {_index(pod) for pod in owned if pods.is_active(pod)}
     by_index: dict[int, Pod] = {}
     failed = (pod for pod in owned if is_tracked(pod) and has_failed(job.spec, pod))
     # Sort by the index's number of earlier failures, so that its latest pod is assigned last.
     for pod in sorted(failed, key=lambda pod: (all_failures_before(pod), finish_time(pod))):
-        if _index(pod) not in active and not indexes.has(finished, _index(pod)):
+        if _index(pod) not in active_indexes and not indexes.has(finished_indexes, _index(pod)):
             by_index[_index(pod)] = pod
     return by_index

@@ -25,7 +25,7 @@ KUBECONFIG = "kubeconfig"
 SIGNATURE = "jws-kubeconfig-"
 """The prefix of a signature's key in the ConfigMap. The token's ID follows it."""
 
-_NAME = re.compile(r"bootstrap-token-(?P<id>[a-z0-9]{6})")
+_SECRET_NAME = re.compile(r"bootstrap-token-(?P<id>[a-z0-9]{6})")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -65,13 +65,13 @@ def sign(observed: Signatures) -> Iterator[Action]:
         return
     secrets_by_id = dict(_signing_keys(observed))
     desired = {
-        f"{SIGNATURE}{id_}": _signature(data[KUBECONFIG], id_, secrets_by_id[id_])
-        for id_ in secrets_by_id
+        f"{SIGNATURE}{token_id}": _signature(data[KUBECONFIG], token_id, token_secret)
+        for token_id, token_secret in secrets_by_id.items()
     }
-    signatures = {key: text for key, text in data.items() if key.startswith(SIGNATURE)}
-    if desired != signatures:
+    stored_signatures = {key: text for key, text in data.items() if key.startswith(SIGNATURE)}
+    if desired != stored_signatures:
         # In a merge patch, None removes the signatures that are no longer desired.
-        yield Patch(observed.info, {"data": {**dict.fromkeys(signatures), **desired}})
+        yield Patch(observed.info, {"data": {**dict.fromkeys(stored_signatures), **desired}})
     expirations = [
         expires_at
         for secret in observed.tokens
@@ -87,36 +87,36 @@ def _signing_keys(observed: Signatures) -> Iterator[tuple[str, str]]:
     Kubernetes: `getTokens`, `validateSecretForSigning`.
     """
     for secret in sorted(observed.tokens, key=lambda secret: secret.metadata.name):
-        name = _NAME.fullmatch(secret.metadata.name)
+        name_match = _SECRET_NAME.fullmatch(secret.metadata.name)
         expiration = _expiration(secret)
-        id_ = _text(secret.data, "token-id")
-        key = _text(secret.data, "token-secret")
-        if name is None or not key or name["id"] != id_:
+        token_id = _decoded_field(secret.data, "token-id")
+        token_secret = _decoded_field(secret.data, "token-secret")
+        if name_match is None or not token_secret or name_match["id"] != token_id:
             continue
         if expiration is not None and expiration <= observed.now:
             continue
-        if _text(secret.data, "usage-bootstrap-signing") == "true":
-            yield id_, key
+        if _decoded_field(secret.data, "usage-bootstrap-signing") == "true":
+            yield token_id, token_secret
 
 
 def _expiration(secret: Secret) -> datetime | None:
     """Return when a token expires; an unparseable expiration counts as expired."""
-    text = _text(secret.data, "expiration")
+    text = _decoded_field(secret.data, "expiration")
     try:
         return timestamps.parse(text) if text else None
     except ValueError:
         return _EPOCH
 
 
-def _text(data: Mapping[str, str], key: str) -> str:
+def _decoded_field(data: Mapping[str, str], key: str) -> str:
     return base64.b64decode(data.get(key, "")).decode(errors="replace")
 
 
-def _signature(content: str, id_: str, key: str) -> str:
+def _signature(content: str, token_id: str, token_secret: str) -> str:
     """Return a detached JWS, HS256. Source: RFC 7515, appendix F."""
-    header = _to_base64url(orjson.dumps({"alg": "HS256", "kid": id_}))
+    header = _to_base64url(orjson.dumps({"alg": "HS256", "kid": token_id}))
     signed = f"{header}.{_to_base64url(content.encode())}".encode()
-    return f"{header}..{_to_base64url(hmac.digest(key.encode(), signed, hashlib.sha256))}"
+    return f"{header}..{_to_base64url(hmac.digest(token_secret.encode(), signed, hashlib.sha256))}"
 
 
 def _to_base64url(raw: bytes) -> str:

@@ -25,10 +25,10 @@ VALIDITY = timedelta(days=365)
 VALIDITY_MIN = timedelta(minutes=10)
 BACKDATE = timedelta(minutes=5)
 """How far a certificate's notBefore is backdated, to allow for clock skew."""
-SHORT = timedelta(hours=8)
+SHORT_LIFETIME = timedelta(hours=8)
 """A lifetime below this counts from now; a longer one counts from the backdated start."""
 
-_USAGES = {
+_KEY_USAGE_FLAGS = {
     "signing": "digital_signature",
     "digital signature": "digital_signature",
     "content commitment": "content_commitment",
@@ -41,7 +41,7 @@ _USAGES = {
     "decipher only": "decipher_only",
 }
 """The argument of `x509.KeyUsage` for each key usage in a CSR's `spec.usages`."""
-_PURPOSES = {
+_EXTENDED_USAGE_OIDS = {
     "any": "2.5.29.37.0",
     "server auth": "1.3.6.1.5.5.7.3.1",
     "client auth": "1.3.6.1.5.5.7.3.2",
@@ -125,7 +125,7 @@ def issue_certificate(observed: Observed, csr: "x509.CertificateSigningRequest")
 
     issuer = x509.load_pem_x509_certificate(observed.ca.certificate)
     key = certificates.key_of(issuer, observed.ca.key)
-    not_before, not_after = _validity(observed, issuer.not_valid_after_utc)
+    not_before, not_after = _validity_period(observed, issuer.not_valid_after_utc)
     builder = (
         x509.CertificateBuilder()
         .subject_name(subject_in(csr))
@@ -135,7 +135,7 @@ def issue_certificate(observed: Observed, csr: "x509.CertificateSigningRequest")
         .not_valid_before(not_before)
         .not_valid_after(not_after)
     )
-    for extension, is_critical in _extensions(observed.request.spec.usages):
+    for extension, is_critical in _usage_extensions(observed.request.spec.usages):
         builder = builder.add_extension(extension, critical=is_critical)
     builder = builder.add_extension(
         x509.BasicConstraints(ca=False, path_length=None), critical=True
@@ -144,11 +144,12 @@ def issue_certificate(observed: Observed, csr: "x509.CertificateSigningRequest")
     builder = builder.add_extension(key_id, critical=False)
     if names := requests.subject_alt_names(csr):
         # RFC 5280 requires the SANs to be critical if the subject is empty.
-        builder = builder.add_extension(names, critical=not list(subject_in(csr)))
+        is_subject_empty = not list(subject_in(csr))
+        builder = builder.add_extension(names, critical=is_subject_empty)
     return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
 
-def _validity(observed: Observed, ca_not_after: datetime) -> tuple[datetime, datetime]:
+def _validity_period(observed: Observed, ca_not_after: datetime) -> tuple[datetime, datetime]:
     """Return notBefore and notAfter. Raises ValueError if the CA has expired."""
     if observed.now >= ca_not_after:
         raise ValueError(f"the signer has expired: NotAfter={timestamps.format(ca_not_after)}")
@@ -156,25 +157,27 @@ def _validity(observed: Observed, ca_not_after: datetime) -> tuple[datetime, dat
     lifetime = observed.validity
     if requested_s is not None:
         lifetime = min(max(timedelta(seconds=requested_s), VALIDITY_MIN), lifetime)
-    not_after = observed.now + (lifetime if lifetime < SHORT else lifetime - BACKDATE)
+    not_after = observed.now + (lifetime if lifetime < SHORT_LIFETIME else lifetime - BACKDATE)
     # Nodes renew at 70 % of the validity period; backdating must not put that point in the past.
     backdate = min(BACKDATE, observed.validity / 10)
     return observed.now - backdate, min(not_after, ca_not_after)
 
 
-def _extensions(usages: Sequence[str]) -> "Iterator[tuple[x509.ExtensionType, bool]]":
+def _usage_extensions(usages: Sequence[str]) -> "Iterator[tuple[x509.ExtensionType, bool]]":
     """Yield the key usage extensions, each with whether it is critical.
 
     Kubernetes: `keyUsagesFromStrings`.
     """
     from cryptography import x509
 
-    key_usages = {_USAGES[usage] for usage in usages if usage in _USAGES}
+    key_usages = {_KEY_USAGE_FLAGS[usage] for usage in usages if usage in _KEY_USAGE_FLAGS}
     if key_usages:
-        flags = {flag: flag in key_usages for flag in _USAGES.values()}
+        flags = {flag: flag in key_usages for flag in _KEY_USAGE_FLAGS.values()}
         if not flags["key_agreement"]:  # encipher_only and decipher_only require key_agreement
             flags |= {"encipher_only": False, "decipher_only": False}
         yield x509.KeyUsage(**flags), True
-    purposes = dict.fromkeys(_PURPOSES[usage] for usage in usages if usage in _PURPOSES)
+    purposes = dict.fromkeys(
+        _EXTENDED_USAGE_OIDS[usage] for usage in usages if usage in _EXTENDED_USAGE_OIDS
+    )
     if purposes:
         yield x509.ExtendedKeyUsage(map(x509.ObjectIdentifier, purposes)), False

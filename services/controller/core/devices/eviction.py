@@ -26,7 +26,7 @@ from pybernetes.rules.device_taints import DeviceId
 from .. import pods
 from ..actions import Action, Delete, Patch, RecheckAt, RecordEvent, tree_of
 
-REASON = "DeviceTaintManagerEviction"
+EVENT_REASON = "DeviceTaintManagerEviction"
 _CONDITION_REASON = "DeletionByDeviceTaintManager"
 
 Taints: TypeAlias = Mapping[DeviceId, tuple[DeviceTaint, ...]]
@@ -56,11 +56,11 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     evict_at = deadline(observed)
     if evict_at is None:
         if observed.is_eviction_pending and not _is_finished_or_deleted(pod):
-            yield RecordEvent(pod, "Normal", REASON, "Cancelling deletion")
+            yield RecordEvent(pod, "Normal", EVENT_REASON, "Cancelling deletion")
     elif evict_at > observed.now:
         yield RecheckAt(evict_at)
     else:
-        yield RecordEvent(pod, "Normal", REASON, "Marking for deletion")
+        yield RecordEvent(pod, "Normal", EVENT_REASON, "Marking for deletion")
         yield from _set_disruption_target(pod, observed.now)
         yield Delete(pod)
 
@@ -90,13 +90,14 @@ def no_execute_taints(
     resource_slice: ResourceSlice | None,
 ) -> dict[DeviceId, tuple[DeviceTaint, ...]]:
     """Return the NoExecute taints of a ResourceSlice, by device."""
+    if resource_slice is None:
+        return {}
+    spec = resource_slice.spec
     taints = {}
-    if resource_slice is not None:
-        for device in resource_slice.spec.devices:
-            if no_execute := tuple(taint for taint in device.taints if taint.effect == "NoExecute"):
-                taints[resource_slice.spec.driver, resource_slice.spec.pool.name, device.name] = (
-                    no_execute
-                )
+    for device in spec.devices:
+        no_execute = tuple(taint for taint in device.taints if taint.effect == "NoExecute")
+        if no_execute:
+            taints[spec.driver, spec.pool.name, device.name] = no_execute
     return taints
 
 
@@ -118,10 +119,9 @@ def consumers_of(claim: ResourceClaim | None) -> Iterator[tuple[str, str]]:
 def is_marked(pod: Pod) -> bool:
     """Whether the pod has the DisruptionTarget condition of this controller."""
     condition = pods.condition(pod, "DisruptionTarget")
-    return condition is not None and (condition.status, condition.reason) == (
-        "True",
-        _CONDITION_REASON,
-    )
+    if condition is None:
+        return False
+    return condition.status == "True" and condition.reason == _CONDITION_REASON
 
 
 def _tolerated_until(
@@ -138,7 +138,7 @@ def _tolerated_until(
         if device_claims.tolerates(toleration, taint)
     ]
     finite = [limit for limit in limits if limit is not None]
-    if len(finite) < len(limits):
+    if None in limits:
         return None
     tolerated_s = max(0, min(finite, default=0))
     return (taint.time_added or now) + timestamps.span(tolerated_s)

@@ -20,9 +20,9 @@ from ..actions import Action, Create, Patch, RecordEvent, WriteEvents, tree_of
 
 POD_CLAIM_NAME = "resource.kubernetes.io/pod-claim-name"
 """On generated ResourceClaims: the name of the entry in the pod's spec.resourceClaims."""
-BASE_MAX = 57
+NAME_PREFIX_MAX = 57
 """The longest generateName prefix; a hyphen and five characters follow."""
-FAILED = "FailedResourceClaimCreation"
+FAILED_REASON = "FailedResourceClaimCreation"
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +56,8 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     if claim_names:
         statuses = {stored.name: tree_of(stored) for stored in pod.status.resource_claim_statuses}
         statuses |= {
-            name: {"name": name, "resourceClaimName": claim} for name, claim in claim_names.items()
+            entry_name: {"name": entry_name, "resourceClaimName": claim_name}
+            for entry_name, claim_name in claim_names.items()
         }
         status: Json = {"resourceClaimStatuses": [*statuses.values()]}
         yield Patch(pod, {"status": status}, subresource="status")
@@ -87,18 +88,23 @@ def _generated_claim(observed: Observed, entry: PodResourceClaim) -> ResourceCla
     return None
 
 
-def _create(observed: Observed, entry: PodResourceClaim, name: str) -> Create | RecordEvent:
-    """Create a ResourceClaim from the template `name`, or report that the template is missing.
+def _create(
+    observed: Observed, entry: PodResourceClaim, template_name: str
+) -> Create | RecordEvent:
+    """Create a ResourceClaim from a template, or report that the template is missing.
 
     Kubernetes: `handleClaim`.
     """
     pod = observed.pod
-    template = observed.templates.get(name)
-    text = f"PodResourceClaim {entry.name}"
+    template = observed.templates.get(template_name)
+    prefix = f"PodResourceClaim {entry.name}"
     if template is None:
-        error = f'resourceclaimtemplate.resource.k8s.io "{name}" not found'
+        error = f'resourceclaimtemplate.resource.k8s.io "{template_name}" not found'
         return RecordEvent(
-            pod, "Warning", FAILED, f'{text}: resource claim template "{name}": {error}'
+            pod,
+            "Warning",
+            FAILED_REASON,
+            f'{prefix}: resource claim template "{template_name}": {error}',
         )
     # The pod is the controller, but must not get the blockOwnerDeletion that `controller=True`
     # would add here. So the `controller` field is set by hand below.
@@ -114,17 +120,19 @@ def _create(observed: Observed, entry: PodResourceClaim, name: str) -> Create | 
     }
     tree = {"metadata": meta, "spec": tree_of(template.spec.spec)}
     # Only a failure records an Event. The API server's error then replaces `{error}`.
-    failed = f"{text}: create ResourceClaim : {{error}}"
-    events = WriteEvents(pod, reason="", message="", reason_failed=FAILED, message_failed=failed)
+    failed = f"{prefix}: create ResourceClaim : {{error}}"
+    events = WriteEvents(
+        pod, reason="", message="", reason_failed=FAILED_REASON, message_failed=failed
+    )
     return Create(ResourceClaim, tree, events)
 
 
-def _name_prefix(pod: str, entry: str) -> str:
+def _name_prefix(pod_name: str, entry_name: str) -> str:
     """Return the generateName prefix; if too long, both parts are truncated in proportion."""
-    base = f"{pod}-{entry}-"
-    if len(base) <= BASE_MAX:
+    base = f"{pod_name}-{entry_name}-"
+    if len(base) <= NAME_PREFIX_MAX:
         return base
-    parts = (name[: len(name) * BASE_MAX // len(base)] for name in (pod, entry))
+    parts = (name[: len(name) * NAME_PREFIX_MAX // len(base)] for name in (pod_name, entry_name))
     return "-".join(parts)
 
 

@@ -77,15 +77,15 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     now = observed.now
     reason, message = _describe(observed)
     if observed.evicted:
-        evicted = _format_count(observed.evicted, "pod", "pods")
-        message = f"{message} {evicted} evicted since starting the controller.".lstrip()
+        evicted_text = _format_count(observed.evicted, "pod", "pods")
+        message = f"{message} {evicted_text} evicted since starting the controller.".lstrip()
     old = _current_condition(rule)
     if old is not None:
         if (old.reason, old.message) == (reason, message):
             return
         if old.reason == "Completed" and reason == "NotStarted":
             return  # a restart has only reset the count of evicted pods
-    new = conditions.put(
+    updated_conditions = conditions.put(
         map(tree_of, rule.status.conditions),
         CONDITION,
         "True" if reason == "PodsPendingEviction" else "False",
@@ -97,7 +97,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
             "lastTransitionTime": timestamps.format(now),
         },
     )
-    yield Patch(rule, {"status": {"conditions": new}}, subresource="status")
+    yield Patch(rule, {"status": {"conditions": updated_conditions}}, subresource="status")
 
 
 def _describe(observed: Observed) -> tuple[str, str]:
@@ -108,13 +108,13 @@ def _describe(observed: Observed) -> tuple[str, str]:
         for pod, claim in observed.users
         if evicts(rule, pod, claim, observed.now)
     }
-    where = _format_count(
+    namespaces_text = _format_count(
         len({namespace for namespace, _ in pending}), "namespace", "different namespaces"
     )
     match rule.spec.taint.effect:
         case "NoExecute" if pending:
-            pods = _format_count(len(pending), "pod needs", "pods need")
-            return "PodsPendingEviction", f"{pods} to be evicted in {where}."
+            pods_text = _format_count(len(pending), "pod needs", "pods need")
+            return "PodsPendingEviction", f"{pods_text} to be evicted in {namespaces_text}."
         case "NoExecute":
             return ("Completed" if observed.evicted else "NotStarted"), ""
         case "None":
@@ -124,10 +124,10 @@ def _describe(observed: Observed) -> tuple[str, str]:
                 observed.published, "published device", "published devices"
             )
             allocated_text = _format_count(allocated, "allocated device", "allocated devices")
-            pods = _format_count(len(pending), "pod", "pods")
+            pods_text = _format_count(len(pending), "pod", "pods")
             return "NoEffect", (
                 f"{published_text} selected. {allocated_text} selected. "
-                f"{pods} would be evicted in {where} if the effect "
+                f"{pods_text} would be evicted in {namespaces_text} if the effect "
                 "was NoExecute. This information will not be updated again. "
                 "Recreate the DeviceTaintRule to trigger an update."
             )

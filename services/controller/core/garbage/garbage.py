@@ -152,8 +152,8 @@ def _propagation(finalizers: tuple[str, ...]) -> str:
     return "Foreground" if FOREGROUND in finalizers else "Background"
 
 
-def _blocks(dependent: Object, uid: str) -> bool:
+def _blocks(dependent: Object, owner_uid: str) -> bool:
     return any(
-        ref.uid == uid and bool(ref.block_owner_deletion)
+        ref.uid == owner_uid and bool(ref.block_owner_deletion)
         for ref in dependent.metadata.owner_references
     )

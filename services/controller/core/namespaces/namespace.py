@@ -60,26 +60,24 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     namespace = observed.namespace
     if namespace.metadata.deletion_timestamp is None or FINALIZER not in namespace.spec.finalizers:
         return
-    if not observed.contents and not observed.failures and not observed.undiscovered:
+    has_problems = bool(observed.failures or observed.undiscovered)
+    if not observed.contents and not has_problems:
         if namespace.metadata.finalizers or len(namespace.spec.finalizers) > 1:
             # Other finalizers keep the namespace, so clear the conditions that report content.
-            yield from _write_status(namespace, _conditions(observed, {}, timedelta()))
+            yield from _write_status(
+                namespace, _conditions(observed, due_contents={}, time_left=timedelta())
+            )
         yield Finalize(namespace)
         return
     pods = {resource: left for resource, left in observed.contents.items() if _is_pods(resource)}
-    due_contents = pods or dict(
-        observed.contents
-    )  # the other resources wait until the pods are gone
-    to_delete = tuple(
-        sorted(
-            (resource for resource in due_contents if not due_contents[resource].is_terminating),
-            key=_order,
-        )
-    )
-    if observed.failures or observed.undiscovered or not to_delete:
-        estimate = _estimate(observed, due_contents)
-        yield from _write_status(namespace, _conditions(observed, due_contents, estimate))
-        yield RecheckAt(observed.now + estimate / 2 + timedelta(seconds=1))
+    # The other resources wait until the pods are gone.
+    due_contents = pods or dict(observed.contents)
+    undeleted = [resource for resource, left in due_contents.items() if not left.is_terminating]
+    to_delete = tuple(sorted(undeleted, key=_group_and_plural))
+    if has_problems or not to_delete:
+        time_left = _estimate_time_left(observed, due_contents)
+        yield from _write_status(namespace, _conditions(observed, due_contents, time_left))
+        yield RecheckAt(observed.now + time_left / 2 + timedelta(seconds=1))
     elif namespace.status.phase != "Terminating":
         yield from _write_status(namespace, namespace.status.conditions)
     if to_delete:
@@ -91,14 +89,14 @@ def _is_pods(resource: Resource) -> bool:
     return (resource.group, resource.plural) == ("", "pods")
 
 
-def _order(resource: Resource) -> tuple[str, str]:
+def _group_and_plural(resource: Resource) -> tuple[str, str]:
     return (resource.group, resource.plural)
 
 
 def _write_status(
     namespace: Namespace, conditions: Sequence[NamespaceCondition]
 ) -> Iterator[Action]:
-    if (*conditions,) == namespace.status.conditions and namespace.status.phase == "Terminating":
+    if tuple(conditions) == namespace.status.conditions and namespace.status.phase == "Terminating":
         return
     status = {
         "phase": "Terminating",
@@ -107,7 +105,9 @@ def _write_status(
     yield Patch(namespace, {"status": status}, subresource="status", is_versioned=False)
 
 
-def _estimate(observed: Observed, due_contents: Mapping[Resource, RemainingObjects]) -> timedelta:
+def _estimate_time_left(
+    observed: Observed, due_contents: Mapping[Resource, RemainingObjects]
+) -> timedelta:
     """Estimate how long the remaining deletions take; zero if they are overdue.
 
     Kubernetes: `estimateGracefulTermination`.
@@ -119,15 +119,12 @@ def _estimate(observed: Observed, due_contents: Mapping[Resource, RemainingObjec
     )
     if grace > waited:
         return grace
-    return (
-        FINALIZER_ESTIMATE
-        if any(remaining.finalizers for remaining in due_contents.values())
-        else timedelta()
-    )
+    has_finalizers = any(remaining.finalizers for remaining in due_contents.values())
+    return FINALIZER_ESTIMATE if has_finalizers else timedelta()
 
 
 def _conditions(
-    observed: Observed, due_contents: Mapping[Resource, RemainingObjects], estimate: timedelta
+    observed: Observed, due_contents: Mapping[Resource, RemainingObjects], time_left: timedelta
 ) -> list[NamespaceCondition]:
     """Return the namespace's conditions, after updating the five that this controller owns.
 
@@ -135,7 +132,8 @@ def _conditions(
     """
     name = observed.namespace.metadata.name
     failures = [*observed.failures]
-    if not estimate:  # the deletions are overdue
+    is_overdue = time_left == timedelta()
+    if is_overdue:
         failures += [
             f"unexpected items still remain in namespace: {name}"
             f" for gvr: {resource.group}/{resource.version}, Resource={resource.plural}"

@@ -21,7 +21,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
-from ..actions import Action, Create, Delete, Patch, labels_patch, tree_of
+from ..actions import Action, Create, Delete, Patch, string_map_patch, tree_of
 from . import membership
 from .membership import Port, Ports
 
@@ -37,6 +37,7 @@ LEADER = "control-plane.alpha.kubernetes.io/leader"
 """Marks Endpoints that are used as a leader election lock."""
 
 Addresses = tuple[EndpointAddress, ...]
+_AddressAndReadiness = tuple[EndpointAddress, bool]
 Backend = tuple[EndpointAddress, bool, Ports]
 """An address, whether it is ready, and its ports."""
 
@@ -76,25 +77,25 @@ def _write_endpoints(
     service: Service, existing: Endpoints | None, candidates: tuple[Pod, ...]
 ) -> Iterator[Action]:
     """Create a Service's Endpoints, or patch the subsets, labels and annotations that differ."""
-    subsets, is_truncated = _truncate(_group_into_subsets(_backends(service, candidates)))
+    subsets, is_truncated = _truncate(_group_into_subsets(_desired_backends(service, candidates)))
     old = existing or Endpoints()
     patch: Json = {}
     annotations: Json = {}  # a value of None removes the annotation
     # The stored subsets may have the same content in another order or grouping.
-    is_same = subsets == old.subsets or subsets == _group_into_subsets(_backends_in(old.subsets))
-    if existing is None or not is_same:
+    has_same_subsets = subsets == old.subsets or subsets == _regrouped(old.subsets)
+    if existing is None or not has_same_subsets:
         patch["subsets"] = [tree_of(subset) for subset in subsets]
         # The trigger time is the earliest readiness change that this write reflects, or None.
         transitions = membership.transition_times(service, candidates)
         trigger_time = membership.trigger_time(
-            _readiness(old.subsets), _readiness(subsets), transitions
+            _readiness_by_uid(old.subsets), _readiness_by_uid(subsets), transitions
         )
         if existing is None and (created := service.metadata.creation_timestamp):
             trigger_time = timestamps.format(created)
         annotations[well_known.LAST_CHANGE_TRIGGER_TIME] = trigger_time
     annotations[OVER_CAPACITY] = "truncated" if is_truncated else None
     changes = {
-        "labels": labels_patch(old.metadata.labels, _labels(service)),
+        "labels": string_map_patch(old.metadata.labels, _labels(service)),
         "annotations": {
             key: text
             for key, text in annotations.items()
@@ -103,13 +104,13 @@ def _write_endpoints(
     }
     meta = {name: change for name, change in changes.items() if change}
     if existing is None:
-        names = {"name": service.metadata.name, "namespace": service.metadata.namespace}
-        yield Create(Endpoints, {"metadata": names | meta, **patch})
+        identity = {"name": service.metadata.name, "namespace": service.metadata.namespace}
+        yield Create(Endpoints, {"metadata": identity | meta, **patch})
     elif patch or meta:
         yield Patch(existing, patch | {"metadata": meta})
 
 
-def _backends(service: Service, candidates: tuple[Pod, ...]) -> Iterator[Backend]:
+def _desired_backends(service: Service, candidates: tuple[Pod, ...]) -> Iterator[Backend]:
     """Yield a backend for each of the Service's pods, with its IP of the primary family."""
     publish_not_ready = service.spec.publish_not_ready_addresses
     family = membership.families(service)[0]
@@ -119,11 +120,13 @@ def _backends(service: Service, candidates: tuple[Pod, ...]) -> Iterator[Backend
         is_terminating = pod.metadata.deletion_timestamp is not None
         if ip is None or (is_terminating and not publish_not_ready):
             continue
-        if ports or (not service.spec.ports and membership.is_headless(service)):
-            yield _address(service, pod, ip), publish_not_ready or pods.is_ready(pod), ports
+        needs_no_ports = not service.spec.ports and membership.is_headless(service)
+        if ports or needs_no_ports:
+            is_ready = publish_not_ready or pods.is_ready(pod)
+            yield _address(service, pod, ip), is_ready, ports
 
 
-def _backends_in(subsets: Iterable[EndpointSubset]) -> Iterator[Backend]:
+def _backends_of_subsets(subsets: Iterable[EndpointSubset]) -> Iterator[Backend]:
     for subset in subsets:
         ports = membership.ports_of_subset(subset)
         yield from ((address, True, ports) for address in subset.addresses)
@@ -140,16 +143,17 @@ def _group_into_subsets(backends: Iterable[Backend]) -> tuple[EndpointSubset, ..
 
     Kubernetes: `RepackSubsets`.
     """
-    # First list the addresses of each port. A key is a tuple of one port, or empty for no port.
-    addresses_by_port: dict[Ports, list[tuple[EndpointAddress, bool]]] = {}
+    # First list the addresses of each port. A headless Service may have no ports: its addresses
+    # are listed under the empty tuple.
+    addresses_by_port: dict[Ports, list[_AddressAndReadiness]] = {}
     for address, is_ready, ports in sorted(backends, key=_by_ip_and_uid):
-        keys: list[Ports] = [(port,) for port in ports]
-        for key in keys or [()]:  # a headless Service may have no ports
-            addresses_by_port.setdefault(key, []).append((address, is_ready))
+        single_ports: list[Ports] = [(port,) for port in ports] if ports else [()]
+        for single_port in single_ports:
+            addresses_by_port.setdefault(single_port, []).append((address, is_ready))
     # Then merge the ports that have the same list of addresses.
-    ports_by_addresses: dict[tuple[tuple[EndpointAddress, bool], ...], list[Port]] = {}
-    for key, addresses in sorted(addresses_by_port.items()):
-        ports_by_addresses.setdefault(tuple(addresses), []).extend(key)
+    ports_by_addresses: dict[tuple[_AddressAndReadiness, ...], list[Port]] = {}
+    for single_port, addresses in sorted(addresses_by_port.items()):
+        ports_by_addresses.setdefault(tuple(addresses), []).extend(single_port)
     return tuple(
         EndpointSubset(
             addresses=tuple(address for address, is_ready in addresses if is_ready),
@@ -168,6 +172,10 @@ def _group_into_subsets(backends: Iterable[Backend]) -> tuple[EndpointSubset, ..
     )
 
 
+def _regrouped(subsets: Iterable[EndpointSubset]) -> tuple[EndpointSubset, ...]:
+    return _group_into_subsets(_backends_of_subsets(subsets))
+
+
 def _truncate(
     subsets: tuple[EndpointSubset, ...],
 ) -> tuple[tuple[EndpointSubset, ...], bool]:
@@ -177,20 +185,21 @@ def _truncate(
 
     Kubernetes: `truncateEndpoints`.
     """
-    if sum(len(sub.addresses) + len(sub.not_ready_addresses) for sub in subsets) <= ADDRESSES_MAX:
+    total = sum(len(subset.addresses) + len(subset.not_ready_addresses) for subset in subsets)
+    if total <= ADDRESSES_MAX:
         return subsets, False
-    ready = [*_shares([sub.addresses for sub in subsets], ADDRESSES_MAX)]
+    ready = [*_cut_proportionally([subset.addresses for subset in subsets], ADDRESSES_MAX)]
     capacity = ADDRESSES_MAX - sum(map(len, ready))
-    not_ready = _shares([sub.not_ready_addresses for sub in subsets], capacity)
+    not_ready = _cut_proportionally([subset.not_ready_addresses for subset in subsets], capacity)
     truncated = tuple(
-        EndpointSubset(addresses=addresses, not_ready_addresses=others, ports=subset.ports)
-        for subset, addresses, others in zip(subsets, ready, not_ready, strict=True)
-        if addresses or others
+        EndpointSubset(addresses=ready_part, not_ready_addresses=not_ready_part, ports=subset.ports)
+        for subset, ready_part, not_ready_part in zip(subsets, ready, not_ready, strict=True)
+        if ready_part or not_ready_part
     )
     return truncated, True
 
 
-def _shares(lists: list[Addresses], capacity: int) -> Iterator[Addresses]:
+def _cut_proportionally(lists: list[Addresses], capacity: int) -> Iterator[Addresses]:
     """Cut each list in proportion to its length, to at most `capacity` addresses in total."""
     total = sum(map(len, lists)) or 1
     left = capacity
@@ -200,8 +209,8 @@ def _shares(lists: list[Addresses], capacity: int) -> Iterator[Addresses]:
         yield kept
 
 
-def _readiness(subsets: Iterable[EndpointSubset]) -> dict[str, bool]:
-    return {_uid(address): is_ready for address, is_ready, _ in _backends_in(subsets)}
+def _readiness_by_uid(subsets: Iterable[EndpointSubset]) -> dict[str, bool]:
+    return {_uid(address): is_ready for address, is_ready, _ in _backends_of_subsets(subsets)}
 
 
 def _address(service: Service, pod: Pod, ip: str) -> EndpointAddress:

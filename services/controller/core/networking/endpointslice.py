@@ -23,7 +23,7 @@ from pybernetes.machinery.well_known import LAST_CHANGE_TRIGGER_TIME
 from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
-from ..actions import Action, Create, Delete, Patch, labels_patch, tree_of
+from ..actions import Action, Create, Delete, Patch, string_map_patch, tree_of
 from ..garbage.garbage import ORPHAN
 from ..ownership import controller_reference, controls
 from . import hints, membership
@@ -99,25 +99,28 @@ def _sync_slices(
     # When each pod's readiness last changed, for the last-change-trigger-time annotation.
     transitions = membership.transition_times(service, observed.pods)
     unused: list[EndpointSlice] = []
-    new: list[tuple[Group, Endpoints]] = []
+    to_create: list[tuple[Group, Endpoints]] = []
     for group in sorted(desired.keys() | existing.keys()):
-        needs_placeholder = desired.get(group) == {}  # a family without endpoints keeps one slice
-        for target, endpoints in _distribute(desired.get(group), existing.get(group, [])):
-            if target is None:
-                new.append((group, endpoints))
-            elif endpoints or (needs_placeholder and target is existing[group][0]):
-                yield from _update_slice(service, target, group, endpoints, transitions)
+        # A family without endpoints keeps one empty slice.
+        needs_placeholder = group in desired and not desired[group]
+        for endpoint_slice, endpoints in _distribute(desired.get(group), existing.get(group, [])):
+            if endpoint_slice is None:
+                to_create.append((group, endpoints))
+                continue
+            is_placeholder = needs_placeholder and endpoint_slice is existing[group][0]
+            if endpoints or is_placeholder:
+                yield from _update_slice(service, endpoint_slice, group, endpoints, transitions)
             else:
-                unused.append(target)
-    for group, endpoints in new:
+                unused.append(endpoint_slice)
+    for group, endpoints in to_create:
         family, _ = group
         if spare := next((slice_ for slice_ in unused if slice_.address_type == family), None):
             unused.remove(spare)
             yield from _update_slice(service, spare, group, endpoints, transitions)
         elif service.metadata.deletion_timestamp is None:  # a terminating Service gets no new slice
-            tree = _slice(service, group, endpoints)
-            if since := membership.trigger_time({}, _serving_by_uid(endpoints), transitions):
-                tree["metadata"]["annotations"] = {LAST_CHANGE_TRIGGER_TIME: since}
+            tree = _new_slice(service, group, endpoints)
+            if trigger_time := membership.trigger_time({}, _serving_by_uid(endpoints), transitions):
+                tree["metadata"]["annotations"] = {LAST_CHANGE_TRIGGER_TIME: trigger_time}
             yield Create(EndpointSlice, tree)
     yield from map(Delete, unused)
 
@@ -129,7 +132,7 @@ def _desired_endpoints(observed: Observed) -> dict[Group, dict[str, Endpoint]]:
     if not observed.service.spec.publish_not_ready_addresses:
         members = [pod for pod in members if pod.spec.node_name not in observed.missing_nodes]
     for family in membership.families(observed.service):
-        empty: Group = (family, ())
+        placeholder: Group = (family, ())
         for pod in members:
             ip = membership.address(pod, family)
             if ip is not None:
@@ -137,7 +140,7 @@ def _desired_endpoints(observed: Observed) -> dict[Group, dict[str, Endpoint]]:
                 endpoint = _endpoint(observed, pod, ip)
                 groups.setdefault(group, {})[pod.metadata.uid] = endpoint
         if not any(group_family == family for group_family, _ in groups):
-            groups[empty] = {}
+            groups[placeholder] = {}
     for endpoints in groups.values():
         endpoints.update(
             hints.endpoints_with_hints(observed.service, endpoints, observed.zone_shares)
@@ -156,20 +159,24 @@ def _distribute(
     Kubernetes: `reconcileByPortMapping`.
     """
     unassigned = dict(desired or {})
-    # For each existing slice, the endpoints that stay in it. Only new ones remain in `unassigned`.
-    kept = [
-        [unassigned.pop(uid) for uid in map(_uid_of, slice_.endpoints) if uid in unassigned]
-        for slice_ in existing
-    ]
-    new = tuple(unassigned.values())
+    kept = [_pop_endpoints_of(slice_, unassigned) for slice_ in existing]
+    unplaced = tuple(unassigned.values())
     for endpoint_slice, assigned in zip(existing, kept, strict=True):
         capacity = max(0, ENDPOINTS_MAX - len(assigned))
-        yield endpoint_slice, (*assigned, *new[:capacity])
-        new = new[capacity:]
-    for start in range(0, len(new), ENDPOINTS_MAX):
-        yield None, new[start : start + ENDPOINTS_MAX]
+        yield endpoint_slice, (*assigned, *unplaced[:capacity])
+        unplaced = unplaced[capacity:]
+    for start in range(0, len(unplaced), ENDPOINTS_MAX):
+        yield None, unplaced[start : start + ENDPOINTS_MAX]
     if not desired and not existing:
         yield None, ()  # the empty placeholder slice of a family without endpoints
+
+
+def _pop_endpoints_of(
+    endpoint_slice: EndpointSlice, unassigned: dict[str, Endpoint]
+) -> list[Endpoint]:
+    """Remove from `unassigned` the endpoints whose pods are in this slice, and return them."""
+    uids = map(_uid_of, endpoint_slice.endpoints)
+    return [unassigned.pop(uid) for uid in uids if uid in unassigned]
 
 
 def _update_slice(
@@ -188,10 +195,10 @@ def _update_slice(
     if endpoints != endpoint_slice.endpoints:
         patch["endpoints"] = [tree_of(endpoint) for endpoint in endpoints]
         before = _serving_by_uid(endpoint_slice.endpoints)
-        since = membership.trigger_time(before, _serving_by_uid(endpoints), transitions)
-        if since != endpoint_slice.metadata.annotations.get(LAST_CHANGE_TRIGGER_TIME):
-            metadata["annotations"] = {LAST_CHANGE_TRIGGER_TIME: since}
-    if labels := labels_patch(endpoint_slice.metadata.labels, _labels(service)):
+        trigger_time = membership.trigger_time(before, _serving_by_uid(endpoints), transitions)
+        if trigger_time != endpoint_slice.metadata.annotations.get(LAST_CHANGE_TRIGGER_TIME):
+            metadata["annotations"] = {LAST_CHANGE_TRIGGER_TIME: trigger_time}
+    if labels := string_map_patch(endpoint_slice.metadata.labels, _labels(service)):
         metadata["labels"] = labels
     if metadata:
         patch["metadata"] = metadata
@@ -203,7 +210,7 @@ def _serving_by_uid(endpoints: Endpoints) -> dict[str, bool | None]:
     return {_uid_of(endpoint): endpoint.conditions.serving for endpoint in endpoints}
 
 
-def _slice(service: Service, group: Group, endpoints: Endpoints) -> Json:
+def _new_slice(service: Service, group: Group, endpoints: Endpoints) -> Json:
     """Build a new EndpointSlice. Kubernetes: `newEndpointSlice`."""
     family, ports = group
     return {

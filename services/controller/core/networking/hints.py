@@ -73,11 +73,15 @@ def endpoints_with_hints(
     ready = {
         uid: endpoint for uid, endpoint in sorted(endpoints.items()) if endpoint.conditions.ready
     }
-    zones = {uid: endpoint.zone or "" for uid, endpoint in ready.items()}
+    zone_by_uid = {uid: endpoint.zone or "" for uid, endpoint in ready.items()}
     if is_auto:
-        zones = {} if _obstacle(zones.values(), shares) else _balance_zones(zones, shares)
+        zone_by_uid = (
+            {}
+            if _why_no_hints(zone_by_uid.values(), shares)
+            else _balance_zones(zone_by_uid, shares)
+        )
     by_uid = {}
-    for uid, zone in zones.items():
+    for uid, zone in zone_by_uid.items():
         node = ready[uid].node_name if distribution == "PreferSameNode" and not is_auto else None
         if zone or node:
             hints = EndpointHints(
@@ -99,21 +103,23 @@ def report(
 
     `old` and `new` are the Service's endpoints of one IP family, before and after this sync.
     """
-    where = f", addressType: {family}"
+    family_suffix = f", addressType: {family}"
     if not is_automatic(service):
         if any(endpoint.hints for endpoint in old):
-            text = f"Topology Aware Hints has been disabled{where}"
+            text = f"Topology Aware Hints has been disabled{family_suffix}"
             yield RecordEvent(service, "Warning", "TopologyAwareHintsDisabled", text)
-    elif obstacle := _obstacle(
+    elif obstacle := _why_no_hints(
         [endpoint.zone or "" for endpoint in new if endpoint.conditions.ready], shares
     ):
-        yield RecordEvent(service, "Warning", "TopologyAwareHintsDisabled", obstacle + where)
+        yield RecordEvent(
+            service, "Warning", "TopologyAwareHintsDisabled", obstacle + family_suffix
+        )
     elif not any(endpoint.hints for endpoint in old):
-        text = f"Topology Aware Hints has been enabled{where}"
+        text = f"Topology Aware Hints has been enabled{family_suffix}"
         yield RecordEvent(service, "Normal", "TopologyAwareHintsEnabled", text)
 
 
-def _obstacle(endpoint_zones: Collection[str], shares: Mapping[str, float]) -> str:
+def _why_no_hints(endpoint_zones: Collection[str], shares: Mapping[str, float]) -> str:
     """Return why automatic hints cannot be given, or "" if they can.
 
     `endpoint_zones` has one entry for each ready endpoint: its zone, or "" if it has none.
@@ -126,7 +132,7 @@ def _obstacle(endpoint_zones: Collection[str], shares: Mapping[str, float]) -> s
         )
     if len(endpoint_zones) < len(shares):
         return f"Insufficient number of endpoints {counts}"
-    if sum(_minimums(len(endpoint_zones), shares).values()) > len(endpoint_zones):
+    if sum(_minimum_endpoints(len(endpoint_zones), shares).values()) > len(endpoint_zones):
         return (
             "Unable to allocate minimum required endpoints to each zone "
             f"without exceeding overload threshold {counts}"
@@ -134,7 +140,7 @@ def _obstacle(endpoint_zones: Collection[str], shares: Mapping[str, float]) -> s
     return "" if all(endpoint_zones) else "One or more endpoints do not have a zone specified"
 
 
-def _minimums(endpoint_count: int, shares: Mapping[str, float]) -> dict[str, int]:
+def _minimum_endpoints(endpoint_count: int, shares: Mapping[str, float]) -> dict[str, int]:
     """Return the fewest endpoints that each zone needs to avoid an overload.
 
     Kubernetes: `getAllocations`.
@@ -151,18 +157,18 @@ def _balance_zones(
 
     Kubernetes: `redistributeHints`.
     """
-    minimums = _minimums(len(endpoint_zones), shares)
-    members: dict[str, list[str]] = {zone: [] for zone in shares}
+    minimums = _minimum_endpoints(len(endpoint_zones), shares)
+    uids_by_zone: dict[str, list[str]] = {zone: [] for zone in shares}
     for uid, zone in endpoint_zones.items():
-        members.setdefault(zone, []).append(uid)
+        uids_by_zone.setdefault(zone, []).append(uid)
 
     def surplus(zone: str) -> float:
         """Return how many endpoints a zone has beyond its share; negative if it has fewer."""
-        return len(members[zone]) - shares.get(zone, 0.0) * len(endpoint_zones)
+        return len(uids_by_zone[zone]) - shares.get(zone, 0.0) * len(endpoint_zones)
 
-    while underserved := [zone for zone in shares if len(members[zone]) < minimums[zone]]:
-        donors = [zone for zone in members if len(members[zone]) > minimums.get(zone, 0)]
+    while underserved := [zone for zone in shares if len(uids_by_zone[zone]) < minimums[zone]]:
+        donors = [zone for zone in uids_by_zone if len(uids_by_zone[zone]) > minimums.get(zone, 0)]
         donor = max(donors, key=surplus)
         recipient = min(underserved, key=surplus)
-        members[recipient].append(members[donor].pop())
-    return {uid: zone for zone, uids in members.items() for uid in uids}
+        uids_by_zone[recipient].append(uids_by_zone[donor].pop())
+    return {uid: zone for zone, uids in uids_by_zone.items() for uid in uids}

@@ -54,18 +54,18 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     if service is not None:
         reserved = {reservation.metadata.name for reservation in observed.reserved}
         published = [ingress.ip for ingress in service.status.load_balancer.ingress]
-        owned = reserved | _lost_reservation(observed, service, published)
-        is_foreign = not owned.issuperset(published)
+        our_addresses = reserved | _addresses_with_lost_reservation(observed, service, published)
+        is_foreign = not our_addresses.issuperset(published)
         is_deleted = service.metadata.deletion_timestamp is not None
         if is_managed(service) and not is_foreign and not is_deleted:
             try:
-                address = _choose(observed, service, owned)
+                address = _choose_address(observed, service, our_addresses)
             except _NoAddress as error:
                 yield RecordEvent(service, "Warning", FAILED, str(error))
         if address and address not in reserved:
             yield _reserve(service, address)
-        if address or owned or _may_have_our_finalizer(observed, service):
-            yield from _publish(service, address, is_foreign=is_foreign)
+        if address or our_addresses or _may_have_our_finalizer(observed, service):
+            yield from _sync_status_and_finalizer(service, address, is_foreign=is_foreign)
     for reservation in observed.reserved:
         if reservation.metadata.name != address:
             yield Delete(reservation)
@@ -98,15 +98,17 @@ def owner_of(address: IPAddress) -> tuple[str, ...]:
     return (f"{parent.namespace}/{parent.name}",)
 
 
-def is_in(pool: IPv4Network | None, text: str) -> bool:
+def is_in_pool(pool: IPv4Network | None, address_text: str) -> bool:
     """Return whether a pool may hand out an address."""
     try:
-        return pool is not None and int(IPv4Address(text)) in _host_range(pool)
+        return pool is not None and int(IPv4Address(address_text)) in _host_range(pool)
     except ValueError:
         return False
 
 
-def _lost_reservation(observed: Observed, service: Service, published: list[str]) -> set[str]:
+def _addresses_with_lost_reservation(
+    observed: Observed, service: Service, published: list[str]
+) -> set[str]:
     """Return the address in the status if it is ours and only its IPAddress is missing."""
     looks_like_ours = is_managed(service) and FINALIZER in service.metadata.finalizers
     if len(published) != 1 or not looks_like_ours:
@@ -114,11 +116,11 @@ def _lost_reservation(observed: Observed, service: Service, published: list[str]
     return {
         address
         for address in published
-        if is_in(observed.pool, address) and not observed.is_taken(address)
+        if is_in_pool(observed.pool, address) and not observed.is_taken(address)
     }
 
 
-def _choose(observed: Observed, service: Service, owned: set[str]) -> str:
+def _choose_address(observed: Observed, service: Service, our_addresses: set[str]) -> str:
     """Return the requested address, else the current one, else a free one.
 
     Return "" if the load balancer is disabled. Raises _NoAddress.
@@ -131,21 +133,21 @@ def _choose(observed: Observed, service: Service, owned: set[str]) -> str:
     if observed.is_contested:
         raise _NoAddress("another controller keeps removing the address; leaving the Service to it")
     if requested := service.spec.load_balancer_ip:
-        if not is_in(pool, requested):
+        if not is_in_pool(pool, requested):
             raise _NoAddress(f"loadBalancerIP {requested} is not in the load balancer range {pool}")
-        if requested not in owned and observed.is_taken(requested):
+        if requested not in our_addresses and observed.is_taken(requested):
             raise _NoAddress(f"loadBalancerIP {requested} is already in use")
         return requested
     published = (ingress.ip for ingress in service.status.load_balancer.ingress)
-    for address in (*published, *sorted(owned)):
-        if is_in(pool, address):
+    for address in (*published, *sorted(our_addresses)):
+        if is_in_pool(pool, address):
             return address
     # Start at a hash of the name: the search is short, and a recreated Service usually gets its old
     # address.
-    numbers = _host_range(pool)
+    host_numbers = _host_range(pool)
     start = zlib.crc32(f"{service.metadata.namespace}/{service.metadata.name}".encode())
-    for step in range(len(numbers)):
-        address = str(IPv4Address(numbers[(start + step) % len(numbers)]))
+    for step in range(len(host_numbers)):
+        address = str(IPv4Address(host_numbers[(start + step) % len(host_numbers)]))
         if not observed.is_taken(address):
             return address
     raise _NoAddress(f"no address is free in the load balancer range {pool}")
@@ -153,8 +155,8 @@ def _choose(observed: Observed, service: Service, owned: set[str]) -> str:
 
 def _host_range(pool: IPv4Network) -> range:
     """Return a pool's addresses, without network and broadcast address unless it has no others."""
-    numbers = range(int(pool.network_address), int(pool.broadcast_address) + 1)
-    return numbers[1:-1] or numbers
+    host_numbers = range(int(pool.network_address), int(pool.broadcast_address) + 1)
+    return host_numbers[1:-1] or host_numbers
 
 
 def _reserve(service: Service, address: str) -> Create:
@@ -165,14 +167,18 @@ def _reserve(service: Service, address: str) -> Create:
     return Create(IPAddress, tree)
 
 
-def _publish(service: Service, address: str, *, is_foreign: bool) -> Iterator[Patch]:
+def _sync_status_and_finalizer(
+    service: Service, address: str, *, is_foreign: bool
+) -> Iterator[Patch]:
     """Set the address and the finalizer, or remove both; another controller's address stays."""
     tree: Json = {}
     event = None
     finalizers = service.metadata.finalizers
-    if bool(address) != (FINALIZER in finalizers):
+    needs_finalizer = bool(address)
+    has_finalizer = FINALIZER in finalizers
+    if needs_finalizer != has_finalizer:
         others = [name for name in finalizers if name != FINALIZER]
-        tree["metadata"] = {"finalizers": [*others, FINALIZER] if address else others}
+        tree["metadata"] = {"finalizers": [*others, FINALIZER] if needs_finalizer else others}
     published = [ingress.ip for ingress in service.status.load_balancer.ingress]
     if address and published != [address]:
         tree["status"] = {"loadBalancer": {"ingress": [{"ip": address, "ipMode": "VIP"}]}}

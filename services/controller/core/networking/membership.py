@@ -110,10 +110,15 @@ def families(service: Service) -> tuple[str, ...]:
 def address(pod: Pod, family: str) -> str | None:
     """Return the pod's address of that family, or None. `podIP` counts only without `podIPs`."""
     for pod_ip in pod.status.pod_ips:
-        if (":" in pod_ip.ip) == (family == "IPv6"):
+        if _is_of_family(pod_ip.ip, family):
             return pod_ip.ip
     ip = pod.status.pod_ip
-    return ip if not pod.status.pod_ips and (":" in ip) == (family == "IPv6") else None
+    return ip if not pod.status.pod_ips and _is_of_family(ip, family) else None
+
+
+def _is_of_family(ip: str, family: str) -> bool:
+    is_ipv6 = ":" in ip
+    return is_ipv6 if family == "IPv6" else not is_ipv6
 
 
 def hostname(service: Service, pod: Pod) -> str:

@@ -16,7 +16,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.machinery.well_known import LAST_CHANGE_TRIGGER_TIME
 from pybernetes.primitives.dataclass import dataclass
 
-from ..actions import Action, Create, Delete, Patch, RecordEvent, labels_patch, tree_of
+from ..actions import Action, Create, Delete, Patch, RecordEvent, string_map_patch, tree_of
 from ..ownership import controller_reference
 from .endpoints import LEADER
 from .endpointslice import MANAGED_BY, Group, group_of, port_tree
@@ -88,10 +88,10 @@ def _is_mirrored(service: Service | None, source: Endpoints) -> bool:
 
 def _desired_endpoints(source: Endpoints) -> tuple[dict[Group, list[Endpoint]], int]:
     """Return the endpoints of each group, and the number of addresses over the limit."""
-    addresses: dict[Ports, dict[str, Endpoint]] = {}
+    endpoints_by_ports: dict[Ports, dict[str, Endpoint]] = {}
     for subset in source.subsets:
         ports = tuple(sorted(ports_of_subset(subset)))
-        by_ip = addresses.setdefault(ports, {})
+        by_ip = endpoints_by_ports.setdefault(ports, {})
         for is_ready, subset_addresses in (
             (True, subset.addresses),
             (False, subset.not_ready_addresses),
@@ -99,11 +99,11 @@ def _desired_endpoints(source: Endpoints) -> tuple[dict[Group, list[Endpoint]], 
             for address in subset_addresses:
                 by_ip.setdefault(address.ip, _endpoint(address, is_ready=is_ready))
     groups: dict[Group, list[Endpoint]] = {}
-    for ports, by_ip in sorted(addresses.items()):
+    for ports, by_ip in sorted(endpoints_by_ports.items()):
         for ip, endpoint in [*by_ip.items()][:ADDRESSES_MAX]:
             family = f"IPv{ipaddress.ip_address(ip).version}"
             groups.setdefault((family, ports), []).append(endpoint)
-    skipped = sum(max(len(by_ip) - ADDRESSES_MAX, 0) for by_ip in addresses.values())
+    skipped = sum(max(len(by_ip) - ADDRESSES_MAX, 0) for by_ip in endpoints_by_ports.values())
     return groups, skipped
 
 
@@ -139,12 +139,11 @@ def _sync_slice(
         yield Create(EndpointSlice, {"metadata": metadata, **tree})
         return
     patch: Json = {} if endpoints == mirror.endpoints else {"endpoints": endpoints_json}
-    # `labels_patch` returns the merge patch between any two maps of strings.
-    changed = {
-        "labels": labels_patch(mirror.metadata.labels, labels),
-        "annotations": labels_patch(mirror.metadata.annotations, annotations),
+    metadata_patches = {
+        "labels": string_map_patch(mirror.metadata.labels, labels),
+        "annotations": string_map_patch(mirror.metadata.annotations, annotations),
     }
-    if any(changed.values()):
-        patch["metadata"] = {name: change for name, change in changed.items() if change}
+    if any(metadata_patches.values()):
+        patch["metadata"] = {name: change for name, change in metadata_patches.items() if change}
     if patch:
         yield Patch(mirror, patch)

@@ -39,19 +39,19 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     Kubernetes: `sync`.
     """
     cidr = observed.cidr
-    deleted = cidr.metadata.deletion_timestamp
+    deleted_at = cidr.metadata.deletion_timestamp
     finalizers = cidr.metadata.finalizers
-    if deleted is None:
+    if deleted_at is None:
         if FINALIZER not in finalizers:
             yield Patch(cidr, {"metadata": {"finalizers": [*finalizers, FINALIZER]}})
         elif not is_ready(cidr):
-            yield _patch_ready(observed, is_ready=True)
+            yield _patch_ready(observed, ready=True)
     elif FINALIZER in finalizers:
         if _is_in_use(observed):
             if is_ready(cidr):
-                yield _patch_ready(observed, is_ready=False)
-        elif observed.now < deleted + DELETION_GRACE:
-            yield RecheckAt(deleted + DELETION_GRACE)
+                yield _patch_ready(observed, ready=False)
+        elif observed.now < deleted_at + DELETION_GRACE:
+            yield RecheckAt(deleted_at + DELETION_GRACE)
         else:
             remaining = [name for name in finalizers if name != FINALIZER]
             yield Patch(cidr, {"metadata": {"finalizers": remaining}})
@@ -80,13 +80,13 @@ def _networks(cidr: ServiceCIDR) -> list[ipaddress.IPv4Network | ipaddress.IPv6N
     return [ipaddress.ip_network(text) for text in cidr.spec.cidrs]
 
 
-def _patch_ready(observed: Observed, *, is_ready: bool) -> Patch:
+def _patch_ready(observed: Observed, *, ready: bool) -> Patch:
     condition: Json = {
         "type": "Ready",
-        "status": "True" if is_ready else "False",
-        "reason": "" if is_ready else "Terminating",
+        "status": "True" if ready else "False",
+        "reason": "" if ready else "Terminating",
         "message": "Kubernetes Service CIDR is ready"
-        if is_ready
+        if ready
         else (
             "There are still IPAddresses referencing the ServiceCIDR, "
             "please remove them or create a new ServiceCIDR"

@@ -29,11 +29,13 @@ def set_disruption_target(pod: Pod, reason: str, message: str, now: datetime) ->
     existing = pods.condition(pod, TYPE)
     desired = ("True", reason, message)
     if existing is None or (existing.status, existing.reason, existing.message) != desired:
-        status: Json = {"conditions": conditions(pod, reason, message, now)}
+        status: Json = {"conditions": conditions_with_disruption_target(pod, reason, message, now)}
         yield Patch(pod, {"status": status}, subresource="status")
 
 
-def conditions(pod: Pod, reason: str, message: str, now: datetime) -> list[Json]:
+def conditions_with_disruption_target(
+    pod: Pod, reason: str, message: str, now: datetime
+) -> list[Json]:
     """Return the pod's conditions with DisruptionTarget set."""
     existing = pods.condition(pod, TYPE)
     since = (

@@ -85,7 +85,7 @@ def reconcile(observed: Observation) -> Iterator[Action]:
         message = f"Node {name} event: Registered Node {name} in Controller"
         yield RecordEvent(node, "Normal", "RegisteredNode", message)
     is_expired = is_heartbeat_expired(observed)
-    if is_expired and _status(node, "Ready") != "Unknown":
+    if is_expired and _condition_status(node, "Ready") != "Unknown":
         yield from _mark_unknown(node, observed.now)
         return  # the write triggers another reconcile with the updated node
     if is_expired:
@@ -111,11 +111,11 @@ def _sync_taints(observed: Observed) -> Iterator[Action]:
     Kubernetes: `doNoScheduleTaintingPass`, `doNoExecuteTaintingPass`, `processTaintBaseEviction`.
     """
     node = observed.node
-    evicts_at = _evicts_at(observed)
-    if evicts_at is not None and evicts_at > observed.now and not is_ready(node):
-        yield RecheckAt(evicts_at)
-    may_evict = evicts_at is not None and evicts_at <= observed.now
-    taints = _taints(node, observed.now, evicts=may_evict)
+    allowed_at = _no_execute_allowed_at(observed)
+    if allowed_at is not None and allowed_at > observed.now and not is_ready(node):
+        yield RecheckAt(allowed_at)
+    may_evict = allowed_at is not None and allowed_at <= observed.now
+    taints = _desired_taints(node, observed.now, may_evict=may_evict)
     if taints != node.spec.taints:
         yield Patch(node, {"spec": {"taints": [tree_of(taint) for taint in taints] or None}})
 
@@ -124,7 +124,8 @@ def _sync_beta_labels(node: Node) -> Iterator[Action]:
     """Copy the OS and architecture labels to their old keys. Kubernetes: `reconcileNodeLabels`."""
     labels = node.metadata.labels
     beta = {beta_key: labels[key] for key, beta_key in _BETA_LABELS.items() if key in labels}
-    if not beta.items() <= labels.items():
+    has_beta_labels = beta.items() <= labels.items()
+    if not has_beta_labels:
         yield Patch(node, {"metadata": {"labels": beta}})
 
 
@@ -146,21 +147,21 @@ def needs_pods(node: Node) -> bool:
     return not is_ready(node)
 
 
-def _evicts_at(observed: Observed) -> datetime | None:
+def _no_execute_allowed_at(observed: Observed) -> datetime | None:
     """Return the earliest time for a NoExecute taint; None while no node is ready.
 
     Kubernetes: `handleDisruption`.
     """
     if observed.any_ready_since is None:
         return None
-    if _evicting_taint(observed.node) is not None:
+    if _no_execute_taint(observed.node) is not None:
         # Keep the taint. Removing it and adding it again after a restart of the controller would
         # restart the pods' `tolerationSeconds`.
         return observed.now
     return observed.any_ready_since + timedelta(seconds=observed.recovery_s)
 
 
-def _evicting_taint(node: Node) -> Taint | None:
+def _no_execute_taint(node: Node) -> Taint | None:
     keys = _READINESS_TAINTS.values()
     return next(
         (taint for taint in node.spec.taints if taint.effect == "NoExecute" and taint.key in keys),
@@ -204,19 +205,23 @@ def _unknown_condition(
     )
 
 
-def _taints(node: Node, now: datetime, *, evicts: bool) -> tuple[Taint, ...]:
+def _desired_taints(node: Node, now: datetime, *, may_evict: bool) -> tuple[Taint, ...]:
     """Return the desired taints: those that the conditions require, plus all unmanaged ones."""
     existing = {(taint.key, taint.effect): taint for taint in node.spec.taints}
     required = [
-        (key, effect) for key, effect in _required_taints(node) if evicts or effect != "NoExecute"
+        (key, effect)
+        for key, effect in _required_taints(node)
+        if may_evict or effect != "NoExecute"
     ]
     taints = [
-        taint for pair, taint in existing.items() if pair in required or pair not in _MANAGED_TAINTS
+        taint
+        for key_and_effect, taint in existing.items()
+        if key_and_effect in required or key_and_effect not in _MANAGED_TAINTS
     ]
     for key, effect in required:
         if (key, effect) not in existing:
             # a change between not-ready and unreachable does not restart the tolerations
-            replaced = _evicting_taint(node) if effect == "NoExecute" else None
+            replaced = _no_execute_taint(node) if effect == "NoExecute" else None
             since = now.replace(microsecond=0)
             if replaced is not None and replaced.time_added is not None:
                 since = replaced.time_added
@@ -226,15 +231,15 @@ def _taints(node: Node, now: datetime, *, evicts: bool) -> tuple[Taint, ...]:
 
 def _required_taints(node: Node) -> Iterator[tuple[str, str]]:
     """Yield the key and effect of each taint that the node's state calls for."""
-    if readiness := _READINESS_TAINTS.get(_status(node, "Ready")):
-        yield (readiness, "NoSchedule")
-        yield (readiness, "NoExecute")
+    if readiness_key := _READINESS_TAINTS.get(_condition_status(node, "Ready")):
+        yield (readiness_key, "NoSchedule")
+        yield (readiness_key, "NoExecute")
     elif not (node.status.conditions or node.status.allocatable):
         # Differs: our agent registers its node without a status. Keep pods off the node
         # until the first status arrives, since that may say that the node is not ready.
         yield (well_known.NOT_READY, "NoSchedule")
     for type_, key in _CONDITION_TAINTS.items():
-        if _status(node, type_) == "True":
+        if _condition_status(node, type_) == "True":
             yield (key, "NoSchedule")
     if node.spec.unschedulable:
         yield (well_known.UNSCHEDULABLE, "NoSchedule")
@@ -263,7 +268,7 @@ def _mark_pods_not_ready(observed: Observed) -> Iterator[Action]:
         yield RecordEvent(pod, "Warning", "NodeNotReady", "Node is not ready")
 
 
-def _status(node: Node, type_: str) -> str:
+def _condition_status(node: Node, type_: str) -> str:
     """Return the status of one of the node's conditions; "" if it has none of this type."""
     condition = next(
         (condition for condition in node.status.conditions if condition.type == type_), None

@@ -14,7 +14,7 @@ from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
 from ..actions import Action, Batch, Delete, Patch, RecheckAt, tree_of
-from .disruption import conditions
+from .disruption import conditions_with_disruption_target
 
 TERMINATED_MAX = 12_500
 """The most terminated pods kept in the cluster. Source: --terminated-pod-gc-threshold."""
@@ -89,8 +89,9 @@ def _delete_orphan(observed: Observed, since: datetime) -> Iterator[Action]:
         yield RecheckAt(since + QUARANTINE)
         return
     message = "PodGC: node no longer exists"
-    # These are the pod's conditions, with DisruptionTarget set.
-    updated = conditions(observed.pod, "DeletionByPodGC", message, observed.now)
+    updated = conditions_with_disruption_target(
+        observed.pod, "DeletionByPodGC", message, observed.now
+    )
     yield from _force_delete(observed.pod, {"conditions": updated})
 
 

@@ -50,13 +50,13 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 
     Kubernetes: `handleNodeUpdate`, `processPodOnNode`, `addConditionAndDeletePod`.
     """
-    evict_at = deadlines(observed)
+    deadline_by_uid = deadlines(observed)
     patches: list[Patch] = []
     deletes: list[Delete] = []
     for pod in observed.pods:
         uid = pod.metadata.uid
         name = f"{pod.metadata.namespace}/{pod.metadata.name}"
-        is_due = uid in evict_at and evict_at[uid] <= observed.now
+        is_due = uid in deadline_by_uid and deadline_by_uid[uid] <= observed.now
         is_terminating = pod.metadata.deletion_timestamp is not None
         if is_due and not (is_terminating and is_disruption_target(pod)):
             # This adds the DisruptionTarget condition. A terminating pod gets it too: the pod is
@@ -69,26 +69,29 @@ def reconcile(observed: Observed) -> Iterator[Action]:
             text = f"Marking for deletion Pod {name}"
             yield RecordEvent(pod, "Normal", "TaintManagerEviction", text)
             deletes.append(Delete(pod))
-        elif uid in observed.pending_evictions and uid not in evict_at:
+        elif uid in observed.pending_evictions and uid not in deadline_by_uid:
             text = f"Cancelling deletion of Pod {name}"
             yield RecordEvent(pod, "Normal", "TaintManagerEviction", text)
-    if later := [when for when in evict_at.values() if when > observed.now]:
+    if later := [when for when in deadline_by_uid.values() if when > observed.now]:
         yield RecheckAt(min(later))
     # The writes of a Batch are independent, so one refused deletion does not prevent the others.
-    yield from (Batch(tuple(writes)) for writes in (patches, deletes) if writes)
+    if patches:
+        yield Batch(tuple(patches))
+    if deletes:
+        yield Batch(tuple(deletes))
 
 
 def deadlines(observed: Observed) -> dict[str, datetime]:
     """Return each pod's eviction deadline by uid; pods that have none are omitted."""
     taints = no_execute_taints(observed.node)
-    evict_at = {}
+    deadline_by_uid = {}
     for pod in observed.pods:
         limits = [
             end for taint in taints if (end := _tolerated_until(pod, taint, observed)) is not None
         ]
         if limits:
-            evict_at[pod.metadata.uid] = min(limits)
-    return evict_at
+            deadline_by_uid[pod.metadata.uid] = min(limits)
+    return deadline_by_uid
 
 
 def no_execute_taints(node: Node) -> list[Taint]:
@@ -116,16 +119,16 @@ def _tolerated_until(pod: Pod, taint: Taint, observed: Observed) -> datetime | N
     )
     is_readiness_taint = taint.key in _READINESS_TAINTS
     if toleration is not None:
-        seconds = toleration.toleration_seconds
+        tolerated_s = toleration.toleration_seconds
     elif is_readiness_taint:
-        seconds = _default_toleration_s(pod, observed)
+        tolerated_s = _default_toleration_s(pod, observed)
     else:
         return observed.now
-    if seconds is None:
+    if tolerated_s is None:
         return None
     tainted_at = taint.time_added or observed.since.get(taint_key(taint), observed.now)
     start = max(tainted_at, _bound_at(pod))
-    end = start + timestamps.span(max(0, seconds))
+    end = start + timestamps.span(max(0, tolerated_s))
     return max(end, observed.not_before) if is_readiness_taint else end
 
 

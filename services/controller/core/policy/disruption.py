@@ -32,8 +32,8 @@ STALE_AFTER = timedelta(minutes=2)
 RETRY_AFTER = timedelta(seconds=30)
 """The retry delay after a failed scale lookup; no event tells when it would succeed."""
 
-ALLOWED = "DisruptionAllowed"
-TARGET = "DisruptionTarget"
+DISRUPTION_ALLOWED = "DisruptionAllowed"
+DISRUPTION_TARGET = "DisruptionTarget"
 _BY_KUBELET = "TerminationByKubelet"
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
@@ -77,32 +77,32 @@ def reconcile(observed: Observation) -> Iterator[Action]:
         yield from _reset_stale_condition(observed)
         return
     try:
-        expected, desired = _expected_counts(observed)
+        expected_count, desired_healthy = _expected_counts(observed)
     except _ScaleError as error:
-        yield from _fail(observed, str(error))
+        yield from _allow_no_disruptions(observed, str(error))
         return
-    disrupted, overdue = _disrupted_pods(observed)
-    healthy = _count_healthy(observed, disrupted)
-    allowed = max(healthy - desired, 0) if expected else 0
+    eviction_times, overdue = _disrupted_pods(observed)
+    current_healthy = _count_healthy(observed, eviction_times)
+    allowed = max(current_healthy - desired_healthy, 0) if expected_count else 0
     old = observed.pdb.status
     generation = observed.pdb.metadata.generation
     status = PodDisruptionBudgetStatus(
         observed_generation=generation,
-        disrupted_pods=disrupted,
+        disrupted_pods=eviction_times,
         disruptions_allowed=allowed,
-        current_healthy=healthy,
-        desired_healthy=desired,
-        expected_pods=expected,
+        current_healthy=current_healthy,
+        desired_healthy=desired_healthy,
+        expected_pods=expected_count,
         conditions=_conditions(observed, allowed, generation),
     )
     if status != old:
         yield from _warning_events(observed, overdue)
         yield _status_patch(observed.pdb, status)
-    if disrupted:
-        yield RecheckAt(min(disrupted.values()) + DELETION_TIMEOUT)
+    if eviction_times:
+        yield RecheckAt(min(eviction_times.values()) + DELETION_TIMEOUT)
 
 
-def needs_scales(pdb: PodDisruptionBudget) -> bool:
+def needs_workload_replicas(pdb: PodDisruptionBudget) -> bool:
     """Whether the PDB needs its controllers' replica counts, not just the number of pods.
 
     It does with maxUnavailable, or with a minAvailable that is a percentage, and so a string.
@@ -117,7 +117,7 @@ def stale_at(pod: Pod) -> datetime | None:
     """
     if pod.metadata.deletion_timestamp is not None or pods.is_terminal(pod):
         return None
-    condition = pods.condition(pod, TARGET)
+    condition = pods.condition(pod, DISRUPTION_TARGET)
     if condition is None or condition.status != "True" or condition.reason == _BY_KUBELET:
         return None
     return (condition.last_transition_time or _EPOCH) + STALE_AFTER
@@ -129,25 +129,25 @@ def _expected_counts(observed: Observed) -> tuple[int, int]:
     Kubernetes: `getExpectedPodCount`, `getExpectedScale`.
     """
     spec = observed.pdb.spec
-    if not needs_scales(observed.pdb):
+    if not needs_workload_replicas(observed.pdb):
         return len(observed.pods), int(spec.min_available or 0)
     expected = 0
-    for scale in observed.scales.values():
-        if isinstance(scale, str):
-            raise _ScaleError(scale)
-        expected += scale
+    for replicas_or_error in observed.scales.values():
+        if isinstance(replicas_or_error, str):
+            raise _ScaleError(replicas_or_error)
+        expected += replicas_or_error
     if spec.max_unavailable is not None:
         max_unavailable = intstr.scaled(spec.max_unavailable, expected, round_up=True)
         return expected, max(expected - max_unavailable, 0)
     return expected, intstr.scaled(spec.min_available or 0, expected, round_up=True)
 
 
-def _count_healthy(observed: Observed, disrupted: Mapping[str, datetime]) -> int:
+def _count_healthy(observed: Observed, eviction_times: Mapping[str, datetime]) -> int:
     """Count the ready pods that are neither deleted nor evicted. Kubernetes: `countHealthyPods`."""
     return sum(
         pods.is_ready(pod)
         for pod in observed.pods
-        if pod.metadata.deletion_timestamp is None and pod.metadata.name not in disrupted
+        if pod.metadata.deletion_timestamp is None and pod.metadata.name not in eviction_times
     )
 
 
@@ -156,17 +156,17 @@ def _disrupted_pods(observed: Observed) -> tuple[dict[str, datetime], list[Pod]]
 
     Kubernetes: `buildDisruptedPodMap`.
     """
-    disrupted: dict[str, datetime] = {}
+    eviction_times: dict[str, datetime] = {}
     overdue: list[Pod] = []
     for pod in observed.pods:
-        since = observed.pdb.status.disrupted_pods.get(pod.metadata.name)
-        if since is None or pod.metadata.deletion_timestamp is not None:
+        evicted_at = observed.pdb.status.disrupted_pods.get(pod.metadata.name)
+        if evicted_at is None or pod.metadata.deletion_timestamp is not None:
             continue
-        if since + DELETION_TIMEOUT > observed.now:
-            disrupted[pod.metadata.name] = since
+        if evicted_at + DELETION_TIMEOUT > observed.now:
+            eviction_times[pod.metadata.name] = evicted_at
         else:
             overdue.append(pod)
-    return disrupted, overdue
+    return eviction_times, overdue
 
 
 def _conditions(
@@ -175,11 +175,11 @@ def _conditions(
     """Return the PDB's conditions with DisruptionAllowed updated."""
     reason = "SufficientPods" if allowed else "InsufficientPods"
     existing = observed.pdb.status.conditions
-    old = next((condition for condition in existing if condition.type == ALLOWED), None)
+    old = next((condition for condition in existing if condition.type == DISRUPTION_ALLOWED), None)
     status = "True" if allowed > 0 else "False"
     since = old.last_transition_time if old is not None and old.status == status else observed.now
     new = Condition(
-        type=ALLOWED,
+        type=DISRUPTION_ALLOWED,
         status=status,
         observed_generation=generation,
         last_transition_time=since,
@@ -191,7 +191,7 @@ def _conditions(
     return tuple(new if condition is old else condition for condition in existing)
 
 
-def _fail(observed: Observed, failure: str) -> Iterator[Action]:
+def _allow_no_disruptions(observed: Observed, failure: str) -> Iterator[Action]:
     """Allow no disruptions after a sync failure; the other counts keep their last values.
 
     Kubernetes: `failSafe`.
@@ -201,7 +201,7 @@ def _fail(observed: Observed, failure: str) -> Iterator[Action]:
     if old.disruptions_allowed or updated != old.conditions:
         text = f"Failed to calculate the number of expected pods: {failure}"
         yield RecordEvent(observed.pdb, "Warning", "CalculateExpectedPodCountFailed", text)
-        condition_trees = [_tree(condition) for condition in updated]
+        condition_trees = [_condition_tree(condition) for condition in updated]
         change = {"disruptionsAllowed": 0, "conditions": condition_trees}
         yield Patch(observed.pdb, {"status": change}, subresource="status")
     yield RecheckAt(observed.now + RETRY_AFTER)
@@ -213,7 +213,7 @@ def _warning_events(observed: Observed, overdue: list[Pod]) -> Iterator[Action]:
     if not observed.pods:
         yield RecordEvent(pdb, "Normal", "NoPods", "No matching pods found")
     unmanaged = [pod.metadata.name for pod in observed.pods if controller_of(pod.metadata) is None]
-    if unmanaged and needs_scales(pdb):
+    if unmanaged and needs_workload_replicas(pdb):
         text = (
             f"{len(unmanaged)} of the selected pods have no controller and are not counted as"
             ' expected pods; to count them, set ".spec.minAvailable" to an integer'
@@ -231,7 +231,7 @@ def _status_patch(pdb: PodDisruptionBudget, status: PodDisruptionBudgetStatus) -
     Kubernetes: `updatePdbStatus`.
     """
     timestamps_by_pod = {
-        name: timestamps.format(since) for name, since in status.disrupted_pods.items()
+        name: timestamps.format(evicted_at) for name, evicted_at in status.disrupted_pods.items()
     }
     cleared = dict.fromkeys(pdb.status.disrupted_pods)  # in a merge patch, null removes a key
     change: Json = {
@@ -241,12 +241,12 @@ def _status_patch(pdb: PodDisruptionBudget, status: PodDisruptionBudgetStatus) -
         "currentHealthy": status.current_healthy,
         "desiredHealthy": status.desired_healthy,
         "expectedPods": status.expected_pods,
-        "conditions": [_tree(condition) for condition in status.conditions],
+        "conditions": [_condition_tree(condition) for condition in status.conditions],
     }
     return Patch(pdb, {"status": change}, subresource="status")
 
 
-def _tree(condition: Condition) -> Json:
+def _condition_tree(condition: Condition) -> Json:
     """Return a condition as JSON, with its `message` even if that is empty."""
     return {"message": "", **tree_of(condition)}
 
@@ -260,7 +260,7 @@ def _reset_stale_condition(observed: DisruptedPod) -> Iterator[Action]:
         yield RecheckAt(when)
         return
     existing = [tree_of(condition) for condition in observed.pod.status.conditions]
-    changed = conditions.put(existing, TARGET, "False", now=observed.now)
+    changed = conditions.put(existing, DISRUPTION_TARGET, "False", now=observed.now)
     yield Patch(observed.pod, {"status": {"conditions": changed}}, subresource="status")
 
 

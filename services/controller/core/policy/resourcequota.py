@@ -70,25 +70,27 @@ class Charges:
     """
 
     def __init__(self) -> None:
-        self._last: dict[str, dict[quota.GroupResource, int]] = {}
+        self._revisions: dict[str, dict[quota.GroupResource, int]] = {}
         """The revisions by the quota's uid, and then by resource."""
 
     def change(self, old: ResourceQuota | None, new: ResourceQuota | None) -> None:
         """Apply a watch event for a ResourceQuota."""
         if new is None:
             if old is not None:
-                self._last.pop(old.metadata.uid, None)
+                self._revisions.pop(old.metadata.uid, None)
             return
         uid = new.metadata.uid
-        before = old.status.used if old is not None else {}
-        last = self._last.setdefault(uid, {})
+        old_used = old.status.used if old is not None else {}
+        revision_by_resource = self._revisions.setdefault(uid, {})
         for name, amount in new.status.used.items():
-            if quantity.parse(amount) > quantity.parse(before.get(name, "0")):
-                last |= dict.fromkeys(quota.consumers(name), int(new.metadata.resource_version))
+            if quantity.parse(amount) > quantity.parse(old_used.get(name, "0")):
+                revision_by_resource |= dict.fromkeys(
+                    quota.consumers(name), int(new.metadata.resource_version)
+                )
 
     def last(self, resource_quota: ResourceQuota, resource: quota.GroupResource) -> int:
         """Return the revision of the quota's last charge for a resource; 0 if none is known."""
-        return self._last.get(resource_quota.metadata.uid, {}).get(resource, 0)
+        return self._revisions.get(resource_quota.metadata.uid, {}).get(resource, 0)
 
 
 def has_same_usage(old: Object, new: Object) -> bool:
@@ -111,9 +113,9 @@ def has_same_usage(old: Object, new: Object) -> bool:
 
 def _resource_status(pod: Pod) -> object:
     """Return the resource-related status fields of a pod's containers."""
-    running = (*pod.status.init_container_statuses, *pod.status.container_statuses)
+    statuses = (*pod.status.init_container_statuses, *pod.status.container_statuses)
     container_resources = [
-        (status.name, status.resources, status.allocated_resources) for status in running
+        (status.name, status.resources, status.allocated_resources) for status in statuses
     ]
     pending = pods.condition(pod, "PodResizePending")
     return container_resources, pending.reason if pending else ""

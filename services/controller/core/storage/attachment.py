@@ -40,53 +40,55 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 
     Kubernetes: `reconciler.reconcile`.
     """
-    source = observed.volume.spec.csi
-    assert source is not None
+    csi = observed.volume.spec.csi
+    assert csi is not None
     pod_by_node = _nodes_needing_volume(observed)
-    existing = {}  # only those with the name that this controller would give them
+    attachments_by_name = {}  # only those with the name that this controller would give them
     for attachment in observed.attachments:
         name = attachment.metadata.name
-        if name == name_of(source.volume_handle, source.driver, attachment.spec.node_name):
-            existing[name] = attachment
-    volume_id = f"kubernetes.io/csi/{source.driver}^{source.volume_handle}"
+        if name == name_of(csi.volume_handle, csi.driver, attachment.spec.node_name):
+            attachments_by_name[name] = attachment
+    volume_id = f"kubernetes.io/csi/{csi.driver}^{csi.volume_handle}"
     nodes_with_mount = {
         node.metadata.name: node
         for node in observed.nodes
         if volume_id in node.status.volumes_in_use
     }
-    for attachment in existing.values():
+    for attachment in attachments_by_name.values():
         node_name = attachment.spec.node_name
         if node_name not in pod_by_node and attachment.metadata.deletion_timestamp is None:
             yield from _detach(attachment, nodes_with_mount.get(node_name), observed.now)
-    yield from _attach(observed, pod_by_node, existing)
+    yield from _attach(observed, pod_by_node, attachments_by_name)
 
 
 def _attach(
-    observed: Observed, pod_by_node: dict[str, Pod], existing: dict[str, VolumeAttachment]
+    observed: Observed,
+    pod_by_node: dict[str, Pod],
+    attachments_by_name: dict[str, VolumeAttachment],
 ) -> Iterator[Action]:
     """Create the missing VolumeAttachments, as far as the PV's access modes allow.
 
     Kubernetes: `attachDesiredVolumes`, `reportMultiAttachError`.
     """
-    source = observed.volume.spec.csi
-    assert source is not None
-    name = observed.volume.metadata.name
-    is_attached = bool(existing)
-    for node, pod in sorted(pod_by_node.items()):
-        attachment_name = name_of(source.volume_handle, source.driver, node)
-        if attachment_name in existing:
+    csi = observed.volume.spec.csi
+    assert csi is not None
+    pv_name = observed.volume.metadata.name
+    is_attached = bool(attachments_by_name)
+    for node_name, pod in sorted(pod_by_node.items()):
+        attachment_name = name_of(csi.volume_handle, csi.driver, node_name)
+        if attachment_name in attachments_by_name:
             continue
         if is_attached and not _MULTI_NODE_MODES.intersection(observed.volume.spec.access_modes):
             text = (
-                f'Multi-Attach error for volume "{name}" Volume is already exclusively attached to'
-                " one node and can't be attached to another"
+                f'Multi-Attach error for volume "{pv_name}" Volume is already exclusively attached'
+                " to one node and can't be attached to another"
             )
             yield RecordEvent(pod, "Warning", "FailedAttachVolume", text)
             return
         spec = {
-            "attacher": source.driver,
-            "nodeName": node,
-            "source": {"persistentVolumeName": name},
+            "attacher": csi.driver,
+            "nodeName": node_name,
+            "source": {"persistentVolumeName": pv_name},
         }
         yield Create(VolumeAttachment, {"metadata": {"name": attachment_name}, "spec": spec})
         is_attached = True

@@ -48,7 +48,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         # be released at once, and perhaps deleted.
         return
     elif observed.claim.spec.volume_name:
-        yield from _bind_named(observed)
+        yield from _bind_requested_pv(observed)
     else:
         yield from _sync_unbound(observed)
 
@@ -59,44 +59,44 @@ def _sync_bound(observed: Observed) -> Iterator[Action]:
     Kubernetes: `syncBoundClaim`.
     """
     pvc = observed.claim
-    volume = observed.volume
+    pv = observed.volume
     if not pvc.spec.volume_name:
         text = "Bound claim has lost reference to PersistentVolume. Data on the volume is lost!"
         yield from _mark_lost(pvc, "ClaimLost", text)
-    elif volume is None:
+    elif pv is None:
         text = "Bound claim has lost its PersistentVolume. Data on the volume is lost!"
         yield from _mark_lost(pvc, "ClaimLost", text)
-    elif volume.spec.claim_ref is None or volume.spec.claim_ref.uid == pvc.metadata.uid:
-        yield from bind(volume, pvc)
+    elif pv.spec.claim_ref is None or pv.spec.claim_ref.uid == pvc.metadata.uid:
+        yield from bind(pv, pvc)
     else:
         text = "Two claims are bound to the same volume, this one is bound incorrectly"
         yield from _mark_lost(pvc, "ClaimMisbound", text)
 
 
-def _bind_named(observed: Observed) -> Iterator[Action]:
+def _bind_requested_pv(observed: Observed) -> Iterator[Action]:
     """Bind the PV in spec.volumeName, if it is available and compatible.
 
     Kubernetes: `syncUnboundClaim`, `checkVolumeSatisfyClaim`.
     """
     pvc = observed.claim
-    volume = observed.volume
-    if volume is None:
-        yield from _set_unbound(pvc, "Pending")  # the PV may be created later
+    pv = observed.volume
+    if pv is None:
+        yield from _set_phase_without_pv(pvc, "Pending")  # the PV may be created later
         return
-    name = volume.metadata.name
-    if volumes.is_for(volume, pvc):  # the PV's claimRef already names this PVC
-        yield from bind(volume, pvc)
-    elif volume.spec.claim_ref is not None:
+    name = pv.metadata.name
+    if volumes.is_for(pv, pvc):  # the PV's claimRef already names this PVC
+        yield from bind(pv, pvc)
+    elif pv.spec.claim_ref is not None:
         text = f'volume "{name}" already bound to a different claim.'
         yield RecordEvent(pvc, "Warning", "FailedBinding", text)
         if volumes.BOUND_BY_CONTROLLER not in pvc.metadata.annotations:
-            yield from _set_unbound(pvc, "Pending")
-    elif mismatch := volumes.mismatch_reason(volume, pvc):
+            yield from _set_phase_without_pv(pvc, "Pending")
+    elif mismatch := volumes.mismatch_reason(pv, pvc):
         text = f'Cannot bind to requested volume "{name}": {mismatch}'
         yield RecordEvent(pvc, "Warning", "VolumeMismatch", text)
-        yield from _set_unbound(pvc, "Pending")
+        yield from _set_phase_without_pv(pvc, "Pending")
     else:
-        yield from bind(volume, pvc)
+        yield from bind(pv, pvc)
 
 
 def _sync_unbound(observed: Observed) -> Iterator[Action]:
@@ -119,16 +119,16 @@ def _sync_unbound(observed: Observed) -> Iterator[Action]:
         yield Patch(pvc, {"spec": {"storageClassName": observed.default_class}})
     elif is_delayed and volumes.SELECTED_NODE not in pvc.metadata.annotations:
         yield _wait_for_consumer(observed)
-        yield from _set_unbound(pvc, "Pending")
+        yield from _set_phase_without_pv(pvc, "Pending")
     elif volumes.class_of(pvc):
         yield from provision(pvc, observed.storage_class, observed.nodes, observed.source)
     else:
         text = "no persistent volumes available for this claim and no storage class is set"
         yield RecordEvent(pvc, "Normal", "FailedBinding", text)
-        yield from _set_unbound(pvc, "Pending")
+        yield from _set_phase_without_pv(pvc, "Pending")
 
 
-def _set_unbound(pvc: PersistentVolumeClaim, phase: str) -> Iterator[Action]:
+def _set_phase_without_pv(pvc: PersistentVolumeClaim, phase: str) -> Iterator[Action]:
     """Set the phase, and remove what the status says about a PV."""
     if pvc.status.phase != phase:
         cleared_fields = dict.fromkeys(
@@ -139,7 +139,7 @@ def _set_unbound(pvc: PersistentVolumeClaim, phase: str) -> Iterator[Action]:
 
 def _mark_lost(pvc: PersistentVolumeClaim, reason: str, message: str) -> Iterator[Action]:
     if pvc.status.phase != "Lost":
-        yield from _set_unbound(pvc, "Lost")
+        yield from _set_phase_without_pv(pvc, "Lost")
         yield RecordEvent(pvc, "Warning", reason, message)
 
 

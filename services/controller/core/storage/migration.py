@@ -69,7 +69,8 @@ def pick(migrations: Sequence[StorageVersionMigration]) -> StorageVersionMigrati
 
 def _running_then_oldest(migration: StorageVersionMigration) -> tuple[bool, str, str]:
     meta = migration.metadata
-    return not _is_condition_true(migration, "Running"), str(meta.creation_timestamp), meta.name
+    is_waiting = not _is_condition_true(migration, "Running")
+    return is_waiting, str(meta.creation_timestamp), meta.name
 
 
 def is_rewriting(migration: StorageVersionMigration) -> bool:
@@ -81,20 +82,20 @@ def is_rewriting(migration: StorageVersionMigration) -> bool:
 def reconcile(observed: Observed) -> Iterator[Action]:
     """Take the migration's next step. Kubernetes: `SVMController.sync`."""
     migration = observed.migration
-    rewritten = observed.rewritten
+    progress = observed.rewritten
     if _has_ended(migration):  # another client has set Succeeded or Failed, but it is still Running
-        yield from _finish(observed, error=None)
+        yield from _finish_ended(observed)
     elif not _is_condition_true(migration, "Running"):
-        yield from _report(observed, _RUNNING_MESSAGE)
+        yield from _set_running(observed, _RUNNING_MESSAGE)
     elif not migration.status.resource_version:
         yield from _begin(observed)
-    elif rewritten.is_over:
+    elif progress.is_over:
         error = ""
-        if rewritten.error:
-            error = f"migration encountered unhandled error: {rewritten.error}"
+        if progress.error:
+            error = f"migration encountered unhandled error: {progress.error}"
         yield from _finish(observed, error)
-    elif rewritten != RewriteProgress():  # there is some progress to report
-        yield from _report(observed, _progress_message(rewritten))
+    elif progress != RewriteProgress():  # there is some progress to report
+        yield from _set_running(observed, _progress_message(progress))
 
 
 def _begin(observed: Observed) -> Iterator[Action]:
@@ -118,57 +119,71 @@ def _begin(observed: Observed) -> Iterator[Action]:
         if observed.crd is not None:
             text = f"Migration {migration.metadata.name} is running"
             yield _patch_crd(observed.crd, "MigrationRunning", text, observed.now, status={})
-        yield _patch(migration, {"resourceVersion": observed.version})
+        yield _status_patch(migration, {"resourceVersion": observed.version})
 
 
-def _progress_message(rewritten: RewriteProgress) -> str:
+def _progress_message(progress: RewriteProgress) -> str:
     text = _RUNNING_MESSAGE
-    total = rewritten.total
-    if total is not None and total > rewritten.done:
-        text += f", {total - rewritten.done}/{total} objects not yet migrated"
+    total = progress.total
+    if total is not None and total > progress.done:
+        text += f", {total - progress.done}/{total} objects not yet migrated"
     elif total is not None:
         text += f", {total} objects verified migrated"
-    if not rewritten.error:
+    if not progress.error:
         return text
-    return f"{text}; {diagnosed_messages.TRANSIENT_MIGRATION_ERROR}: {rewritten.error}"
+    return f"{text}; {diagnosed_messages.TRANSIENT_MIGRATION_ERROR}: {progress.error}"
 
 
-def _report(observed: Observed, message: str) -> Iterator[Action]:
+def _set_running(observed: Observed, message: str) -> Iterator[Action]:
     """Set the Running condition with this message. Kubernetes: `markAsActive`."""
     old = [*map(tree_of, observed.migration.status.conditions)]
     new = conditions.put(
         old, "Running", "True", now=observed.now, reason="MigrationRunning", message=message
     )
     if new != old:
-        yield _patch(observed.migration, {"conditions": new})
+        yield _status_patch(observed.migration, {"conditions": new})
 
 
-def _finish(observed: Observed, error: str | None) -> Iterator[Action]:
+def _finish(observed: Observed, error: str) -> Iterator[Action]:
     """End the migration: as Failed with `error`, or as Succeeded if that is empty.
 
-    None keeps the result that the status already has. The CRD is written first, so that a client
-    that waits for the migration finds it updated.
+    The CRD is written first, so that a client that waits for the migration finds it updated.
     """
-    migration = observed.migration
     now = observed.now
     if observed.crd is not None:
-        has_succeeded = _is_condition_true(migration, "Succeeded") if error is None else not error
-        yield from _finish_crd(observed.crd, has_succeeded, now)
+        yield from _finish_crd(observed.crd, has_succeeded=not error, now=now)
+    result = "Failed" if error else "Succeeded"
     new = conditions.put(
+        _conditions_after_running(observed),
+        result,
+        "True",
+        now=now,
+        reason=f"StorageVersionMigration{result}",
+        message=error or _COMPLETED_MESSAGE,
+    )
+    yield _status_patch(observed.migration, {"conditions": new})
+
+
+def _finish_ended(observed: Observed) -> Iterator[Action]:
+    """End a migration whose status already has its result."""
+    if observed.crd is not None:
+        has_succeeded = _is_condition_true(observed.migration, "Succeeded")
+        yield from _finish_crd(observed.crd, has_succeeded, observed.now)
+    yield _status_patch(observed.migration, {"conditions": _conditions_after_running(observed)})
+
+
+def _conditions_after_running(observed: Observed) -> list[Json]:
+    """Return the migration's conditions, with Running set to False."""
+    migration = observed.migration
+    return conditions.put(
         map(tree_of, migration.status.conditions),
         "Running",
         "False",
-        now=now,
+        now=observed.now,
         reason="MigrationCompleted",
         message=_COMPLETED_MESSAGE,
         extra={"observedGeneration": migration.metadata.generation or ""},
     )
-    if error is not None:
-        result = "Failed" if error else "Succeeded"
-        reason = f"StorageVersionMigration{result}"
-        message = error or _COMPLETED_MESSAGE
-        new = conditions.put(new, result, "True", now=now, reason=reason, message=message)
-    yield _patch(migration, {"conditions": new})
 
 
 def _finish_crd(
@@ -212,10 +227,10 @@ def _patch_crd(
         message=message,
         extra={"observedGeneration": crd.metadata.generation},
     )
-    return _patch(crd, status | {"conditions": new})
+    return _status_patch(crd, status | {"conditions": new})
 
 
-def _patch(obj: StorageVersionMigration | CustomResourceDefinition, status: Json) -> Patch:
+def _status_patch(obj: StorageVersionMigration | CustomResourceDefinition, status: Json) -> Patch:
     return Patch(obj, {"status": status}, subresource="status")
 
 

@@ -79,22 +79,22 @@ def _provision_local(
     """
     usable = _nodes_for_class(nodes, storage_class)
     if not usable:
-        selected = claim.metadata.annotations.get(volumes.SELECTED_NODE)
+        selected_node = claim.metadata.annotations.get(volumes.SELECTED_NODE)
         text = (
-            f'node "{selected}" does not provide local volumes'
-            if selected
+            f'node "{selected_node}" does not provide local volumes'
+            if selected_node
             else "no node provides local volumes"
         )
         yield RecordEvent(claim, "Warning", _FAILED, f"failed to provision volume: {text}")
-        if selected:
+        if selected_node:
             yield Patch(claim, {"metadata": {"annotations": {volumes.SELECTED_NODE: None}}})
         return
     node = min(usable, key=lambda candidate: _spread_key(claim, candidate))
-    tree = _volume(claim, storage_class, node)
+    tree = _new_local_pv(claim, storage_class, node)
     name = tree["metadata"]["name"]
     provisioner = storage_class.provisioner
-    done = f"Successfully provisioned volume {name} using {provisioner}"
-    yield _create(claim, tree, "ProvisioningSucceeded", done)
+    message = f"Successfully provisioned volume {name} using {provisioner}"
+    yield _create_pv(claim, tree, "ProvisioningSucceeded", message)
 
 
 def _provision_copy(
@@ -104,14 +104,17 @@ def _provision_copy(
     source: PersistentVolume,
 ) -> Action:
     """Create a PV on the source's node, whose agent copies the data."""
-    node = source.metadata.labels[local_volumes.NODE]
+    node_name = source.metadata.labels[local_volumes.NODE]
     if not (usable := _nodes_for_class(nodes, storage_class)):
-        text = f'the data source is on node "{node}", which is missing or not in allowedTopologies'
+        text = (
+            f'the data source is on node "{node_name}", '
+            "which is missing or not in allowedTopologies"
+        )
         return RecordEvent(claim, "Warning", _FAILED, f"failed to provision volume: {text}")
-    tree = _volume(claim, storage_class, usable[0])
+    tree = _new_local_pv(claim, storage_class, usable[0])
     tree["metadata"]["annotations"][local_volumes.COPY_FROM] = source.metadata.name
-    text = f"Copying volume {source.metadata.name} to {{name}} on node {node}"
-    return _create(claim, tree, "Provisioning", text)
+    text = f"Copying volume {source.metadata.name} to {{name}} on node {node_name}"
+    return _create_pv(claim, tree, "Provisioning", text)
 
 
 def _nodes_for_class(nodes: Sequence[Node], storage_class: StorageClass) -> list[Node]:
@@ -123,12 +126,12 @@ def _nodes_for_class(nodes: Sequence[Node], storage_class: StorageClass) -> list
     ]
 
 
-def _create(claim: PersistentVolumeClaim, tree: Json, reason: str, message: str) -> Create:
+def _create_pv(claim: PersistentVolumeClaim, tree: Json, reason: str, message: str) -> Create:
     """Return the action that creates a PV and records the outcome as an Event of the PVC.
 
     `{name}` and `{error}` in the messages are filled in after the write.
     """
-    failed = f"Error creating provisioned PV object for claim {_key(claim)}: {{error}}"
+    failed = f"Error creating provisioned PV object for claim {_namespaced_name(claim)}: {{error}}"
     return Create(
         PersistentVolume,
         tree,
@@ -142,13 +145,13 @@ def _create(claim: PersistentVolumeClaim, tree: Json, reason: str, message: str)
     )
 
 
-def _volume(claim: PersistentVolumeClaim, storage_class: StorageClass, node: Node) -> Json:
+def _new_local_pv(claim: PersistentVolumeClaim, storage_class: StorageClass, node: Node) -> Json:
     """Return a PV that is pre-bound to the PVC."""
     meta = claim.metadata
     spec = claim.spec
     name = f"pvc-{meta.uid}"
     hostname = node.metadata.labels.get(well_known.HOSTNAME, node.metadata.name)
-    on_node = {"key": well_known.HOSTNAME, "operator": "In", "values": [hostname]}
+    node_requirement = {"key": well_known.HOSTNAME, "operator": "In", "values": [hostname]}
     return {
         "metadata": {
             "name": name,
@@ -167,7 +170,9 @@ def _volume(claim: PersistentVolumeClaim, storage_class: StorageClass, node: Nod
             "persistentVolumeReclaimPolicy": storage_class.reclaim_policy or "Delete",
             "claimRef": reference(claim),
             "local": {"path": f"{node.metadata.annotations[local_volumes.ROOT]}/{name}"},
-            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [on_node]}]}},
+            "nodeAffinity": {
+                "required": {"nodeSelectorTerms": [{"matchExpressions": [node_requirement]}]}
+            },
         },
     }
 
@@ -197,7 +202,7 @@ def _spread_key(claim: PersistentVolumeClaim, node: Node) -> bytes:
     return hashlib.sha256(f"{claim.metadata.uid}/{node.metadata.name}".encode()).digest()
 
 
-def _key(claim: PersistentVolumeClaim) -> str:
+def _namespaced_name(claim: PersistentVolumeClaim) -> str:
     return f"{claim.metadata.namespace}/{claim.metadata.name}"
 
 

@@ -33,7 +33,9 @@ _RECYCLER_PREFIX = "recycler-for-"
 _FAILED_DELETE = "VolumeFailedDelete"
 _RELEASED_BY = "pybernetes.io/released-by"
 """On a recycler pod: the uid of the PVC whose data it scrubs."""
-_SCRUB = 'test -e /scrub && find /scrub -mindepth 1 -delete && test -z "$(ls -A /scrub)" || exit 1'
+_SCRUB_COMMAND = (
+    'test -e /scrub && find /scrub -mindepth 1 -delete && test -z "$(ls -A /scrub)" || exit 1'
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,30 +56,30 @@ class Observed:
 
 def reconcile(observed: Observed) -> Iterator[Action]:
     """Update the PV's phase, and reclaim the PV once it is released. Kubernetes: `syncVolume`."""
-    volume = observed.volume
+    pv = observed.volume
     pvc = observed.claim
-    ref = volume.spec.claim_ref
+    ref = pv.spec.claim_ref
     if ref is None or not ref.uid:  # without a uid, the PV is only reserved for a PVC
-        yield from set_phase(volume, "Available", is_versioned=True)
+        yield from set_phase(pv, "Available", is_versioned=True)
     elif pvc is None or pvc.metadata.uid != ref.uid:  # its PVC was deleted
         yield from _release(observed)
     elif not pvc.spec.volume_name:  # the PVC's reconcile completes the binding, if it can
-        if not volumes.has_same_mode(volume, pvc):
-            yield from _report_mode_mismatch(volume, pvc)
-    elif pvc.spec.volume_name == volume.metadata.name:
-        yield from set_phase(volume, "Bound", is_versioned=True)
+        if not volumes.has_same_mode(pv, pvc):
+            yield from _report_mode_mismatch(pv, pvc)
+    elif pvc.spec.volume_name == pv.metadata.name:
+        yield from set_phase(pv, "Bound", is_versioned=True)
     # In the remaining cases, the PVC is bound to another PV.
-    elif _is_provisioned(volume) and volume.spec.persistent_volume_reclaim_policy == "Delete":
+    elif _is_provisioned(pv) and pv.spec.persistent_volume_reclaim_policy == "Delete":
         yield from _release(observed)
     else:
-        yield from unbind(volume)
+        yield from unbind(pv)
     if not observed.has_node:
-        yield from _remove_directory_finalizer(volume)
+        yield from _remove_directory_finalizer(pv)
 
 
-def recycler_key(volume: PersistentVolume) -> tuple[str, str]:
+def recycler_key(pv: PersistentVolume) -> tuple[str, str]:
     """Return the namespace and name of a PV's recycler pod."""
-    return RECYCLER_NAMESPACE, f"{_RECYCLER_PREFIX}{volume.metadata.name}"
+    return RECYCLER_NAMESPACE, f"{_RECYCLER_PREFIX}{pv.metadata.name}"
 
 
 def recycled_by(pod: Pod) -> str:
@@ -94,42 +96,42 @@ def _release(observed: Observed) -> Iterator[Action]:
 
     Kubernetes: `reclaimVolume`.
     """
-    volume = observed.volume
-    if volume.status.phase not in ("Released", "Failed"):
-        yield from set_phase(volume, "Released", is_versioned=True)
+    pv = observed.volume
+    if pv.status.phase not in ("Released", "Failed"):
+        yield from set_phase(pv, "Released", is_versioned=True)
         return
-    match volume.spec.persistent_volume_reclaim_policy:
+    match pv.spec.persistent_volume_reclaim_policy:
         case "Delete":
-            yield from _delete(observed)
-        case "Recycle" if volume.spec.host_path is None and volume.spec.nfs is None:
+            yield from _apply_delete_policy(observed)
+        case "Recycle" if pv.spec.host_path is None and pv.spec.nfs is None:
             text = "No recycler plugin found for the volume!"
-            yield from _fail(volume, "VolumeFailedRecycle", text)
+            yield from _mark_failed(pv, "VolumeFailedRecycle", text)
         case "Recycle":
             yield from _scrub(observed)
         case _:
             pass  # Retain: an administrator reclaims the PV manually
 
 
-def _delete(observed: Observed) -> Iterator[Action]:
+def _apply_delete_policy(observed: Observed) -> Iterator[Action]:
     """Delete a built-in local PV or a hostPath under /tmp; other provisioners delete theirs.
 
     Kubernetes: `deleteVolumeOperation`, `findDeletablePlugin`.
     """
-    volume = observed.volume
-    provisioner = volume.metadata.annotations.get(volumes.PROVISIONED_BY, "")
+    pv = observed.volume
+    provisioner = pv.metadata.annotations.get(volumes.PROVISIONED_BY, "")
     if provisioner == local_volumes.PROVISIONER:
-        if volume.metadata.deletion_timestamp is None:
-            yield Delete(volume, is_versioned=True)
-    elif provisioner or volume.spec.csi is not None:
+        if pv.metadata.deletion_timestamp is None:
+            yield Delete(pv, is_versioned=True)
+    elif provisioner or pv.spec.csi is not None:
         return
-    elif (source := volume.spec.host_path) is None:
-        text = f'error getting deleter volume plugin for volume "{volume.metadata.name}"'
+    elif (host_path := pv.spec.host_path) is None:
+        text = f'error getting deleter volume plugin for volume "{pv.metadata.name}"'
         detail = "no volume plugin matched"
-        yield from _fail(volume, _FAILED_DELETE, f"{text}: {detail}")
-    elif not posixpath.normpath(source.path).startswith("/tmp/"):
-        text = f"host_path deleter only supports /tmp/.+ but received provided {source.path}"
-        yield from _fail(volume, _FAILED_DELETE, text)
-    elif volume.metadata.deletion_timestamp is None:
+        yield from _mark_failed(pv, _FAILED_DELETE, f"{text}: {detail}")
+    elif not posixpath.normpath(host_path.path).startswith("/tmp/"):
+        text = f"host_path deleter only supports /tmp/.+ but received provided {host_path.path}"
+        yield from _mark_failed(pv, _FAILED_DELETE, text)
+    elif pv.metadata.deletion_timestamp is None:
         yield from _scrub(observed)
 
 
@@ -138,50 +140,54 @@ def _scrub(observed: Observed) -> Iterator[Action]:
 
     Kubernetes: `recycleVolumeOperation`.
     """
-    volume = observed.volume
-    pod = observed.recycler
-    should_delete = volume.spec.persistent_volume_reclaim_policy == "Delete"
-    reason = _FAILED_DELETE if should_delete else "VolumeFailedRecycle"
+    pv = observed.volume
+    recycler = observed.recycler
+    should_delete = pv.spec.persistent_volume_reclaim_policy == "Delete"
+    failure_reason = _FAILED_DELETE if should_delete else "VolumeFailedRecycle"
     # If a PVC of that name exists, it is a newer one, and the pods use that PVC's volume instead.
     if observed.users and observed.claim is None:
         text = f"Volume is used by pods: {','.join(observed.users)}"
-        yield RecordEvent(volume, "Normal", reason, text)
-    elif pod is None:
-        yield Create(Pod, _recycler_pod(volume))
-    elif pod.metadata.deletion_timestamp is not None:
+        yield RecordEvent(pv, "Normal", failure_reason, text)
+    elif recycler is None:
+        yield Create(Pod, _recycler_pod(pv))
+    elif recycler.metadata.deletion_timestamp is not None:
         return  # an earlier recycler; its removal triggers a reconcile
-    elif pod.metadata.annotations.get(_RELEASED_BY) != _claim_uid(volume):
-        yield Delete(pod)  # this recycler is left over from an earlier PVC
-    elif pod.status.phase == "Succeeded":
-        yield Delete(pod)  # delete it first, so that it is not mistaken for the next recycler
+    elif recycler.metadata.annotations.get(_RELEASED_BY) != _claim_uid(pv):
+        yield Delete(recycler)  # this recycler is left over from an earlier PVC
+    elif recycler.status.phase == "Succeeded":
+        yield Delete(recycler)  # delete it first, so that it is not mistaken for the next recycler
         if should_delete:
-            yield Delete(volume, is_versioned=True)
+            yield Delete(pv, is_versioned=True)
         else:
-            yield RecordEvent(volume, "Normal", "VolumeRecycled", "Volume recycled")
-            yield from unbind(volume)
-    elif pods.is_terminal(pod):
-        detail = pod.status.message or "pod failed, pod.Status.Message unknown."
-        yield from _fail(volume, reason, f"Recycle failed: {detail}")
-        retry_at = (pod.metadata.creation_timestamp or _MIN_TIME) + timedelta(seconds=RECYCLER_S)
-        yield Delete(pod) if retry_at <= observed.now else RecheckAt(retry_at)
+            yield RecordEvent(pv, "Normal", "VolumeRecycled", "Volume recycled")
+            yield from unbind(pv)
+    elif pods.is_terminal(recycler):
+        detail = recycler.status.message or "pod failed, pod.Status.Message unknown."
+        yield from _mark_failed(pv, failure_reason, f"Recycle failed: {detail}")
+        retry_at = (recycler.metadata.creation_timestamp or _MIN_TIME) + timedelta(
+            seconds=RECYCLER_S
+        )
+        yield Delete(recycler) if retry_at <= observed.now else RecheckAt(retry_at)
 
 
-def _recycler_pod(volume: PersistentVolume) -> Json:
+def _recycler_pod(pv: PersistentVolume) -> Json:
     source: Json = {}
-    if (path := volume.spec.host_path) is not None:
-        source = {"hostPath": {"path": path.path}}
-    elif (nfs := volume.spec.nfs) is not None:
+    if (host_path := pv.spec.host_path) is not None:
+        source = {"hostPath": {"path": host_path.path}}
+    elif (nfs := pv.spec.nfs) is not None:
         source = {"nfs": tree_of(nfs)}
-    namespace, name = recycler_key(volume)
-    nodes = volume.spec.node_affinity.required if volume.spec.node_affinity is not None else None
+    namespace, name = recycler_key(pv)
+    node_selector = pv.spec.node_affinity.required if pv.spec.node_affinity is not None else None
     node_affinity = (
-        {"requiredDuringSchedulingIgnoredDuringExecution": tree_of(nodes)} if nodes else {}
+        {"requiredDuringSchedulingIgnoredDuringExecution": tree_of(node_selector)}
+        if node_selector
+        else {}
     )
     return {
         "metadata": {
             "name": name,
             "namespace": namespace,
-            "annotations": {_RELEASED_BY: _claim_uid(volume)},
+            "annotations": {_RELEASED_BY: _claim_uid(pv)},
         },
         "spec": {
             "activeDeadlineSeconds": RECYCLER_S,
@@ -193,7 +199,7 @@ def _recycler_pod(volume: PersistentVolume) -> Json:
                     "name": "pv-recycler",
                     "image": "registry.k8s.io/build-image/debian-base:bookworm-v1.0.6",
                     "command": ["/bin/sh"],
-                    "args": ["-c", _SCRUB],
+                    "args": ["-c", _SCRUB_COMMAND],
                     "volumeMounts": [{"name": "vol", "mountPath": "/scrub"}],
                 }
             ],
@@ -201,39 +207,39 @@ def _recycler_pod(volume: PersistentVolume) -> Json:
     }
 
 
-def _fail(volume: PersistentVolume, reason: str, message: str) -> Iterator[Action]:
-    if volume.status.phase != "Failed":
-        yield from set_phase(volume, "Failed", message)
-        yield RecordEvent(volume, "Warning", reason, message)
+def _mark_failed(pv: PersistentVolume, reason: str, message: str) -> Iterator[Action]:
+    if pv.status.phase != "Failed":
+        yield from set_phase(pv, "Failed", message)
+        yield RecordEvent(pv, "Warning", reason, message)
 
 
-def _report_mode_mismatch(volume: PersistentVolume, pvc: PersistentVolumeClaim) -> Iterator[Action]:
+def _report_mode_mismatch(pv: PersistentVolume, pvc: PersistentVolumeClaim) -> Iterator[Action]:
     detail = "due to incompatible volumeMode."
     text = f'Cannot bind PersistentVolume to requested PersistentVolumeClaim "{pvc.metadata.name}"'
-    yield RecordEvent(volume, "Warning", "VolumeMismatch", f"{text} {detail}")
-    text = f'Cannot bind PersistentVolume "{volume.metadata.name}" to requested'
+    yield RecordEvent(pv, "Warning", "VolumeMismatch", f"{text} {detail}")
+    text = f'Cannot bind PersistentVolume "{pv.metadata.name}" to requested'
     yield RecordEvent(pvc, "Warning", "VolumeMismatch", f"{text} PersistentVolumeClaim {detail}")
 
 
-def _remove_directory_finalizer(volume: PersistentVolume) -> Iterator[Action]:
+def _remove_directory_finalizer(pv: PersistentVolume) -> Iterator[Action]:
     """Let a deleted local PV go although its node is gone.
 
     Normally the node removes the volume's directory, and then this finalizer.
     """
-    meta = volume.metadata
+    meta = pv.metadata
     if (
         meta.deletion_timestamp is not None
-        and _is_provisioned(volume)
+        and _is_provisioned(pv)
         and local_volumes.FINALIZER in meta.finalizers
         and well_known.PV_FINALIZER not in meta.finalizers  # the PV is no longer in use
     ):
         remaining = [name for name in meta.finalizers if name != local_volumes.FINALIZER]
-        yield Patch(volume, {"metadata": {"finalizers": remaining or None}})
+        yield Patch(pv, {"metadata": {"finalizers": remaining or None}})
 
 
-def _claim_uid(volume: PersistentVolume) -> str:
-    return volume.spec.claim_ref.uid if volume.spec.claim_ref is not None else ""
+def _claim_uid(pv: PersistentVolume) -> str:
+    return pv.spec.claim_ref.uid if pv.spec.claim_ref is not None else ""
 
 
-def _is_provisioned(volume: PersistentVolume) -> bool:
-    return volumes.PROVISIONED_BY in volume.metadata.annotations
+def _is_provisioned(pv: PersistentVolume) -> bool:
+    return volumes.PROVISIONED_BY in pv.metadata.annotations

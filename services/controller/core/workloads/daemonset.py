@@ -92,19 +92,22 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     daemons = _group_by_node(observed, revision_hash, owned_pods)
     yield from write_status(daemons)
     step = yield from _plan_nodes(observed, daemons)
-    if not (step.deleted or step.created):
+    if not (step.pods_to_delete or step.nodes_needing_pod):
         step = daemonset_rollout.next_step(daemons)
     yield from _step_actions(daemons, step)
     yield from _truncate_history(old_revisions, owner.spec.revision_history_limit, owned_pods)
 
 
 def _sync_current_revision(
-    observed: Observed, matching: Sequence[ControllerRevision], number: int, owned: Sequence[Pod]
+    observed: Observed,
+    matching: Sequence[ControllerRevision],
+    next_number: int,
+    owned: Sequence[Pod],
 ) -> Generator[Action, None, str | None]:
     """Find or create the template's ControllerRevision, and give it the highest revision number.
 
-    `matching` are the revisions with the current template, oldest first. `number` is above that of
-    every old revision. Return the hash of the current revision; None on a name collision.
+    `matching` are the revisions with the current template, oldest first. Return the hash of the
+    current revision; None on a name collision.
 
     Kubernetes: `constructHistory`.
     """
@@ -114,12 +117,12 @@ def _sync_current_revision(
             count = (owner.status.collision_count or 0) + 1
             yield Patch(owner, {"status": {"collisionCount": count}}, subresource="status")
             return None
-        yield history.create_revision(owner, number)
+        yield history.create_revision(owner, next_number)
         return history.hash_of(owner)
     *duplicates, current = matching
-    revision_hash = _hash_of(current)
-    if current.revision < number:
-        yield Patch(current, {"revision": number})
+    revision_hash = _stored_hash(current)
+    if current.revision < next_number:
+        yield Patch(current, {"revision": next_number})
     yield from _delete_duplicate_revisions(duplicates, revision_hash, owned)
     return revision_hash
 
@@ -130,7 +133,7 @@ def _delete_duplicate_revisions(
     """Relabel the pods of each duplicate, then delete it. Kubernetes: `dedupCurHistories`."""
     for duplicate in duplicates:
         for pod in owned:
-            if pod.metadata.labels.get(history.POD_HASH) == _hash_of(duplicate):
+            if pod.metadata.labels.get(history.POD_HASH) == _stored_hash(duplicate):
                 labels = {history.POD_HASH: kept_hash}
                 yield Patch(pod, {"metadata": {"labels": labels}}, is_versioned=False)
         yield Delete(duplicate)
@@ -153,7 +156,7 @@ def _group_by_node(observed: Observed, revision_hash: str, owned: Iterable[Pod])
         revision_hash=revision_hash,
         generation=generation_of(observed.owner),
         fits=fits,
-        pods=by_node,
+        pods_by_node=by_node,
         now=observed.now,
     )
 
@@ -165,32 +168,36 @@ def write_status(daemons: Daemons) -> Iterator[Action]:
     """
     owner = daemons.owner
     status = daemons.owner.status
-    eligible = {name for name, fit in daemons.fits.items() if fit is Fit.ELIGIBLE}
-    oldest = [on_node[0] for name, on_node in daemons.pods.items() if name in eligible]
+    eligible_nodes = {name for name, fit in daemons.fits.items() if fit is Fit.ELIGIBLE}
+    oldest_pods = [
+        node_pods[0] for name, node_pods in daemons.pods_by_node.items() if name in eligible_nodes
+    ]
     # One entry for each ready pod: `available_at` returns None for a pod that is not ready.
     available_times = [
         when
-        for pod in oldest
+        for pod in oldest_pods
         if (when := pods.available_at(pod, owner.spec.min_ready_seconds)) is not None
     ]
     available = sum(when <= daemons.now for when in available_times)
-    misscheduled = sum(name in daemons.fits and name not in eligible for name in daemons.pods)
+    misscheduled = sum(
+        name in daemons.fits and name not in eligible_nodes for name in daemons.pods_by_node
+    )
     if auto_rollback.is_rejected(status.conditions):
         updated = 0  # automatic rollback has rejected the spec's template, so no pod will get it
     else:
-        updated = sum(map(daemons.is_current, oldest))
-    counts = {  # field: (stored value, new value)
-        "currentNumberScheduled": (status.current_number_scheduled, len(oldest)),
+        updated = sum(map(daemons.is_current, oldest_pods))
+    stored_and_new = {
+        "currentNumberScheduled": (status.current_number_scheduled, len(oldest_pods)),
         "numberMisscheduled": (status.number_misscheduled, misscheduled),
-        "desiredNumberScheduled": (status.desired_number_scheduled, len(eligible)),
+        "desiredNumberScheduled": (status.desired_number_scheduled, len(eligible_nodes)),
         "numberReady": (status.number_ready, len(available_times)),
         "updatedNumberScheduled": (status.updated_number_scheduled, updated),
         "numberAvailable": (status.number_available, available),
-        "numberUnavailable": (status.number_unavailable, len(eligible) - available),
+        "numberUnavailable": (status.number_unavailable, len(eligible_nodes) - available),
         "observedGeneration": (status.observed_generation, owner.metadata.generation),
     }
-    if any(before != after for before, after in counts.values()):
-        tree: Json = {name: after for name, (_, after) in counts.items()}
+    if any(stored != new for stored, new in stored_and_new.values()):
+        tree: Json = {name: new for name, (_, new) in stored_and_new.items()}
         yield Patch(owner, {"status": tree}, subresource="status", is_versioned=False)
     yield from _recheck_availability(daemons)
 
@@ -199,8 +206,8 @@ def _recheck_availability(daemons: Daemons) -> Iterator[Action]:
     """Requeue for when the next pod becomes available; with maxSurge it may not be the oldest."""
     pending = [
         when
-        for on_node in daemons.pods.values()
-        for pod in on_node
+        for node_pods in daemons.pods_by_node.values()
+        for pod in node_pods
         if (when := pods.available_at(pod, daemons.owner.spec.min_ready_seconds)) is not None
         and when > daemons.now
     ]
@@ -217,49 +224,53 @@ def _plan_nodes(observed: Observed, daemons: Daemons) -> Generator[Action, None,
     nodes_needing_pod: list[str] = []
     # A percentage is rounded up, so any maxSurge above zero gives at least 1 for a single node.
     allows_surge = daemonset_rollout.max_surge(daemons.owner, desired=1) > 0
-    for name, fit in daemons.fits.items():
-        on_node = daemons.pods.get(name, ())
-        undeleted = [pod for pod in on_node if pod.metadata.deletion_timestamp is None]
+    for node_name, fit in daemons.fits.items():
+        node_pods = daemons.pods_by_node.get(node_name, ())
+        undeleted = [pod for pod in node_pods if pod.metadata.deletion_timestamp is None]
         if fit is Fit.EXCLUDED:
             pods_to_delete += undeleted
             continue
         terminated = [pod for pod in undeleted if pods.is_terminal(pod)]
-        pods_to_delete += yield from _replaceable_pods(observed, name, terminated)
+        pods_to_delete += yield from _replaceable_pods(observed, node_name, terminated)
         running = [pod for pod in undeleted if not pods.is_terminal(pod)]
         # With maxSurge, a new pod need not wait for one that is being deleted.
-        blocking_pods = running if allows_surge and not terminated else on_node
+        blocking_pods = running if allows_surge and not terminated else node_pods
         if fit is Fit.ELIGIBLE and not blocking_pods:
-            nodes_needing_pod.append(name)
-        pods_to_delete += _surplus_pods(daemons, running) if allows_surge else running[1:]
+            nodes_needing_pod.append(node_name)
+        if allows_surge:
+            pods_to_delete += _surplus_pods(daemons, running)
+        else:
+            pods_to_delete += running[1:]  # only the oldest stays
     pods_to_delete += _unscheduled_pods_without_node(daemons)
     return Step(pods_to_delete, nodes_needing_pod)
 
 
 def _unscheduled_pods_without_node(daemons: Daemons) -> Iterator[Pod]:
     """Yield the pods that wait for a missing node. Kubernetes: `getUnscheduledPodsWithoutNode`."""
-    for name, on_node in daemons.pods.items():
+    for name, node_pods in daemons.pods_by_node.items():
         if name not in daemons.fits:
-            yield from (pod for pod in on_node if not pod.spec.node_name)
+            yield from (pod for pod in node_pods if not pod.spec.node_name)
 
 
 def _replaceable_pods(
     observed: Observed, node: str, terminated: Iterable[Pod]
 ) -> Generator[Action, None, Sequence[Pod]]:
     """Return the terminated pods that may be replaced now, and record Events for them."""
-    deleted = []
+    replaceable = []
     for pod in terminated:
         name = f"{pod.metadata.namespace}/{pod.metadata.name}"
+        replaceable_at = observed.replaceable.get(pod.metadata.uid, observed.now)
         if pod.status.phase == "Succeeded":
             text = f"Found succeeded daemon pod {name} on node {node}, will try to delete it"
             yield RecordEvent(observed.owner, "Normal", "SucceededDaemonPod", text)
-        elif (when := observed.replaceable.get(pod.metadata.uid, observed.now)) > observed.now:
-            yield RecheckAt(when)
+        elif replaceable_at > observed.now:
+            yield RecheckAt(replaceable_at)
             continue
         else:
             text = f"Found failed daemon pod {name} on node {node}, will try to kill it"
             yield RecordEvent(observed.owner, "Warning", "FailedDaemonPod", text)
-        deleted.append(pod)
-    return deleted
+        replaceable.append(pod)
+    return replaceable
 
 
 def _surplus_pods(daemons: Daemons, running: Sequence[Pod]) -> Iterator[Pod]:
@@ -278,13 +289,13 @@ def _step_actions(daemons: Daemons, step: Step) -> Iterator[Action]:
     Kubernetes: `syncNodes`.
     """
     owner = daemons.owner
-    if step.deleted:
+    if step.pods_to_delete:
         events = pod_delete_events(owner)
-        yield Batch(tuple(Delete(pod, events=events) for pod in step.deleted[:BURST]))
-    if step.created:
+        yield Batch(tuple(Delete(pod, events=events) for pod in step.pods_to_delete[:BURST]))
+    if step.nodes_needing_pod:
         events = pod_create_events(owner)
         factory = PodFactory(owner, daemons.revision_hash)
-        nodes = step.created[:BURST]
+        nodes = step.nodes_needing_pod[:BURST]
         yield Batch(tuple(Create(Pod, factory.pod(node), events) for node in nodes))
 
 
@@ -298,12 +309,12 @@ def _truncate_history(
     if limit is None or len(old) <= limit:
         return
     in_use = {pod.metadata.labels.get(history.POD_HASH) for pod in owned}
-    unused = [revision for revision in old if _hash_of(revision) not in in_use]
+    unused = [revision for revision in old if _stored_hash(revision) not in in_use]
     for revision in unused[: len(old) - limit]:
         yield Delete(revision)
 
 
-def _hash_of(revision: ControllerRevision) -> str:
+def _stored_hash(revision: ControllerRevision) -> str:
     return revision.metadata.labels.get(history.POD_HASH, revision.metadata.name)
 
 

@@ -56,7 +56,7 @@ class NodeRequirements:
         Kubernetes: `NodeShouldRunDaemonPod`.
         """
         name = node.metadata.name
-        if self._spec.node_name not in ("", name):
+        if self._spec.node_name and self._spec.node_name != name:
             return Fit.EXCLUDED
         if not node_selectors.pod_selects(self._spec, name, node.metadata.labels):
             return Fit.EXCLUDED

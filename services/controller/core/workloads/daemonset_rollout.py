@@ -30,8 +30,8 @@ class Daemons:
     """The current template generation, if any. A pod labelled with it also counts as current."""
     fits: Mapping[str, Fit]
     """The eligibility of every node, by node name."""
-    pods: Mapping[str, Sequence[Pod]]
-    """The pods by node name, oldest first, excluding terminal pods that are being deleted."""
+    pods_by_node: Mapping[str, Sequence[Pod]]
+    """Each node's pods, oldest first, excluding terminal pods that are being deleted."""
     now: datetime
 
     @property
@@ -56,9 +56,8 @@ class Daemons:
 class Step:
     """The pods to delete and to create in this reconcile."""
 
-    deleted: Sequence[Pod] = ()
-    created: Sequence[str] = ()
-    """The nodes that get a pod."""
+    pods_to_delete: Sequence[Pod] = ()
+    nodes_needing_pod: Sequence[str] = ()
 
 
 def max_surge(owner: DaemonSet, desired: int) -> int:
@@ -102,58 +101,60 @@ def next_step(daemons: Daemons) -> Step:
 
 def _step_without_surge(daemons: Daemons) -> Step:
     """Delete all unavailable old pods, and available ones up to maxUnavailable."""
-    unavailable = 0
+    unavailable_count = 0
     unavailable_old = []
     available_old = []
-    for _, new, old in _by_node(daemons):
-        has_only_old = len(old) == 1 and not new
-        has_only_new = len(new) == 1 and not old
-        if has_only_old and daemons.is_available(old[0]):
-            available_old.append(old[0])
+    for _, new_pods, old_pods in _by_node(daemons):
+        has_only_old = len(old_pods) == 1 and not new_pods
+        has_only_new = len(new_pods) == 1 and not old_pods
+        if has_only_old and daemons.is_available(old_pods[0]):
+            available_old.append(old_pods[0])
         elif has_only_old:
-            unavailable_old.append(old[0])
-            unavailable += 1
-        elif not (has_only_new and daemons.is_available(new[0])):
-            unavailable += 1  # also a node with no pod, or with several
-    spare = max_unavailable(daemons.owner, daemons.desired) - unavailable
-    return Step(deleted=[*unavailable_old, *available_old[: max(0, spare)]])
+            unavailable_old.append(old_pods[0])
+            unavailable_count += 1
+        elif not (has_only_new and daemons.is_available(new_pods[0])):
+            unavailable_count += 1  # also a node with no pod, or with several
+    spare = max_unavailable(daemons.owner, daemons.desired) - unavailable_count
+    return Step(pods_to_delete=[*unavailable_old, *available_old[: max(0, spare)]])
 
 
 def _step_with_surge(daemons: Daemons, surge_left: int) -> Step:
     """Create new pods beside old ones, and delete old ones whose successor is available."""
-    available_nodes = 0
-    deleted = []
-    misscheduled = []  # available old pods on nodes that are no longer eligible
-    created = []  # nodes whose old pod is unavailable, which get a new pod regardless of maxSurge
-    candidates = []  # nodes whose old pod is available, which get a new pod within maxSurge
-    for name, new, old in _by_node(daemons):
-        if len(new) > 1 or len(old) > 1:  # it counts as surging until its extra pods are deleted
+    available_count = 0
+    pods_to_delete = []
+    misscheduled_pods = []  # available old pods on nodes that are no longer eligible
+    urgent_nodes = []  # their old pod is unavailable, so they get a new pod regardless of maxSurge
+    surge_nodes = []  # their old pod is available, so they get a new pod within maxSurge
+    for node_name, new_pods, old_pods in _by_node(daemons):
+        if len(new_pods) > 1 or len(old_pods) > 1:
+            # The node counts as surging until its extra pods are deleted.
             surge_left -= 1
             continue
-        if any(map(daemons.is_available, old or new)):  # the old pod decides, if there is one
-            available_nodes += 1
-        if not old:
+        deciding_pods = old_pods or new_pods
+        if any(map(daemons.is_available, deciding_pods)):
+            available_count += 1
+        if not old_pods:
             continue
-        is_eligible = daemons.fits.get(name) is Fit.ELIGIBLE
-        if new:
-            if daemons.is_available(new[0]):
-                deleted.append(old[0])
+        is_eligible = daemons.fits.get(node_name) is Fit.ELIGIBLE
+        if new_pods:
+            if daemons.is_available(new_pods[0]):
+                pods_to_delete.append(old_pods[0])
             else:
                 surge_left -= 1  # this node is already surging
-        elif daemons.is_available(old[0]):
+        elif daemons.is_available(old_pods[0]):
             if is_eligible:
-                candidates.append(name)
+                surge_nodes.append(node_name)
             else:
-                misscheduled.append(old[0])
+                misscheduled_pods.append(old_pods[0])
         elif is_eligible:
-            created.append(name)
+            urgent_nodes.append(node_name)
         else:
-            deleted.append(old[0])
+            pods_to_delete.append(old_pods[0])
     # Misscheduled pods are deleted only while more pods are available than desired.
-    spare = max(0, available_nodes - daemons.desired)
+    spare = max(0, available_count - daemons.desired)
     return Step(
-        deleted=[*deleted, *misscheduled[:spare]],
-        created=[*created, *candidates[: max(0, surge_left)]],
+        pods_to_delete=[*pods_to_delete, *misscheduled_pods[:spare]],
+        nodes_needing_pod=[*urgent_nodes, *surge_nodes[: max(0, surge_left)]],
     )
 
 
@@ -164,15 +165,15 @@ def _by_node(daemons: Daemons) -> Iterator[tuple[str, list[Pod], list[Pod]]]:
 
     Kubernetes: `findUpdatedPodsOnNode`.
     """
-    eligible = (name for name, fit in daemons.fits.items() if fit is Fit.ELIGIBLE)
-    for name in dict.fromkeys((*daemons.pods, *eligible)):
-        new: list[Pod] = []
-        old: list[Pod] = []
-        for pod in daemons.pods.get(name, ()):
+    eligible = (node_name for node_name, fit in daemons.fits.items() if fit is Fit.ELIGIBLE)
+    for node_name in dict.fromkeys((*daemons.pods_by_node, *eligible)):
+        new_pods: list[Pod] = []
+        old_pods: list[Pod] = []
+        for pod in daemons.pods_by_node.get(node_name, ()):
             if pod.metadata.deletion_timestamp is not None:
                 continue
             if daemons.is_current(pod):
-                new.append(pod)
+                new_pods.append(pod)
             else:
-                old.append(pod)
-        yield name, new, old
+                old_pods.append(pod)
+        yield node_name, new_pods, old_pods

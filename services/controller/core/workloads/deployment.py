@@ -71,17 +71,17 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         return
     owned = yield from claim(deployment, deployment.spec.selector, observed.sets)
     sets = split_sets(deployment, owned)
-    has_patched_new = yield from _sync_new(deployment, sets)
+    has_patched_new = yield from _sync_new_set(deployment, sets)
     if has_patched_new:
         return  # the write triggers another reconcile with the updated ReplicaSet
-    update = None  # what the Progressing condition should report, if anything
+    progressing_update = None
     if sets.new is not None and not progress.has_progressing_condition(deployment):
-        update = progress.found(sets.new)
+        progressing_update = progress.found_update(sets.new)
     if deployment.metadata.deletion_timestamp is not None:
-        yield from _write_status(observed, sets, update)
+        yield from _write_status(observed, sets, progressing_update)
         return
-    if deployment.spec.paused or _is_resized(deployment, sets):
-        yield from _resize(deployment, sets)
+    if deployment.spec.paused or _has_replicas_changed(deployment, sets):
+        yield from _apply_replicas_change(deployment, sets)
         if deployment.spec.paused:
             yield from truncate_history(deployment, sets.old)
     elif sets.new is None and _may_create_new(observed, sets):
@@ -93,13 +93,13 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         if observed.last_error:
             # Report the last failure before creating again. If that write is rejected too, the
             # reconcile ends before it reaches the status update.
-            error = _create_error(new_name(deployment), observed.last_error)
+            error = _create_error_message(new_name(deployment), observed.last_error)
             yield from progress.write_create_error(deployment, error, observed.now)
-        sets, update = yield from _create_new(deployment, sets)
+        sets, progressing_update = yield from _create_new_set(deployment, sets)
         yield from _roll_out(observed, sets)
     else:
         yield from _roll_out(observed, sets)
-    yield from _write_status(observed, sets, update)
+    yield from _write_status(observed, sets, progressing_update)
 
 
 def new_name(deployment: Deployment) -> str:
@@ -123,10 +123,10 @@ def split_sets(deployment: Deployment, owned: Sequence[ReplicaSet]) -> Sets:
     """
     template = without_hash(deployment.spec.template)
     ordered = sorted(owned, key=rollout.by_creation)
-    equal = (rs for rs in ordered if equal_ignoring_hash(rs.spec.template, template))
-    # False sorts first, so this takes the oldest exact match, or else the oldest equal one.
-    new = min(equal, key=lambda rs: without_hash(rs.spec.template) != template, default=None)
-    return Sets(new, tuple(rs for rs in ordered if rs is not new))
+    equal = [rs for rs in ordered if equal_ignoring_hash(rs.spec.template, template)]
+    same_spelling = [rs for rs in equal if without_hash(rs.spec.template) == template]
+    new = next(iter(same_spelling or equal), None)
+    return Sets(new=new, old=tuple(rs for rs in ordered if rs is not new))
 
 
 def truncate_history(deployment: Deployment, old: Sequence[ReplicaSet]) -> Iterator[Action]:
@@ -141,13 +141,14 @@ def truncate_history(deployment: Deployment, old: Sequence[ReplicaSet]) -> Itera
     surplus = len(alive) - limit
     for rs in sorted(alive, key=revisions.of)[: max(0, surplus)]:
         is_empty = rs.status.replicas == 0 and rollout.replicas(rs) == 0
-        if is_empty and rs.metadata.generation <= rs.status.observed_generation:
+        is_status_current = rs.metadata.generation <= rs.status.observed_generation
+        if is_empty and is_status_current:
             yield Delete(rs, is_versioned=True)  # only if its resourceVersion is unchanged
 
 
-def _create_new(
+def _create_new_set(
     deployment: Deployment, sets: Sets
-) -> Generator[Action, None, tuple[Sets, progress.ProgressUpdate]]:
+) -> Generator[Action, None, tuple[Sets, progress.ConditionUpdate]]:
     """Create the ReplicaSet for the current template. Kubernetes: `getNewReplicaSet`."""
     pod_hash = template_hash(deployment.spec.template, deployment.status.collision_count)
     name = _replica_set_name(deployment, pod_hash)
@@ -178,22 +179,22 @@ def _create_new(
     tree = tree_of(new_set)
     tree["metadata"]["ownerReferences"] = [controller_reference(deployment)]
     # `{name}` and `{error}` are filled in after the write. An empty reason records no Event.
-    events = _scaling_events(deployment, "up", "{name}", before=0, size=size)
+    events = _scaling_events(deployment, "up", "{name}", old_size=0, new_size=size)
     events = replace(
         events,
         reason=events.reason if size else "",
         reason_failed=progress.CREATE_ERROR,
-        message_failed=_create_error(name, "{error}"),
+        message_failed=_create_error_message(name, "{error}"),
     )
     yield Create(ReplicaSet, tree, events)
-    return Sets(new_set, sets.old), progress.created(name)
+    return Sets(new=new_set, old=sets.old), progress.created_update(name)
 
 
-def _create_error(name: str, error: str) -> str:
+def _create_error_message(name: str, error: str) -> str:
     return f'Failed to create new replica set "{name}": {error}'
 
 
-def _sync_new(deployment: Deployment, sets: Sets) -> Generator[Action, None, bool]:
+def _sync_new_set(deployment: Deployment, sets: Sets) -> Generator[Action, None, bool]:
     """Sync the new ReplicaSet's annotations and minReadySeconds; return whether it changed.
 
     Kubernetes: `getAllReplicaSetsAndSyncRevision`, `getNewReplicaSet`.
@@ -212,7 +213,7 @@ def _sync_new(deployment: Deployment, sets: Sets) -> Generator[Action, None, boo
     return bool(patch)
 
 
-def _is_resized(deployment: Deployment, sets: Sets) -> bool:
+def _has_replicas_changed(deployment: Deployment, sets: Sets) -> bool:
     """Whether spec.replicas changed since the ReplicaSets were last scaled.
 
     With the Recreate strategy, this is False while several ReplicaSets are active, because the old
@@ -224,11 +225,11 @@ def _is_resized(deployment: Deployment, sets: Sets) -> bool:
     active = [rs for rs in sets.all if rollout.replicas(rs) > 0]
     if len(active) > 1 and not rollout.is_rolling(deployment):
         return False
-    annotated = (rollout.annotation(rs, well_known.DESIRED_REPLICAS) for rs in active)
-    return any(size is not None and size != desired for size in annotated)
+    last_desired_counts = (rollout.int_annotation(rs, well_known.DESIRED_REPLICAS) for rs in active)
+    return any(count is not None and count != desired for count in last_desired_counts)
 
 
-def _resize(deployment: Deployment, sets: Sets) -> Iterator[Action]:
+def _apply_replicas_change(deployment: Deployment, sets: Sets) -> Iterator[Action]:
     """Apply a change of spec.replicas without advancing the rollout.
 
     Kubernetes: `sync`, `scale`.
@@ -242,7 +243,7 @@ def _resize(deployment: Deployment, sets: Sets) -> Iterator[Action]:
     elif rollout.is_saturated(deployment, sets.new):  # the new one has all replicas available
         yield from _scale_to_zero(deployment, sets.old)
     elif rollout.is_rolling(deployment):
-        sizes = rollout.proportional(deployment, sets.all)
+        sizes = rollout.proportional_sizes(deployment, sets.all)
         for rs in active:
             yield from _set_size(deployment, rs, sizes[rs.metadata.name])
 
@@ -259,7 +260,7 @@ def _active_or_latest(sets: Sets, active: Sequence[ReplicaSet]) -> ReplicaSet | 
 def _may_create_new(observed: Observed, sets: Sets) -> bool:
     """Whether the new ReplicaSet may be created: with Recreate, only once no old pod is left."""
     return rollout.is_rolling(observed.owner) or (
-        rollout.total(sets.old) == 0 and not _has_old_pods(observed, sets)
+        rollout.total_replicas(sets.old) == 0 and not _has_old_pods(observed, sets)
     )
 
 
@@ -275,14 +276,14 @@ def _roll_out_gradually(deployment: Deployment, sets: Sets) -> Iterator[Action]:
     """Scale the new ReplicaSet up, or else the old ones down. Kubernetes: `rolloutRolling`."""
     if sets.new is None:
         return
-    has_scaled = yield from _scale_new(deployment, sets.all, sets.new)
+    has_scaled = yield from _scale_new_set(deployment, sets.all, sets.new)
     if not has_scaled:
         has_scaled = yield from _scale_down_old(deployment, sets.old, sets.new)
     if not has_scaled and progress.is_complete(deployment, deployment.status):
         yield from truncate_history(deployment, sets.old)
 
 
-def _scale_new(
+def _scale_new_set(
     deployment: Deployment, all_sets: Sequence[ReplicaSet], new: ReplicaSet
 ) -> Generator[Action, None, bool]:
     """Scale the new ReplicaSet towards spec.replicas within maxSurge; return whether it changed.
@@ -304,7 +305,7 @@ def _scale_down_old(
 
     Kubernetes: `reconcileOldReplicaSets`.
     """
-    sizes = rollout.shrink_old(deployment, old, new)
+    sizes = rollout.shrunk_old_sizes(deployment, old, new)
     for rs in old:
         if rs.metadata.name in sizes:
             yield from _set_size(deployment, rs, sizes[rs.metadata.name])
@@ -344,39 +345,41 @@ def _has_old_pods(observed: Observed, sets: Sets) -> bool:
     if any(rs.status.replicas > 0 for rs in sets.old):
         return True
     new_uid = sets.new.metadata.uid if sets.new else ""
-    return any(
-        not pods.is_terminal(pod)
-        and all(ref.uid != new_uid for ref in pod.metadata.owner_references)
-        for pod in observed.pods
-    )
+
+    def is_old(pod: Pod) -> bool:
+        return all(ref.uid != new_uid for ref in pod.metadata.owner_references)
+
+    return any(not pods.is_terminal(pod) and is_old(pod) for pod in observed.pods)
 
 
-def _set_size(deployment: Deployment, rs: ReplicaSet, size: int) -> Iterator[Action]:
+def _set_size(deployment: Deployment, rs: ReplicaSet, new_size: int) -> Iterator[Action]:
     """Scale one ReplicaSet, and update its desired-replicas and max-replicas annotations.
 
     Kubernetes: `scaleReplicaSet`.
     """
-    before = rollout.replicas(rs)
+    old_size = rollout.replicas(rs)
     annotations = rollout.size_annotations(deployment)
-    if before == size and annotations.items() <= rs.metadata.annotations.items():
+    if old_size == new_size and annotations.items() <= rs.metadata.annotations.items():
         return
-    patch: Json = {"metadata": {"annotations": annotations}, "spec": {"replicas": size}}
+    patch: Json = {"metadata": {"annotations": annotations}, "spec": {"replicas": new_size}}
     events = None
-    if before != size:
-        direction = "up" if size > before else "down"
-        events = _scaling_events(deployment, direction, rs.metadata.name, before, size)
+    if old_size != new_size:
+        direction = "up" if new_size > old_size else "down"
+        events = _scaling_events(deployment, direction, rs.metadata.name, old_size, new_size)
     yield Patch(rs, patch, events=events)
 
 
 def _write_status(
-    observed: Observed, sets: Sets, update: progress.ProgressUpdate | None
+    observed: Observed, sets: Sets, progressing_update: progress.ConditionUpdate | None
 ) -> Iterator[Action]:
     """Update the Deployment's status and revision; requeue for the progress deadline.
 
     Kubernetes: `syncDeploymentStatus`, `syncStatusOnly`.
     """
     deployment = observed.owner
-    status = progress.status(deployment, sets.all, sets.new, update, observed.now)
+    status = progress.compute_status(
+        deployment, sets.all, sets.new, progressing_update, observed.now
+    )
     if status != deployment.status:
         yield progress.status_patch(deployment, status)
     elif (when := progress.deadline(deployment)) is not None:
@@ -394,9 +397,9 @@ def _has_other_revision(deployment: Deployment, new: ReplicaSet) -> bool:
 
 
 def _scaling_events(
-    deployment: Deployment, direction: str, name: str, before: int, size: int
+    deployment: Deployment, direction: str, name: str, old_size: int, new_size: int
 ) -> WriteEvents:
-    text = f"Scaled {direction} replica set {name} from {before} to {size}"
+    text = f"Scaled {direction} replica set {name} from {old_size} to {new_size}"
     return WriteEvents(deployment, "ScalingReplicaSet", text)
 
 

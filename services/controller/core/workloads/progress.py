@@ -3,8 +3,8 @@
 `kubectl rollout status` reads these conditions: `Progressing` with reason
 `ProgressDeadlineExceeded` is a failed rollout.
 
-Throughout, `new` is the ReplicaSet with the Deployment's current template, or None if there is none
-yet. `all_sets` are all of the Deployment's ReplicaSets.
+Throughout, `new_set` is the ReplicaSet with the Deployment's current template, or None if there is
+none yet. `all_sets` are all of the Deployment's ReplicaSets.
 
 Source: Kubernetes pkg/controller/deployment/progress.go, sync.go (calculateStatus).
 """
@@ -39,7 +39,7 @@ Conditions = tuple[DeploymentCondition, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class ProgressUpdate:
+class ConditionUpdate:
     """A new reason, message and status for a Deployment condition."""
 
     reason: str
@@ -47,26 +47,26 @@ class ProgressUpdate:
     status: str = "True"
 
 
-def created(name: str) -> ProgressUpdate:
+def created_update(name: str) -> ConditionUpdate:
     """Return the Progressing update for a newly created ReplicaSet."""
-    return ProgressUpdate("NewReplicaSetCreated", f'Created new replica set "{name}"')
+    return ConditionUpdate("NewReplicaSetCreated", f'Created new replica set "{name}"')
 
 
-def found(new: ReplicaSet) -> ProgressUpdate:
+def found_update(new_set: ReplicaSet) -> ConditionUpdate:
     """Return the Progressing update for an existing ReplicaSet with the current template."""
-    return ProgressUpdate("FoundNewReplicaSet", f'Found new replica set "{new.metadata.name}"')
+    return ConditionUpdate("FoundNewReplicaSet", f'Found new replica set "{new_set.metadata.name}"')
 
 
 def has_progressing_condition(deployment: Deployment) -> bool:
     """Whether the Deployment has a Progressing condition."""
-    return _find(deployment.status.conditions, "Progressing") is not None
+    return _find_condition(deployment.status.conditions, "Progressing") is not None
 
 
-def status(
+def compute_status(
     deployment: Deployment,
     all_sets: Sequence[ReplicaSet],
-    new: ReplicaSet | None,
-    update: ProgressUpdate | None,
+    new_set: ReplicaSet | None,
+    update: ConditionUpdate | None,
     now: datetime,
 ) -> DeploymentStatus:
     """Compute the Deployment's status.
@@ -75,7 +75,7 @@ def status(
 
     Kubernetes: `syncRolloutStatus`.
     """
-    new_status = _with_counts(deployment, all_sets, new)
+    new_status = _with_counts(deployment, all_sets, new_set)
     timestamp = now.replace(microsecond=0)
     conditions = new_status.conditions
     if update is not None and _has_deadline(deployment):
@@ -87,24 +87,26 @@ def status(
     is_rolling_out = not (deployment.spec.paused or is_terminating)
     if is_rolling_out:
         # The new ReplicaSet is put first, so that its failure takes precedence.
-        conditions = _copy_replica_failure(conditions, (new, *all_sets) if new else all_sets)
-    conditions = _with_rollout_state(deployment, new_status, conditions, new, timestamp)
+        conditions = _copy_replica_failure(
+            conditions, (new_set, *all_sets) if new_set else all_sets
+        )
+    conditions = _with_rollout_state(deployment, new_status, conditions, new_set, timestamp)
     return msgspec.structs.replace(new_status, conditions=conditions)
 
 
 def _with_rollout_state(
     deployment: Deployment,
-    counts: DeploymentStatus,
+    new_status: DeploymentStatus,
     conditions: Conditions,
-    new: ReplicaSet | None,
+    new_set: ReplicaSet | None,
     now: datetime,
 ) -> Conditions:
     """Return the conditions with Progressing set, or removed, for the state of the rollout."""
-    rollback = _find(conditions, ROLLED_BACK)
+    rollback = _find_condition(conditions, ROLLED_BACK)
     if rollback is not None and rollback.status == "True":
         # Pybernetes' automatic rollback has undone the rollout. Report ProgressDeadlineExceeded,
         # because no other reason makes `kubectl rollout status` fail.
-        failed = ProgressUpdate("ProgressDeadlineExceeded", rollback.message, "False")
+        failed = ConditionUpdate("ProgressDeadlineExceeded", rollback.message, status="False")
         return _set_condition(conditions, "Progressing", failed, now)
     if deployment.metadata.deletion_timestamp is not None:
         return conditions
@@ -118,7 +120,7 @@ def _with_rollout_state(
         conditions = _set_condition(conditions, "Progressing", update, now)
     if is_paused:
         return conditions
-    return _update_progressing(deployment, counts, conditions, new, now)
+    return _update_progressing(deployment, new_status, conditions, new_set, now)
 
 
 def status_patch(deployment: Deployment, status: DeploymentStatus) -> Patch:
@@ -130,7 +132,7 @@ def status_patch(deployment: Deployment, status: DeploymentStatus) -> Patch:
 
 def write_create_error(deployment: Deployment, error: str, now: datetime) -> Iterator[Patch]:
     """Report that the API server refuses the new ReplicaSet, unless that is reported already."""
-    update = ProgressUpdate(CREATE_ERROR, error, "False")
+    update = ConditionUpdate(CREATE_ERROR, error, status="False")
     old = deployment.status
     conditions = _set_condition(old.conditions, "Progressing", update, now.replace(microsecond=0))
     if _has_deadline(deployment) and conditions != old.conditions:
@@ -162,7 +164,7 @@ def deadline(deployment: Deployment) -> datetime | None:
 
     Kubernetes: `requeueStuckDeployment`.
     """
-    progressing = _find(deployment.status.conditions, "Progressing")
+    progressing = _find_condition(deployment.status.conditions, "Progressing")
     if (
         not _has_deadline(deployment)
         or deployment.spec.paused
@@ -177,18 +179,18 @@ def deadline(deployment: Deployment) -> datetime | None:
 
 
 def _with_counts(
-    deployment: Deployment, all_sets: Sequence[ReplicaSet], new: ReplicaSet | None
+    deployment: Deployment, all_sets: Sequence[ReplicaSet], new_set: ReplicaSet | None
 ) -> DeploymentStatus:
     """Return the status with the ReplicaSets' counts summed up. Kubernetes: `calculateStatus`."""
-    available = rollout.available(all_sets)
+    available = rollout.total_available(all_sets)
     return msgspec.structs.replace(
         deployment.status,
         observed_generation=deployment.metadata.generation,
         replicas=sum(rs.status.replicas for rs in all_sets),
-        updated_replicas=new.status.replicas if new else 0,
+        updated_replicas=new_set.status.replicas if new_set else 0,
         ready_replicas=sum(rs.status.ready_replicas for rs in all_sets),
         available_replicas=available,
-        unavailable_replicas=max(0, rollout.total(all_sets) - available),
+        unavailable_replicas=max(0, rollout.total_replicas(all_sets) - available),
         terminating_replicas=_count_terminating(all_sets),
     )
 
@@ -204,12 +206,14 @@ def _count_terminating(all_sets: Sequence[ReplicaSet]) -> int | None:
     return sum(reported) if len(reported) == len(counts) else None
 
 
-def _availability(deployment: Deployment, status: DeploymentStatus) -> ProgressUpdate:
+def _availability(deployment: Deployment, status: DeploymentStatus) -> ConditionUpdate:
     minimum = rollout.replicas(deployment) - rollout.max_unavailable(deployment)
     if status.available_replicas >= minimum:
-        return ProgressUpdate("MinimumReplicasAvailable", "Deployment has minimum availability.")
-    return ProgressUpdate(
-        "MinimumReplicasUnavailable", "Deployment does not have minimum availability.", "False"
+        return ConditionUpdate("MinimumReplicasAvailable", "Deployment has minimum availability.")
+    return ConditionUpdate(
+        "MinimumReplicasUnavailable",
+        "Deployment does not have minimum availability.",
+        status="False",
     )
 
 
@@ -223,37 +227,42 @@ def _copy_replica_failure(conditions: Conditions, sets: Sequence[ReplicaSet]) ->
     ]
     if not failures:
         return tuple(condition for condition in conditions if condition.type != FAILURE)
-    update = ProgressUpdate(failures[0].reason, failures[0].message, failures[0].status)
-    return _set_condition(conditions, FAILURE, update, failures[0].last_transition_time)
+    first = failures[0]
+    update = ConditionUpdate(first.reason, first.message, first.status)
+    return _set_condition(conditions, FAILURE, update, first.last_transition_time)
 
 
 def _update_progressing(
     deployment: Deployment,
     status: DeploymentStatus,
     conditions: Conditions,
-    new: ReplicaSet | None,
+    new_set: ReplicaSet | None,
     now: datetime,
 ) -> Conditions:
     """Update the Progressing condition: complete, progressing or timed out."""
-    current = _find(conditions, "Progressing")
+    progressing = _find_condition(conditions, "Progressing")
     if (
         status.replicas == status.updated_replicas
-        and current is not None
-        and current.reason == "NewReplicaSetAvailable"
+        and progressing is not None
+        and progressing.reason == "NewReplicaSetAvailable"
     ):
         return conditions  # the rollout has completed, and no new one has begun
     subject = (
-        f'ReplicaSet "{new.metadata.name}"' if new else (f'Deployment "{deployment.metadata.name}"')
+        f'ReplicaSet "{new_set.metadata.name}"'
+        if new_set
+        else f'Deployment "{deployment.metadata.name}"'
     )
     if is_complete(deployment, status):
-        update = ProgressUpdate("NewReplicaSetAvailable", f"{subject} has successfully progressed.")
+        update = ConditionUpdate(
+            "NewReplicaSetAvailable", f"{subject} has successfully progressed."
+        )
         return _set_condition(conditions, "Progressing", update, now)
     if _has_progressed(deployment.status, status):
-        update = ProgressUpdate("ReplicaSetUpdated", f"{subject} is progressing.")
+        update = ConditionUpdate("ReplicaSetUpdated", f"{subject} is progressing.")
         return _set_condition(conditions, "Progressing", update, now, force_refresh=True)
-    if _has_timed_out(deployment, current, now):
-        update = ProgressUpdate(
-            "ProgressDeadlineExceeded", f"{subject} has timed out progressing.", "False"
+    if _has_timed_out(deployment, progressing, now):
+        update = ConditionUpdate(
+            "ProgressDeadlineExceeded", f"{subject} has timed out progressing.", status="False"
         )
         return _set_condition(conditions, "Progressing", update, now)
     return conditions
@@ -273,42 +282,42 @@ def _has_progressed(before: DeploymentStatus, after: DeploymentStatus) -> bool:
 
 
 def _has_timed_out(
-    deployment: Deployment, current: DeploymentCondition | None, now: datetime
+    deployment: Deployment, progressing: DeploymentCondition | None, now: datetime
 ) -> bool:
-    """Whether the `current` Progressing condition is older than the deadline.
+    """Whether the Progressing condition is older than the deadline.
 
     Kubernetes: `DeploymentTimedOut`.
     """
-    if current is None or current.reason == "NewReplicaSetAvailable":
+    if progressing is None or progressing.reason == "NewReplicaSetAvailable":
         return False
-    if current.reason == "ProgressDeadlineExceeded":
+    if progressing.reason == "ProgressDeadlineExceeded":
         return True
     limit = timedelta(seconds=deployment.spec.progress_deadline_seconds or 0)
-    return current.last_update_time is not None and current.last_update_time + limit < now
+    return progressing.last_update_time is not None and progressing.last_update_time + limit < now
 
 
 def _was_paused(conditions: Conditions) -> bool:
-    progressing = _find(conditions, "Progressing")
+    progressing = _find_condition(conditions, "Progressing")
     return progressing is not None and progressing.reason == "DeploymentPaused"
 
 
-def _pause_update(deployment: Deployment, conditions: Conditions) -> ProgressUpdate:
+def _pause_update(deployment: Deployment, conditions: Conditions) -> ConditionUpdate:
     """Return the paused or resumed update; ProgressDeadlineExceeded is kept.
 
     Kubernetes: `checkPausedConditions`.
     """
-    current = _find(conditions, "Progressing")
-    if current is not None and current.reason == "ProgressDeadlineExceeded":
-        return ProgressUpdate(current.reason, current.message, current.status)
+    progressing = _find_condition(conditions, "Progressing")
+    if progressing is not None and progressing.reason == "ProgressDeadlineExceeded":
+        return ConditionUpdate(progressing.reason, progressing.message, progressing.status)
     if deployment.spec.paused:
-        return ProgressUpdate("DeploymentPaused", "Deployment is paused", "Unknown")
-    return ProgressUpdate("DeploymentResumed", "Deployment is resumed", "Unknown")
+        return ConditionUpdate("DeploymentPaused", "Deployment is paused", status="Unknown")
+    return ConditionUpdate("DeploymentResumed", "Deployment is resumed", status="Unknown")
 
 
 def _set_condition(
     conditions: Conditions,
     type_: str,
-    update: ProgressUpdate,
+    update: ConditionUpdate,
     now: datetime | None,
     *,
     force_refresh: bool = False,
@@ -317,7 +326,7 @@ def _set_condition(
 
     Kubernetes: `SetDeploymentCondition`.
     """
-    old = _find(conditions, type_)
+    old = _find_condition(conditions, type_)
     same_status = old is not None and old.status == update.status
     if old is not None and same_status and old.reason == update.reason and not force_refresh:
         return conditions
@@ -333,7 +342,7 @@ def _set_condition(
     return (*(other for other in conditions if other.type != type_), condition)
 
 
-def _find(conditions: Conditions, type_: str) -> DeploymentCondition | None:
+def _find_condition(conditions: Conditions, type_: str) -> DeploymentCondition | None:
     return next((condition for condition in conditions if condition.type == type_), None)
 
 

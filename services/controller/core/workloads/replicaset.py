@@ -74,8 +74,10 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     # `claim` yields the actions that adopt and release pods, and returns the pods then owned.
     # A finished pod is neither adopted nor released, so it is deleted with its own ReplicaSet.
     active = yield from claim(owner, selector_of(owner), filter(pods.is_active, observed.pods))
-    terminating = sum(pods.is_terminating(pod) and controls(owner, pod) for pod in observed.pods)
-    yield from write_status(observed, active, terminating)
+    terminating_count = sum(
+        pods.is_terminating(pod) and controls(owner, pod) for pod in observed.pods
+    )
+    yield from write_status(observed, active, terminating_count)
     if owner.metadata.deletion_timestamp is None:
         yield from scale(owner, active, observed.related)
 
@@ -129,7 +131,9 @@ def new_pod(owner: Owner) -> Json:
     }
 
 
-def write_status(observed: Observed, active: Sequence[Pod], terminating: int) -> Iterator[Action]:
+def write_status(
+    observed: Observed, active: Sequence[Pod], terminating_count: int
+) -> Iterator[Action]:
     """Update the status; requeue for when the next pod becomes available.
 
     Kubernetes: `calculateStatus`, `updateReplicaSetStatus`.
@@ -154,7 +158,7 @@ def write_status(observed: Observed, active: Sequence[Pod], terminating: int) ->
         conditions=_conditions(observed, desired_replicas(owner) - len(active)),
     )
     if isinstance(status, ReplicaSetStatus) and observed.reports_terminating:
-        status = msgspec.structs.replace(status, terminating_replicas=terminating)
+        status = msgspec.structs.replace(status, terminating_replicas=terminating_count)
     if status != owner.status:
         yield Patch(
             owner, {"status": _status_patch(status)}, subresource="status", is_versioned=False
@@ -177,8 +181,8 @@ def _conditions(
     if any(condition.type == FAILURE for condition in existing):
         return existing
     is_replicaset = isinstance(observed.owner, ReplicaSet)
-    condition_type = ReplicaSetCondition if is_replicaset else ReplicationControllerCondition
-    failure = condition_type(
+    condition_class = ReplicaSetCondition if is_replicaset else ReplicationControllerCondition
+    failure = condition_class(
         type=FAILURE,
         status="True",
         last_transition_time=observed.now.replace(microsecond=0),

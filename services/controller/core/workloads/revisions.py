@@ -29,7 +29,7 @@ _NOT_COPIED = frozenset(
 
 def of(rs: ReplicaSet) -> int:
     """Return the revision of a ReplicaSet; 0 if it has none. Kubernetes: `Revision`."""
-    return rollout.annotation(rs, well_known.REVISION) or 0
+    return rollout.int_annotation(rs, well_known.REVISION) or 0
 
 
 def annotations(

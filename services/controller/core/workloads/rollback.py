@@ -140,10 +140,10 @@ def is_rewriting(observed: Observed, state: State) -> bool:
     return desired_revision(observed, state) != observed.current
 
 
-def rewrite(observed: Observed, name: str) -> Patch:
+def rewrite(observed: Observed, revision_name: str) -> Patch:
     """Return the patch that gives the workload a revision's template and change cause."""
     owner = observed.owner
-    revision = observed.revisions[name]
+    revision = observed.revisions[revision_name]
     change = patch.diff(tree_of(owner.spec.template), tree_of(revision.template))
     metadata = {"annotations": {well_known.CHANGE_CAUSE: revision.change_cause}}
     tree = {"metadata": metadata, "spec": {"template": change}}
@@ -156,8 +156,9 @@ def _watch_release(observed: Observed, state: State) -> Step:
     current = observed.current
     available_revision = _fully_available_revision(observed)
     state = _update_good_revision(observed, state, available_revision)
-    if not state.good or current in ("", state.good):
-        return Step(state)  # STABLE: there is nothing to return to, or nothing new to try
+    has_new_revision = bool(current) and current != state.good
+    if not state.good or not has_new_revision:
+        return Step(state)  # STABLE
     started = None if _is_paused(observed) else (state.started or now)  # a pause resets the clock
     state = replace(state, candidate=current, started=started)
     if state.completed is None and available_revision == current:
@@ -192,7 +193,11 @@ def _judge_candidate(observed: Observed, state: State) -> Step:
     recheck_times = []
     if state.started is not None:
         timed_failure = _first_own_failure(
-            observed, state.candidate, state.good, state.started, is_rollback=False
+            observed,
+            state.candidate,
+            alternative=state.good,
+            started=state.started,
+            is_rollback=False,
         )
         if timed_failure is not None and timed_failure.at <= now:
             obstacle = next(_obstacles(observed, state.good), "")
@@ -204,9 +209,8 @@ def _judge_candidate(observed: Observed, state: State) -> Step:
             recheck = min(timed_failure.at, recheck)
         recheck_times.append(recheck)
     if state.completed is not None:
-        window_end = state.completed + auto_rollback.duration(
-            observed.settings, auto_rollback.WINDOW
-        )
+        window = auto_rollback.duration(observed.settings, auto_rollback.WINDOW)
+        window_end = state.completed + window
         if window_end <= now:
             return Step(_accept_as_good(observed, state, state.candidate))
         recheck_times.append(window_end)
@@ -227,7 +231,7 @@ def _roll_back(observed: Observed, state: State, failure: Failure) -> State:
     previous = state.last
     template = observed.owner.spec.template
     earlier_rejections = state.rejected if state.rejects(template) else ()
-    digests = _digests(observed, state.good)
+    good_digests_now = _digests(observed, state.good)
     failing_since = previous.since if previous else None
     rollback = Rollback(
         revision=state.candidate,
@@ -241,7 +245,9 @@ def _roll_back(observed: Observed, state: State, failure: Failure) -> State:
         digests=_digests(observed, state.candidate),
         # The good revision's ConfigMaps and Secrets that have changed since its rollout.
         changed=tuple(
-            title for title, digest in state.good_digests.items() if digests.get(title) != digest
+            title
+            for title, digest in state.good_digests.items()
+            if good_digests_now.get(title) != digest
         ),
     )
     # `rejected` has the template's fingerprint once for each time that it has failed.
@@ -263,53 +269,49 @@ def _watch_rollback(observed: Observed, state: State) -> Step:
     if not rollback.recovered and _fully_available_revision(observed, STEADY_S) == state.good:
         return Step(replace(state, last=replace(rollback, recovered=True)))
     timed_failure = _first_own_failure(
-        observed, state.good, rollback.revision, rollback.at, is_rollback=True
+        observed, state.good, alternative=rollback.revision, started=rollback.at, is_rollback=True
     )
-    failure = (
-        timed_failure.failure if timed_failure is not None and timed_failure.at <= now else None
-    )
-    if (is_reapplied or failure) and _may_return_to_release(
-        observed, state, is_down=failure is not None
-    ):
-        return Step(_return_to_release(observed, state, failure))
-    is_quiet = (
+    good_failure = None
+    if timed_failure is not None and timed_failure.at <= now:
+        good_failure = timed_failure.failure
+    has_good_failed = good_failure is not None
+    wants_release = is_reapplied or has_good_failed
+    if wants_release and _may_return_to_release(observed, state, has_good_failed=has_good_failed):
+        return Step(_return_to_release(observed, state, good_failure))
+    is_settled = (
         rollback.recovered
         and not is_reapplied
         and _fully_available_revision(observed) == state.good
     )
-    return Step(state, None if is_quiet else now + RECHECK_PERIOD)
+    return Step(state, None if is_settled else now + RECHECK_PERIOD)
 
 
-def _may_return_to_release(observed: Observed, state: State, *, is_down: bool) -> bool:
-    """Whether the backoff of the rejected release has passed, and it can run.
-
-    `is_down` means that the good revision, which runs in its place, has failed.
-    """
+def _may_return_to_release(observed: Observed, state: State, *, has_good_failed: bool) -> bool:
+    """Whether the backoff of the rejected release has passed, and it can run."""
     rollback = state.last
     assert rollback is not None
     assert rollback.at is not None
     digests = _digests(observed, rollback.revision)
     backoff = state.backoff  # zero after the release's first failure, and growing with each more
-    has_never_recovered = is_down and not rollback.recovered
+    has_never_recovered = has_good_failed and not rollback.recovered
     # The release reads a ConfigMap or Secret that had no digest when it failed.
     has_new_configuration = bool(digests.keys() - rollback.digests.keys())
     if has_never_recovered or has_new_configuration:
         backoff = timedelta()  # retry at once: neither case repeats, so this cannot loop
-    elif is_down or digests != rollback.digests:
+    elif has_good_failed or digests != rollback.digests:
         backoff = min(backoff, URGENT_BACKOFF_MAX)
-    return rollback.at + backoff <= observed.now and not any(
-        _obstacles(observed, rollback.revision)
-    )
+    is_backoff_over = rollback.at + backoff <= observed.now
+    return is_backoff_over and not any(_obstacles(observed, rollback.revision))
 
 
-def _return_to_release(observed: Observed, state: State, failure: Failure | None) -> State:
-    """Try the rejected release again; `failure` is that of the good revision, if any."""
+def _return_to_release(observed: Observed, state: State, good_failure: Failure | None) -> State:
+    """Try the rejected release again."""
     rollback = state.last
     assert rollback is not None
     state = replace(state, last=replace(rollback, generation=observed.owner.metadata.generation))
-    if failure is not None:
+    if good_failure is not None:
         text = f"Restored {rollback.revision}, because {state.good} failed after the rollback: "
-        notice = Notice(rollback.revision, auto_rollback.UNDONE, text + failure.message)
+        notice = Notice(rollback.revision, auto_rollback.UNDONE, text + good_failure.message)
         state = replace(state, notice=notice)
         if not rollback.recovered:
             return replace(state, good="", rejected=())  # the rollback never helped: go to STABLE
@@ -317,9 +319,14 @@ def _return_to_release(observed: Observed, state: State, failure: Failure | None
 
 
 def _first_own_failure(
-    observed: Observed, name: str, other: str, started: datetime, *, is_rollback: bool
+    observed: Observed,
+    revision_name: str,
+    alternative: str,
+    started: datetime,
+    *,
+    is_rollback: bool,
 ) -> TimedFailure | None:
-    """Return the first failure of a revision that the `other` one would not share, if any.
+    """Return the first failure of a revision that the `alternative` would not share, if any.
 
     Its time `at` may be in the future: the revision then fails at that time, unless something
     changes.
@@ -330,13 +337,16 @@ def _first_own_failure(
     if isinstance(owner, Deployment) and owner.spec.progress_deadline_seconds is not None:
         deadline = timedelta(seconds=owner.spec.progress_deadline_seconds)
     other_pods = [
-        pod for key, revision in revisions.items() if key != name for pod in revision.pods
+        pod
+        for name, revision in revisions.items()
+        if name != revision_name
+        for pod in revision.pods
     ]
     return first_failure(
         Rollout(
-            new=revisions[name],
-            old=revisions[other],
-            old_pods=() if is_rollback else other_pods,
+            judged=revisions[revision_name],
+            alternative=revisions[alternative],
+            other_pods=() if is_rollback else other_pods,
             is_rollback=is_rollback,
             is_refused=observed.is_refused,
             nodes=observed.nodes,
@@ -348,14 +358,16 @@ def _first_own_failure(
     )
 
 
-def _obstacles(observed: Observed, name: str) -> Iterator[str]:
+def _obstacles(observed: Observed, revision_name: str) -> Iterator[str]:
     """Yield why a revision cannot run, lazily: missing objects, then refusals by admission."""
-    revision = observed.revisions[name]
+    revision = observed.revisions[revision_name]
     inputs = observed.inputs
     yield from (reference.absence for reference in inputs.missing(revision.template.spec))
     if refusal := inputs.refusal(revision.new_pod()):
         yield refusal
-    if name != observed.current and (refusal := inputs.refusal(rewrite(observed, name))):
+    if revision_name != observed.current and (
+        refusal := inputs.refusal(rewrite(observed, revision_name))
+    ):
         yield refusal
 
 
@@ -370,39 +382,41 @@ def _fully_available_revision(observed: Observed, ready_s: int = 0) -> str:
     ]
     if len(running) != 1:
         return ""
-    name, members = running[0]
-    times = (pods.available_at(pod, ready_s) for pod in members)
-    count = sum(when is not None and when <= observed.now for when in times)
-    return name if count >= max(1, observed.desired) else ""
+    name, revision_pods = running[0]
+    available_times = (pods.available_at(pod, ready_s) for pod in revision_pods)
+    available_count = sum(when is not None and when <= observed.now for when in available_times)
+    return name if available_count >= max(1, observed.desired) else ""
 
 
-def _has_run_steadily(observed: Observed, name: str) -> bool:
+def _has_run_steadily(observed: Observed, revision_name: str) -> bool:
     """Whether a revision that is replaced within its window has run without recent restarts."""
-    revision = observed.revisions.get(name)
+    revision = observed.revisions.get(revision_name)
     return revision is not None and (
         not any(map(pods.restarts, revision.pods))
-        or _fully_available_revision(observed, STEADY_S) == name
+        or _fully_available_revision(observed, STEADY_S) == revision_name
     )
 
 
-def _accept_as_good(observed: Observed, state: State, name: str) -> State:
+def _accept_as_good(observed: Observed, state: State, revision_name: str) -> State:
     """Return the state in which a revision is the good one.
 
     The digests from the end of its rollout are preferred, because the next release may already have
     changed its ConfigMaps.
     """
-    is_recorded = name == state.candidate and state.completed is not None
-    digests = state.candidate_digests if is_recorded else _digests(observed, name)
-    return State(good=name, good_digests=digests, rollbacks=state.rollbacks, notice=state.notice)
+    is_recorded = revision_name == state.candidate and state.completed is not None
+    digests = state.candidate_digests if is_recorded else _digests(observed, revision_name)
+    return State(
+        good=revision_name, good_digests=digests, rollbacks=state.rollbacks, notice=state.notice
+    )
 
 
 def _without_candidate(state: State) -> State:
     return replace(state, candidate="", candidate_digests={}, started=None, completed=None)
 
 
-def _digests(observed: Observed, name: str) -> dict[str, str]:
+def _digests(observed: Observed, revision_name: str) -> dict[str, str]:
     """Return a digest of each ConfigMap and Secret that a revision's pods read."""
-    return observed.inputs.digests(observed.revisions[name].template.spec)
+    return observed.inputs.digests(observed.revisions[revision_name].template.spec)
 
 
 def _is_paused(observed: Observed) -> bool:

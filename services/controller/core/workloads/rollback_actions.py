@@ -40,30 +40,30 @@ def reconcile(
     """
     owner = observed.owner
     state = step.state
-    before = auto_rollback.state_of(owner.metadata.annotations)
+    stored_state = auto_rollback.state_of(owner.metadata.annotations)
     new_conditions = _conditions(observed, state)
-    if state != before or new_conditions != _stored_conditions(owner):
-        is_rollback = state.rollbacks > before.rollbacks
+    if state != stored_state or new_conditions != _stored_conditions(owner):
+        is_rollback = state.rollbacks > stored_state.rollbacks
         manager = auto_rollback.MANAGER if is_rollback else ""  # "": the usual field manager
         yield _state_patch(owner, state.encode(), new_conditions, manager)
         if is_rollback:
             yield RecordEvent(owner, "Warning", ROLLED_BACK, _rollback_message(state))
-        elif state.notice is not None and state.notice != before.notice:
+        elif state.notice is not None and state.notice != stored_state.notice:
             yield RecordEvent(owner, "Warning", state.notice.reason, state.notice.message)
         return  # the write triggers another reconcile
     if step.recheck is not None:
         yield RecheckAt(step.recheck)
-    revision = rollback.desired_revision(observed, state)
+    desired = rollback.desired_revision(observed, state)
     is_rewriting = rollback.is_rewriting(observed, state)
-    if revision != observed.current:
-        owner = _with_revision(owner, observed.revisions[revision])
+    if desired != observed.current:
+        owner = _with_revision(owner, observed.revisions[desired])
     # The workload's reconciler normally waits for the rewrite. But if the API server refused the
     # last write, it runs anyway, so that the pods still get the desired revision.
     if not is_rewriting or observed.is_refused:
         needed_revisions = {state.good, state.last.revision if state.last else ""}
         yield from _protect_revisions(needed_revisions, reconcile_workload(owner))
     if is_rewriting:
-        yield rollback.rewrite(observed, revision)
+        yield rollback.rewrite(observed, desired)
 
 
 def turn_off(owner: Workload) -> Patch:
@@ -71,7 +71,7 @@ def turn_off(owner: Workload) -> Patch:
     remaining = [
         entry for entry in _conditions_without_stall(owner) if entry.get("type") != ROLLED_BACK
     ]
-    return _state_patch(owner, state=None, new_conditions=remaining)
+    return _state_patch(owner, encoded_state=None, new_conditions=remaining)
 
 
 def _rollback_message(state: State) -> str:
@@ -84,25 +84,25 @@ def _rollback_message(state: State) -> str:
 def _conditions(observed: Observed, state: State) -> list[Json]:
     """Return the owner's conditions, with RolledBack and Stalled as the state requires."""
     owner = observed.owner
-    last = state.last
+    last_rollback = state.last
     now = observed.now
     # After a rollback, the spec has either the good template or the rejected one.
     is_reapplied = observed.current != state.good
     # A client's next write to the workload acknowledges the rollback and ends its report, unless
     # that write reapplies the rejected template.
-    is_reportable = last is not None and (is_reapplied or not last.acknowledged)
-    if last and rollback.is_rolled_back(observed, state) and is_reportable:
-        stored = _stored_conditions(owner)
+    is_reportable = last_rollback is not None and (is_reapplied or not last_rollback.acknowledged)
+    if last_rollback and rollback.is_rolled_back(observed, state) and is_reportable:
+        updated = _stored_conditions(owner)
         text = _rollback_message(state)
-        reason = last.failure.reason
-        stored = conditions.put(stored, ROLLED_BACK, "True", now=now, reason=reason, message=text)
+        reason = last_rollback.failure.reason
+        updated = conditions.put(updated, ROLLED_BACK, "True", now=now, reason=reason, message=text)
         reason = auto_rollback.REJECTED if is_reapplied else ROLLED_BACK
-        return conditions.put(stored, STALLED, "True", now=now, reason=reason, message=text)
+        return conditions.put(updated, STALLED, "True", now=now, reason=reason, message=text)
     notice = state.notice
     reason = notice.reason if notice else "AutoRollbackEnabled"
     text = notice.message if notice else ""
-    stored = _conditions_without_stall(owner)
-    return conditions.put(stored, ROLLED_BACK, "False", now=now, reason=reason, message=text)
+    updated = _conditions_without_stall(owner)
+    return conditions.put(updated, ROLLED_BACK, "False", now=now, reason=reason, message=text)
 
 
 def _conditions_without_stall(owner: Workload) -> list[Json]:
@@ -123,11 +123,11 @@ def _stored_conditions(owner: Workload) -> list[Json]:
 
 
 def _state_patch(
-    owner: Workload, state: str | None, new_conditions: list[Json], manager: str = ""
+    owner: Workload, encoded_state: str | None, new_conditions: list[Json], manager: str = ""
 ) -> Patch:
     """Return the patch that stores the encoded state and the conditions. None removes the state."""
     tree = {
-        "metadata": {"annotations": {STATE: state}},
+        "metadata": {"annotations": {STATE: encoded_state}},
         "status": {"conditions": new_conditions or None},
     }
     return Patch(owner, tree, subresource="status", manager=manager)
@@ -148,13 +148,13 @@ def _with_revision(owner: Any, revision: Revision) -> Any:
     return replace(owner, metadata=metadata, spec=replace(owner.spec, template=revision.template))
 
 
-def _protect_revisions(revisions: set[str], actions: Iterator[Action]) -> Iterator[Action]:
+def _protect_revisions(revision_names: set[str], actions: Iterator[Action]) -> Iterator[Action]:
     """Drop the deletion of these revisions, which revisionHistoryLimit may ask for."""
 
     def is_allowed(action: Action) -> bool:
         if not isinstance(action, Delete) or action.obj.resource.kind == "Pod":
             return True
-        return action.obj.metadata.name not in revisions
+        return action.obj.metadata.name not in revision_names
 
     for action in filter(is_allowed, actions):
         if isinstance(action, Batch):

@@ -70,11 +70,11 @@ class TimedFailure(NamedTuple):
 class Rollout:
     """A rollout of a release, or the rollback from one."""
 
-    new: Revision
-    """The revision that is being judged. In a rollback, this is the restored, earlier revision."""
-    old: Revision
+    judged: Revision
+    """The release; in a rollback, the restored revision."""
+    alternative: Revision
     """The revision that would run instead."""
-    old_pods: Sequence[Pod]
+    other_pods: Sequence[Pod]
     """The pods of all other revisions."""
     is_rollback: bool
     is_refused: bool
@@ -93,9 +93,11 @@ class Rollout:
 
         Only then is a full cluster or quota blamed on the revision.
         """
-        new = pod_resources.requested(self.new.template.spec)
-        old = pod_resources.requested(self.old.template.spec)
-        return self.is_rollback and any(amount > old.get(name, 0) for name, amount in new.items())
+        judged = pod_resources.requested(self.judged.template.spec)
+        alternative = pod_resources.requested(self.alternative.template.spec)
+        return self.is_rollback and any(
+            amount > alternative.get(name, 0) for name, amount in judged.items()
+        )
 
 
 def first_failure(rollout: Rollout) -> TimedFailure | None:
@@ -103,61 +105,68 @@ def first_failure(rollout: Rollout) -> TimedFailure | None:
 
     Raises LookupNeeded if `rollout.inputs` lacks a fact, which the caller must fetch first.
     """
-    old_on_ready_nodes = [pod for pod in rollout.old_pods if _node_ready_since(rollout, pod)]
+    others_on_ready_nodes = [pod for pod in rollout.other_pods if _node_ready_since(rollout, pod)]
     if (
-        old_on_ready_nodes
+        others_on_ready_nodes
         and not rollout.is_rollback
-        and all(_is_unhealthy(pod, rollout.now) for pod in old_on_ready_nodes)
+        and all(_is_unhealthy(pod, rollout.now) for pod in others_on_ready_nodes)
     ):
-        return None  # the old pods all fail too, which suggests an outage and not a bad release
+        return None  # the other pods all fail too, which suggests an outage and not a bad release
     return min(_failures(rollout), key=lambda due: (due.at, due.failure.pod), default=None)
 
 
-def _statuses(pod: Pod) -> tuple[ContainerStatus, ...]:
+def _container_statuses(pod: Pod) -> tuple[ContainerStatus, ...]:
     return (*pod.status.init_container_statuses, *pod.status.container_statuses)
 
 
 def _failures(rollout: Rollout) -> Iterator[TimedFailure]:
-    """Yield every failure of the new revision, with the time from which it counts."""
-    last_progress = max([rollout.started, *filter(None, map(pods.ready_since, rollout.new.pods))])
+    """Yield every failure of the judged revision, with the time from which it counts."""
+    last_progress = max(
+        [rollout.started, *filter(None, map(pods.ready_since, rollout.judged.pods))]
+    )
     deadline = _deadline(rollout)
     deadline_ns = deadline // timedelta(microseconds=1) * 1_000
     deadline_text = durations.format(deadline_ns)
 
-    def timed_out(since: datetime, text: str, pod: str = "", container: str = "") -> TimedFailure:
-        failure = Failure(TIMED_OUT, f"no progress for {deadline_text}: {text}", pod, container)
+    def timed_out(
+        since: datetime, text: str, pod_name: str = "", container: str = ""
+    ) -> TimedFailure:
+        message = f"no progress for {deadline_text}: {text}"
+        failure = Failure(TIMED_OUT, message, pod_name, container)
         return TimedFailure(max(last_progress, since) + deadline, failure)
 
     # Pods that admission refuses never exist, so a dry run of creating one must give the reason.
     if rollout.is_refused and last_progress + deadline <= rollout.now:
-        new_pod = rollout.new.new_pod()
+        new_pod = rollout.judged.new_pod()
         if text := rollout.inputs.refusal(new_pod, with_quota=rollout.needs_more_room):
             yield timed_out(last_progress, text)
-    for pod in rollout.new.pods:
-        name = pod.metadata.name
+    for pod in rollout.judged.pods:
+        pod_name = pod.metadata.name
         created = pod.metadata.creation_timestamp or rollout.started
         if pods.is_ready(pod):
             continue
         if not pod.spec.node_name:
             if text := _unschedulable_message(rollout, pod):
-                yield timed_out(created, f"pod {name} cannot be scheduled: {text}", name)
+                yield timed_out(created, f"pod {pod_name} cannot be scheduled: {text}", pod_name)
             continue
-        # The revision is not to blame for an unready node, or for what the old one lacks too.
-        node_since = _node_ready_since(rollout, pod)
-        if node_since is None or any(
-            _is_cause_shared(rollout, status) for status in _statuses(pod)
-        ):
+        # The revision is not to blame for an unready node, or for what the alternative lacks too.
+        node_ready_since = _node_ready_since(rollout, pod)
+        if node_ready_since is None:
             continue
-        since = max(created, node_since, pod.status.start_time or created, rollout.started)
-        for status in _statuses(pod):
-            if failure := _crash_failure(name, status, rollout.started):
+        if any(_is_cause_shared(rollout, status) for status in _container_statuses(pod)):
+            continue
+        since = max(created, node_ready_since, pod.status.start_time or created, rollout.started)
+        for status in _container_statuses(pod):
+            if failure := _crash_failure(pod_name, status, rollout.started):
                 yield TimedFailure(rollout.started, failure)
-            elif failure := _start_failure(rollout, name, status):
+            elif failure := _start_failure(rollout, pod_name, status):
                 yield TimedFailure(since + MISSING_GRACE, failure)
-        unready = next((status.name for status in _statuses(pod) if not status.ready), "")
+        unready_container = next(
+            (status.name for status in _container_statuses(pod) if not status.ready), ""
+        )
         since = max(since, pods.ready_transition_time(pod) or since)
         # Every unready pod also times out eventually; `first_failure` picks the earliest.
-        yield timed_out(since, f"pod {name} is not ready", name, unready)
+        yield timed_out(since, f"pod {pod_name} is not ready", pod_name, unready_container)
 
 
 def _deadline(rollout: Rollout) -> timedelta:
@@ -168,20 +177,22 @@ def _deadline(rollout: Rollout) -> timedelta:
     """
     if not rollout.is_rollback:
         return rollout.deadline
-    is_down = rollout.new.pods and all(map(_has_lost_readiness, rollout.new.pods))
+    is_down = rollout.judged.pods and all(map(_has_lost_readiness, rollout.judged.pods))
     return ROLLBACK_DEADLINE_MIN if is_down else max(rollout.deadline, ROLLBACK_DEADLINE_MIN)
 
 
 def _has_lost_readiness(pod: Pod) -> bool:
     """Whether a pod became unready after its containers had started."""
-    since = None if pods.is_ready(pod) else pods.ready_transition_time(pod)
-    if since is None:
+    unready_since = None if pods.is_ready(pod) else pods.ready_transition_time(pod)
+    if unready_since is None:
         return False
-    runs = [status.state.running for status in pod.status.container_statuses]
-    return bool(runs) and all(run and run.started_at and run.started_at < since for run in runs)
+    running_states = [status.state.running for status in pod.status.container_statuses]
+    return bool(running_states) and all(
+        state and state.started_at and state.started_at < unready_since for state in running_states
+    )
 
 
-def _crash_failure(pod: str, status: ContainerStatus, started: datetime) -> Failure | None:
+def _crash_failure(pod_name: str, status: ContainerStatus, started: datetime) -> Failure | None:
     """Return the failure of a container that is in a crash loop, and exited after `started`."""
     waiting = status.state.waiting
     last_exit = status.last_state.terminated
@@ -189,16 +200,18 @@ def _crash_failure(pod: str, status: ContainerStatus, started: datetime) -> Fail
         return None
     if last_exit.finished_at is not None and last_exit.finished_at < started:
         return None  # its cause may have gone since
-    subject = f"container {status.name} of pod {pod}"
+    subject = f"container {status.name} of pod {pod_name}"
     if last_exit.reason == "OOMKilled" and status.restart_count >= OOM_RESTARTS:
-        return Failure(last_exit.reason, f"{subject} keeps running out of memory", pod, status.name)
+        return Failure(
+            last_exit.reason, f"{subject} keeps running out of memory", pod_name, status.name
+        )
     if status.restart_count >= CRASH_RESTARTS:
         text = f"{subject} keeps exiting with code {last_exit.exit_code}"
-        return Failure(waiting.reason, text, pod, status.name)
+        return Failure(waiting.reason, text, pod_name, status.name)
     return None
 
 
-def _start_failure(rollout: Rollout, pod: str, status: ContainerStatus) -> Failure | None:
+def _start_failure(rollout: Rollout, pod_name: str, status: ContainerStatus) -> Failure | None:
     """Return the failure of a container that lacks its image, command or configuration."""
     if (waiting := status.state.waiting) is None:
         return None
@@ -206,25 +219,27 @@ def _start_failure(rollout: Rollout, pod: str, status: ContainerStatus) -> Failu
     if reason in _NO_IMAGE_REASONS or (
         reason in _PULL_REASONS and _NO_IMAGE.search(waiting.message)
     ):
-        text = f"image {status.image} of pod {pod} does not exist, or access is denied"
-        return Failure("ImageNotFound", text, pod)
+        text = f"image {status.image} of pod {pod_name} does not exist, or access is denied"
+        return Failure("ImageNotFound", text, pod_name)
     if reason == "RunContainerError":
-        text = f"the command of container {status.name} of pod {pod} cannot be started"
-        return Failure(reason, text, pod)
-    if missing := _missing_configuration(rollout, rollout.new, status):
-        return Failure("ConfigurationNotFound", f"pod {pod} cannot start: {min(missing)}", pod)
+        text = f"the command of container {status.name} of pod {pod_name} cannot be started"
+        return Failure(reason, text, pod_name)
+    if missing := _missing_configuration(rollout, rollout.judged, status):
+        return Failure(
+            "ConfigurationNotFound", f"pod {pod_name} cannot start: {min(missing)}", pod_name
+        )
     return None
 
 
 def _is_cause_shared(rollout: Rollout, status: ContainerStatus) -> bool:
-    """Whether a container waits for an image or configuration that the old revision needs too."""
-    spec = rollout.old.template.spec
+    """Whether a container waits for an image or configuration that the alternative needs too."""
+    spec = rollout.alternative.template.spec
     waiting = status.state.waiting
     if waiting is not None and waiting.reason in (*_PULL_REASONS, *_NO_IMAGE_REASONS):
         containers = (*spec.init_containers, *spec.containers)
         return any(container.image == status.image for container in containers)
-    missing = _missing_configuration(rollout, rollout.new, status)
-    return bool(missing) and missing <= _missing_configuration(rollout, rollout.old, status)
+    missing = _missing_configuration(rollout, rollout.judged, status)
+    return bool(missing) and missing <= _missing_configuration(rollout, rollout.alternative, status)
 
 
 def _missing_configuration(
@@ -241,25 +256,26 @@ def _missing_configuration(
 
 
 def _unschedulable_message(rollout: Rollout, pod: Pod) -> str:
-    """Return the scheduler's message if the new template may be why no node fits."""
+    """Return the scheduler's message if the judged template may be why no node fits."""
     scheduled = pods.condition(pod, "PodScheduled")
     if scheduled is None or scheduled.reason != "Unschedulable":
         return ""
-    old = rollout.old.template.spec
-    new = rollout.new.template.spec
+    alternative = rollout.alternative.template.spec
+    judged = rollout.judged.template.spec
     is_template_at_fault = (
         rollout.needs_more_room
-        or _placement(old) != _placement(new)
-        or (not _fits_an_empty_node(new, rollout) and _fits_an_empty_node(old, rollout))
+        or _placement(alternative) != _placement(judged)
+        or (not _fits_an_empty_node(judged, rollout) and _fits_an_empty_node(alternative, rollout))
     )
     return scheduled.message[:QUOTE_CHARACTERS_MAX] if is_template_at_fault else ""
 
 
 def _fits_an_empty_node(spec: PodSpec, rollout: Rollout) -> bool:
     requests = pod_resources.requested(spec)
-    sizes = (pod_resources.amounts(node.status.allocatable) for node in rollout.nodes.values())
+    capacities = (pod_resources.amounts(node.status.allocatable) for node in rollout.nodes.values())
     return any(
-        all(size.get(name, 0) >= amount for name, amount in requests.items()) for size in sizes
+        all(capacity.get(name, 0) >= amount for name, amount in requests.items())
+        for capacity in capacities
     )
 
 
@@ -287,7 +303,7 @@ def _is_unhealthy(pod: Pod, now: datetime) -> bool:
     """Whether a pod is not ready, or is ready only between two crashes."""
     last_exits = (
         status.last_state.terminated
-        for status in _statuses(pod)
+        for status in _container_statuses(pod)
         if status.restart_count >= CRASH_RESTARTS
     )
     return not pods.is_ready(pod) or any(

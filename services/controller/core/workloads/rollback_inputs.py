@@ -81,19 +81,21 @@ class Inputs:
         who cannot read a Secret cannot use the digest to test a guess at its contents.
         """
         references = _references(spec, with_optional=True)
-        distinct = dict.fromkeys(ref.whole for ref in references if ref.kind in (ConfigMap, Secret))
+        unique_objects = dict.fromkeys(
+            ref.whole for ref in references if ref.kind in (ConfigMap, Secret)
+        )
         return {
             reference.title: fingerprint((obj.metadata.uid, _contents(obj)))
-            for reference, obj in self._resolve([*distinct][:DIGESTS_MAX])
+            for reference, obj in self._resolve([*unique_objects][:DIGESTS_MAX])
             if obj is not None
         }
 
     def refusal(self, write: Create | Patch, *, with_quota: bool = False) -> str:
         """Return why admission refuses a write, or "". A full quota counts only if `with_quota`."""
-        results = [error for tried, error in self.dry_runs if tried == write]
-        if not results:
+        recorded_errors = [error for tried, error in self.dry_runs if tried == write]
+        if not recorded_errors:
             raise LookupNeeded(write)
-        error = results[0]
+        error = recorded_errors[0]
         if error is None or isinstance(error, errors.AlreadyExists):
             return ""
         causes = error.details.get("causes") or ()

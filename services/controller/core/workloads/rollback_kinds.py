@@ -52,10 +52,10 @@ def translate(
     rejected a write of the workload's last reconcile.
     """
     owner = observed.owner
-    active = [pod for pod in observed.pods if pods.is_active(pod)]
+    active_pods = [pod for pod in observed.pods if pods.is_active(pod)]
     template = owner.spec.template
     if isinstance(observed, deployment.Observed):
-        revisions = _replica_sets(observed, active)
+        revisions = _revisions_of_deployment(observed, active_pods)
         owned = [rs for rs in observed.sets if rs.metadata.name in revisions]
         if new := deployment.split_sets(observed.owner, owned).new:
             # `new` is the ReplicaSet of the current template. Its copy of the template is the one
@@ -66,7 +66,7 @@ def translate(
         }
         is_refused = is_refused or replicaset.FAILURE in condition_types
     else:
-        revisions = _controller_revisions(observed, active)
+        revisions = _controller_revisions(observed, active_pods)
     if isinstance(observed, daemonset.Observed):
         requirements = NodeRequirements(observed.owner)
         desired = sum(requirements.of(node) is Fit.ELIGIBLE for node in observed.nodes)
@@ -89,17 +89,19 @@ def translate(
     )
 
 
-def _replica_sets(observed: deployment.Observed, active: Iterable[Pod]) -> dict[str, Revision]:
+def _revisions_of_deployment(
+    observed: deployment.Observed, active_pods: Iterable[Pod]
+) -> dict[str, Revision]:
     """Return a Deployment's revisions by name, oldest first."""
-    by_set: dict[str, list[Pod]] = {}
-    for pod in active:
-        by_set.setdefault(_controller_uid(pod), []).append(pod)
+    pods_by_set_uid: dict[str, list[Pod]] = {}
+    for pod in active_pods:
+        pods_by_set_uid.setdefault(_controller_uid(pod), []).append(pod)
     return {
         rs.metadata.name: Revision(
-            without_hash(rs.spec.template),
-            by_set.get(rs.metadata.uid, ()),
-            rs.metadata.annotations.get(well_known.CHANGE_CAUSE),
-            partial(_create_replica_set_pod, rs),
+            template=without_hash(rs.spec.template),
+            pods=pods_by_set_uid.get(rs.metadata.uid, ()),
+            change_cause=rs.metadata.annotations.get(well_known.CHANGE_CAUSE),
+            new_pod=partial(_create_replica_set_pod, rs),
         )
         for rs in sorted(observed.sets, key=by_creation)
         if _controller_uid(rs) == observed.owner.metadata.uid
@@ -107,14 +109,15 @@ def _replica_sets(observed: deployment.Observed, active: Iterable[Pod]) -> dict[
 
 
 def _controller_revisions(
-    observed: statefulset.Observed | daemonset.Observed, active: Iterable[Pod]
+    observed: statefulset.Observed | daemonset.Observed, active_pods: Iterable[Pod]
 ) -> dict[str, Revision]:
     """Return a StatefulSet's or DaemonSet's revisions by name, newest first."""
     uid = observed.owner.metadata.uid
-    by_label: dict[str, list[Pod]] = {}
-    for pod in active:
+    pods_by_revision_label: dict[str, list[Pod]] = {}
+    for pod in active_pods:
         if _controller_uid(pod) == uid:
-            by_label.setdefault(pod.metadata.labels.get(history.POD_HASH, ""), []).append(pod)
+            label = pod.metadata.labels.get(history.POD_HASH, "")
+            pods_by_revision_label.setdefault(label, []).append(pod)
     revisions = {}
     for revision in reversed(history.in_order(observed.revisions)):
         if _controller_uid(revision) == uid:
@@ -124,10 +127,10 @@ def _controller_revisions(
             # name.
             label = meta.labels.get(history.POD_HASH, meta.name)
             revisions[meta.name] = Revision(
-                template,
-                by_label.get(label, ()),
-                meta.annotations.get(well_known.CHANGE_CAUSE),
-                partial(_create_revision_pod, observed.owner, label, template),
+                template=template,
+                pods=pods_by_revision_label.get(label, ()),
+                change_cause=meta.annotations.get(well_known.CHANGE_CAUSE),
+                new_pod=partial(_create_revision_pod, observed.owner, label, template),
             )
     return revisions
 
@@ -137,14 +140,14 @@ def _create_replica_set_pod(rs: ReplicaSet) -> Create:
 
 
 def _create_revision_pod(
-    owner: StatefulSet | DaemonSet, revision: str, template: PodTemplateSpec
+    owner: StatefulSet | DaemonSet, revision_label: str, template: PodTemplateSpec
 ) -> Create:
     """Return the creation of a typical pod of a ControllerRevision, for a dry run."""
     if isinstance(owner, StatefulSet):
-        version = statefulset_identity.Version(revision, template)
+        version = statefulset_identity.Version(revision_label, template)
         return Create(Pod, statefulset_identity.new_pod(owner, 0, version))
     restored = replace(owner, spec=replace(owner.spec, template=template))
-    return Create(Pod, PodFactory(restored, revision).pod("any-node"))
+    return Create(Pod, PodFactory(restored, revision_label).pod("any-node"))
 
 
 def _controller_uid(obj: Object) -> str:

@@ -22,12 +22,12 @@ def replicas(owner: Deployment | ReplicaSet) -> int:
     return 1 if owner.spec.replicas is None else owner.spec.replicas
 
 
-def total(sets: Iterable[ReplicaSet]) -> int:
+def total_replicas(sets: Iterable[ReplicaSet]) -> int:
     """Return the sum of spec.replicas. Kubernetes: `GetReplicaCountForReplicaSets`."""
     return sum(replicas(rs) for rs in sets)
 
 
-def available(sets: Iterable[ReplicaSet]) -> int:
+def total_available(sets: Iterable[ReplicaSet]) -> int:
     """Return the available replicas of all sets.
 
     Kubernetes: `GetAvailableReplicaCountForReplicaSets`.
@@ -59,7 +59,10 @@ def fenceposts(deployment: Deployment) -> tuple[int, int]:
 
 def max_surge(deployment: Deployment) -> int:
     """Return how many pods may exist above spec.replicas. Kubernetes: `MaxSurge`."""
-    return fenceposts(deployment)[0] if is_rolling(deployment) else 0
+    if not is_rolling(deployment):
+        return 0
+    surge, _ = fenceposts(deployment)
+    return surge
 
 
 def max_unavailable(deployment: Deployment) -> int:
@@ -67,7 +70,8 @@ def max_unavailable(deployment: Deployment) -> int:
     desired = replicas(deployment)
     if not is_rolling(deployment) or desired == 0:
         return 0
-    return min(fenceposts(deployment)[1], desired)
+    _, unavailable = fenceposts(deployment)
+    return min(unavailable, desired)
 
 
 def max_replicas(deployment: Deployment) -> int:
@@ -83,13 +87,13 @@ def new_size(deployment: Deployment, all_sets: Sequence[ReplicaSet], current: in
     desired = replicas(deployment)
     if not is_rolling(deployment):
         return desired
-    headroom = max_replicas(deployment) - total(all_sets)
+    headroom = max_replicas(deployment) - total_replicas(all_sets)
     if headroom <= 0:
         return current
     return current + min(headroom, desired - current)
 
 
-def shrink_old(deployment: Deployment, old: Sequence[ReplicaSet], new: ReplicaSet) -> Sizes:
+def shrunk_old_sizes(deployment: Deployment, old: Sequence[ReplicaSet], new: ReplicaSet) -> Sizes:
     """Return the new sizes of old ReplicaSets that can scale down, unhealthy replicas first.
 
     Differs: a ReplicaSet's available replicas are capped at its spec.replicas. Its status may still
@@ -101,8 +105,8 @@ def shrink_old(deployment: Deployment, old: Sequence[ReplicaSet], new: ReplicaSe
     new_unavailable = replicas(new) - new.status.available_replicas
     # Unavailable pods of the new set do not count towards the minimum. With 8 old pods, 5 new ones
     # of which 3 are unavailable, and a minimum of 8, we may remove 8 + 5 - 8 - 3 = 2.
-    removable = total(old) + replicas(new) - available_min - new_unavailable
-    if not old or total(old) == 0 or removable <= 0:
+    removable = total_replicas(old) + replicas(new) - available_min - new_unavailable
+    if not old or total_replicas(old) == 0 or removable <= 0:
         return {}
     oldest_first = sorted(old, key=by_creation)
     sizes = {rs.metadata.name: replicas(rs) for rs in oldest_first}
@@ -141,7 +145,7 @@ def _without_spare(sizes: Sizes, spare: int) -> Sizes:
     return remaining
 
 
-def proportional(deployment: Deployment, sets: Sequence[ReplicaSet]) -> Sizes:
+def proportional_sizes(deployment: Deployment, sets: Sequence[ReplicaSet]) -> Sizes:
     """Return the ReplicaSet sizes for proportional scaling.
 
     The rounding remainder is assigned to the largest ReplicaSet; on a tie, to the newest when
@@ -151,7 +155,7 @@ def proportional(deployment: Deployment, sets: Sequence[ReplicaSet]) -> Sizes:
     """
     active = [rs for rs in sets if replicas(rs) > 0]
     allowed = max_replicas(deployment) if replicas(deployment) > 0 else 0
-    to_add = allowed - total(active)  # negative when scaling down
+    to_add = allowed - total_replicas(active)  # negative when scaling down
     sizes = {rs.metadata.name: replicas(rs) for rs in active}
     if to_add == 0 or not active:
         return sizes
@@ -159,11 +163,11 @@ def proportional(deployment: Deployment, sets: Sequence[ReplicaSet]) -> Sizes:
     ranked.sort(key=replicas, reverse=True)  # the sort is stable, so age breaks ties
     added = 0
     for rs in ranked:
-        share = _share(rs, deployment)
-        rest = to_add - added
-        share = min(share, rest) if to_add > 0 else max(share, rest)
-        sizes[rs.metadata.name] += share
-        added += share
+        change = _proportional_change(rs, deployment)
+        left_to_add = to_add - added
+        change = min(change, left_to_add) if to_add > 0 else max(change, left_to_add)
+        sizes[rs.metadata.name] += change
+        added += change
     largest = ranked[0].metadata.name
     sizes[largest] = max(0, sizes[largest] + to_add - added)
     return sizes
@@ -178,7 +182,7 @@ def is_saturated(deployment: Deployment, new: ReplicaSet | None) -> bool:
     return (
         new is not None
         and replicas(new) == desired
-        and annotation(new, well_known.DESIRED_REPLICAS) == desired
+        and int_annotation(new, well_known.DESIRED_REPLICAS) == desired
         and new.status.available_replicas == desired
     )
 
@@ -188,7 +192,7 @@ def by_creation(rs: ReplicaSet) -> tuple[datetime, str]:
     return (rs.metadata.creation_timestamp or _MIN_TIME, rs.metadata.name)
 
 
-def annotation(rs: ReplicaSet, key: str) -> int | None:
+def int_annotation(rs: ReplicaSet, key: str) -> int | None:
     """Return an annotation as an integer; None if it is missing or invalid."""
     try:
         return int(rs.metadata.annotations[key])
@@ -207,7 +211,7 @@ def size_annotations(deployment: Deployment) -> dict[str, str]:
     }
 
 
-def _share(rs: ReplicaSet, deployment: Deployment) -> int:
+def _proportional_change(rs: ReplicaSet, deployment: Deployment) -> int:
     """Return how many replicas a set gains or loses in proportion to its size.
 
     The set's annotation holds the Deployment's `max_replicas` at the last scaling. If that was 10
@@ -217,7 +221,7 @@ def _share(rs: ReplicaSet, deployment: Deployment) -> int:
     """
     if replicas(deployment) == 0:
         return -replicas(rs)
-    previous_max = annotation(rs, well_known.MAX_REPLICAS) or deployment.status.replicas
+    previous_max = int_annotation(rs, well_known.MAX_REPLICAS) or deployment.status.replicas
     if previous_max == 0:
         return 0
     exact = replicas(rs) * max_replicas(deployment) / previous_max

@@ -55,7 +55,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     Kubernetes: `syncStatefulSet`, `UpdateStatefulSet`, `performUpdate`.
     """
     owner = observed.owner
-    owned = yield from _claim_pods(owner, observed.pods)
+    owned_pods = yield from _claim_pods(owner, observed.pods)
     if owner.metadata.deletion_timestamp is not None:
         # A set that is being deleted only has its status updated, with the revision names that it
         # already has. Differs: Kubernetes recreates the ControllerRevision that the garbage
@@ -64,7 +64,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         status = owner.status
         current = Version(status.current_revision, template)
         update = Version(status.update_revision, template)
-        yield from statefulset_status.write_status(_replicas(observed, owned, current, update))
+        yield from statefulset_status.write_status(_replicas(observed, owned_pods, current, update))
         return
     revisions = yield from _claim_revisions(owner, observed.revisions)
     update_version = yield from _sync_update_revision(observed, revisions)
@@ -72,20 +72,24 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         return  # the patch of collisionCount triggers another reconcile
     # Automatic rollback, an addition to Kubernetes, returns to the previous template if a rollout
     # fails. No pod may be recreated from the revision that the last rollback has rejected.
-    rollback = auto_rollback.state_of(owner.metadata.annotations)
-    rejected = rollback.last.revision if rollback.last and rollback.rejected else ""
-    usable = [revision for revision in revisions if revision.metadata.name != rejected]
-    current_version = _current_version(owner, usable) or update_version
-    replicas = _replicas(observed, owned, current_version, update_version)
-    in_use = {replicas.current.name, update_version.name, *map(version_of, owned.values())}
+    rollback_state = auto_rollback.state_of(owner.metadata.annotations)
+    rejected_revision = (
+        rollback_state.last.revision if rollback_state.last and rollback_state.rejected else ""
+    )
+    usable_revisions = [
+        revision for revision in revisions if revision.metadata.name != rejected_revision
+    ]
+    current_version = _current_version(owner, usable_revisions) or update_version
+    replicas = _replicas(observed, owned_pods, current_version, update_version)
+    in_use = {replicas.current.name, update_version.name, *map(version_of, owned_pods.values())}
     surplus = history.surplus(revisions, in_use, owner.spec.revision_history_limit)
-    yield from _with_first_step(
+    yield from _merge_bookkeeping(
         [*statefulset_status.write_status(replicas), *map(Delete, surplus)],
-        statefulset_order.next_steps(replicas, rollback),
+        statefulset_order.next_steps(replicas, rollback_state),
     )
 
 
-def _with_first_step(
+def _merge_bookkeeping(
     bookkeeping: Sequence[Patch | Delete | RecheckAt], steps: Iterator[Action]
 ) -> Iterator[Action]:
     """Yield the status and history actions (`bookkeeping`), and then the steps for the pods.
@@ -112,13 +116,13 @@ def _claim_pods(
 
     Kubernetes: `getPodsForStatefulSet`.
     """
-    members = []
+    well_named = []
     for pod in candidates:
         if ordinal_of(owner, pod.metadata.name) is not None:
-            members.append(pod)
+            well_named.append(pod)
         elif controls(owner, pod) and owner.metadata.deletion_timestamp is None:
             yield release(owner, pod)
-    owned = yield from claim(owner, owner.spec.selector, members)
+    owned = yield from claim(owner, owner.spec.selector, well_named)
     return _by_ordinal(owner, owned)
 
 

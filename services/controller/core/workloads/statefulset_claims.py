@@ -1,7 +1,6 @@
 """A StatefulSet's PVCs: created before their pod, and owned as the retention policy says.
 
-Throughout, `owner` is the StatefulSet. Nothing here writes to the API server: the caller performs
-the returned actions (`Create`, `Patch`, `RecordEvent`). `tree_of` converts a typed object to JSON.
+Nothing here writes to the API server: the caller performs the returned actions.
 
 Source: Kubernetes pkg/controller/statefulset (createPersistentVolumeClaims, isClaimOwnerUpToDate).
 """
@@ -21,40 +20,40 @@ Claims = Mapping[str, PersistentVolumeClaim]
 """PVCs by name."""
 
 
-def names(owner: StatefulSet, ordinal: int) -> list[str]:
+def pvc_names(statefulset: StatefulSet, ordinal: int) -> list[str]:
     """Return the names of an ordinal's PVCs."""
-    templates = owner.spec.volume_claim_templates
-    return [claim_name(owner, template.metadata.name, ordinal) for template in templates]
+    templates = statefulset.spec.volume_claim_templates
+    return [claim_name(statefulset, template.metadata.name, ordinal) for template in templates]
 
 
-def create_missing(owner: StatefulSet, ordinal: int, existing: Claims) -> list[Create]:
+def create_missing(statefulset: StatefulSet, ordinal: int, existing: Claims) -> list[Create]:
     """Return the actions that create an ordinal's missing PVCs.
 
     Kubernetes: `createPersistentVolumeClaims`.
     """
     return [
-        _create_claim(owner, ordinal, template)
-        for template in owner.spec.volume_claim_templates
-        if claim_name(owner, template.metadata.name, ordinal) not in existing
+        _create_claim(statefulset, ordinal, template)
+        for template in statefulset.spec.volume_claim_templates
+        if claim_name(statefulset, template.metadata.name, ordinal) not in existing
     ]
 
 
-def are_terminating(owner: StatefulSet, ordinal: int, existing: Claims) -> bool:
+def are_terminating(statefulset: StatefulSet, ordinal: int, existing: Claims) -> bool:
     """Whether an ordinal's PVCs are being deleted with its old pod; a new pod must not use them.
 
     Kubernetes: `PodClaimIsStale`.
     """
-    old_pod_name = pod_name(owner, ordinal)
+    old_pod_name = pod_name(statefulset, ordinal)
     return any(
         pvc.metadata.deletion_timestamp is not None
         or any(_refers_to(ref, Pod, old_pod_name) for ref in pvc.metadata.owner_references)
-        for name in names(owner, ordinal)
+        for name in pvc_names(statefulset, ordinal)
         if (pvc := existing.get(name)) is not None
     )
 
 
 def sync_owners(
-    owner: StatefulSet, ordinal: int, pod: Pod | None, existing: Claims
+    statefulset: StatefulSet, ordinal: int, pod: Pod | None, existing: Claims
 ) -> Iterator[Patch | RecordEvent]:
     """Yield the actions that make the ownerReferences of a pod's PVCs match the retention policy.
 
@@ -63,9 +62,9 @@ def sync_owners(
 
     Kubernetes: `UpdatePodClaimForRetentionPolicy`, `updateClaimOwnerRefForSetAndPod`.
     """
-    desired_owner = _desired_owner(owner, ordinal, pod)
-    current_uids = {obj.metadata.uid for obj in (owner, pod) if obj}
-    for name in names(owner, ordinal):
+    desired_pvc_owner = _desired_owner(statefulset, ordinal, pod)
+    current_uids = {obj.metadata.uid for obj in (statefulset, pod) if obj}
+    for name in pvc_names(statefulset, ordinal):
         if name not in existing:
             continue
         pvc = existing[name]
@@ -73,43 +72,45 @@ def sync_owners(
         set_or_pod_refs = [
             ref
             for ref in refs
-            if _refers_to(ref, StatefulSet, owner.metadata.name)
-            or _refers_to(ref, Pod, pod_name(owner, ordinal))
+            if _refers_to(ref, StatefulSet, statefulset.metadata.name)
+            or _refers_to(ref, Pod, pod_name(statefulset, ordinal))
         ]
-        others = [ref for ref in refs if ref not in set_or_pod_refs]
+        other_refs = [ref for ref in refs if ref not in set_or_pod_refs]
         if any(ref.uid not in current_uids for ref in set_or_pod_refs):
             continue
-        has_conflict = desired_owner is not None and any(ref.controller for ref in others)
+        has_conflict = desired_pvc_owner is not None and any(ref.controller for ref in other_refs)
         is_pod_new = pod is None or pod.status.phase in ("", "Pending")
         # Every reconcile finds the same conflict. To avoid repeating the event, report it only when
         # the reference to the set or pod is removed, or while the pod is starting.
         if has_conflict and (set_or_pod_refs or is_pod_new):
-            yield _conflict_event(owner, name)
-        new_owner = None if has_conflict else desired_owner
-        if _is_owned_by(new_owner, set_or_pod_refs):
+            yield _conflict_event(statefulset, name)
+        new_pvc_owner = None if has_conflict else desired_pvc_owner
+        if _is_owned_by(new_pvc_owner, set_or_pod_refs):
             continue
-        new_refs = [tree_of(ref) for ref in others]
-        if new_owner is not None:
-            new_refs.append(controller_reference(new_owner))
+        new_refs = [tree_of(ref) for ref in other_refs]
+        if new_pvc_owner is not None:
+            new_refs.append(controller_reference(new_pvc_owner))
         yield Patch(pvc, {"metadata": {"ownerReferences": new_refs or None}})
 
 
-def are_to_be_released(owner: StatefulSet, ordinal: int, existing: Claims) -> bool:
+def are_to_be_released(statefulset: StatefulSet, ordinal: int, existing: Claims) -> bool:
     """Whether the set still owns an ordinal's PVCs, although `whenDeleted` retains them."""
-    policy = owner.spec.persistent_volume_claim_retention_policy
+    policy = statefulset.spec.persistent_volume_claim_retention_policy
     return (policy is None or policy.when_deleted != "Delete") and any(
-        controls(owner, existing[name]) for name in names(owner, ordinal) if name in existing
+        controls(statefulset, existing[name])
+        for name in pvc_names(statefulset, ordinal)
+        if name in existing
     )
 
 
-def _desired_owner(owner: StatefulSet, ordinal: int, pod: Pod | None) -> Object | None:
+def _desired_owner(statefulset: StatefulSet, ordinal: int, pod: Pod | None) -> Object | None:
     """Return the object that should own a pod's PVCs; None if they are retained."""
-    policy = owner.spec.persistent_volume_claim_retention_policy
+    policy = statefulset.spec.persistent_volume_claim_retention_policy
     if policy is None:
         return None
-    if policy.when_scaled == "Delete" and ordinal not in desired_ordinals(owner):
+    if policy.when_scaled == "Delete" and ordinal not in desired_ordinals(statefulset):
         return pod
-    return owner if policy.when_deleted == "Delete" else None
+    return statefulset if policy.when_deleted == "Delete" else None
 
 
 def _is_owned_by(desired_owner: Object | None, set_or_pod_refs: Sequence[OwnerReference]) -> bool:
@@ -121,12 +122,12 @@ def _is_owned_by(desired_owner: Object | None, set_or_pod_refs: Sequence[OwnerRe
     return [(ref.uid, bool(ref.controller)) for ref in set_or_pod_refs] == expected
 
 
-def _conflict_event(owner: StatefulSet, pvc: str) -> RecordEvent:
+def _conflict_event(statefulset: StatefulSet, pvc_name: str) -> RecordEvent:
     return RecordEvent(
-        owner,
+        statefulset,
         "Warning",
         "ConflictingController",
-        f"PersistentVolumeClaim {pvc} has a conflicting OwnerReference that acts as a manging "
+        f"PersistentVolumeClaim {pvc_name} has a conflicting OwnerReference that acts as a manging "
         "controller, the retention policy is ignored for this claim",  # the typo is upstream's
     )
 
@@ -137,23 +138,25 @@ def _refers_to(ref: OwnerReference, kind: type[Object], name: str) -> bool:
     return (ref.api_version, ref.kind, ref.name) == (resource.api_version, resource.kind, name)
 
 
-def _create_claim(owner: StatefulSet, ordinal: int, template: PersistentVolumeClaim) -> Create:
-    name = claim_name(owner, template.metadata.name, ordinal)
-    selector = owner.spec.selector.match_labels if owner.spec.selector else {}
+def _create_claim(
+    statefulset: StatefulSet, ordinal: int, template: PersistentVolumeClaim
+) -> Create:
+    name = claim_name(statefulset, template.metadata.name, ordinal)
+    selector = statefulset.spec.selector.match_labels if statefulset.spec.selector else {}
     metadata: Json = {
         "name": name,
-        "namespace": owner.metadata.namespace,
+        "namespace": statefulset.metadata.namespace,
         "labels": {**template.metadata.labels, **selector},
         "annotations": dict(template.metadata.annotations),
     }
-    pod = pod_name(owner, ordinal)
-    where = f"in StatefulSet {owner.metadata.name}"
+    name_of_pod = pod_name(statefulset, ordinal)
+    where = f"in StatefulSet {statefulset.metadata.name}"
     events = WriteEvents(
-        about=owner,
+        about=statefulset,
         reason="SuccessfulCreate",
-        message=f"Create Claim {name} Pod {pod} {where} success",
+        message=f"Create Claim {name} Pod {name_of_pod} {where} success",
         reason_failed="FailedCreate",
-        message_failed=f"Create Claim {name} for Pod {pod} {where} failed error: {{error}}",
+        message_failed=f"Create Claim {name} for Pod {name_of_pod} {where} failed error: {{error}}",
     )
     tree = {"metadata": metadata, "spec": tree_of(template.spec)}
     return Create(PersistentVolumeClaim, tree, events)

@@ -22,7 +22,7 @@ from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
 from ..actions import Action, Batch, Create, Delete, Patch, RecheckAt, WriteEvents
-from . import statefulset_claims as claims
+from . import statefulset_claims
 from .statefulset_identity import (
     Version,
     available_at,
@@ -50,7 +50,7 @@ class Replicas:
     """The set's pods by ordinal."""
     taken: frozenset[int]
     """Ordinals whose pod names are taken by pods that the set does not own."""
-    claims: claims.Claims
+    claims: statefulset_claims.Claims
     current: Version
     """The currentRevision: that of the pods that are not updated yet."""
     update: Version
@@ -64,8 +64,8 @@ class Replicas:
         pod = self.pods.get(ordinal)
         if pod is None or is_terminating(pod):
             return False
-        since = available_at(self.owner, pod)
-        return since is not None and since <= self.now
+        available_from = available_at(self.owner, pod)
+        return available_from is not None and available_from <= self.now
 
     def is_blocked(self, ordinal: int) -> bool:
         """Whether an ordinal has no pod and cannot get one yet.
@@ -73,7 +73,8 @@ class Replicas:
         Either a pod that the set does not own has the name, or one of the PVCs is terminating.
         """
         return ordinal not in self.pods and (
-            ordinal in self.taken or claims.are_terminating(self.owner, ordinal, self.claims)
+            ordinal in self.taken
+            or statefulset_claims.are_terminating(self.owner, ordinal, self.claims)
         )
 
     @property
@@ -108,8 +109,8 @@ def _release_claims(replicas: Replicas) -> Iterator[Action]:
     Differs: Kubernetes waits for the pods to be ready, so deleting the set can still delete PVCs.
     """
     for ordinal, pod in replicas.pods.items():
-        if claims.are_to_be_released(replicas.owner, ordinal, replicas.claims):
-            yield from claims.sync_owners(replicas.owner, ordinal, pod, replicas.claims)
+        if statefulset_claims.are_to_be_released(replicas.owner, ordinal, replicas.claims):
+            yield from statefulset_claims.sync_owners(replicas.owner, ordinal, pod, replicas.claims)
 
 
 def _broken_ordinals(replicas: Replicas, rollback: State) -> Iterator[int]:
@@ -131,8 +132,8 @@ def _broken_ordinals(replicas: Replicas, rollback: State) -> Iterator[int]:
         has_failed_revision = rollback.good and version == last.revision
         # Several rollouts may have failed in a row, and each may have left pods behind. If the
         # rollback was undone, the pods of the restored revision are left over too.
-        is_recent = created and last.since and created >= last.since
-        is_left_over = is_recent and (is_rolled_back or version == last.restored)
+        is_created_since_failure = created and last.since and created >= last.since
+        is_left_over = is_created_since_failure and (is_rolled_back or version == last.restored)
         if not (has_failed_revision or is_left_over):
             continue
         is_outdated = version != version_for(replicas, ordinal).name
@@ -199,9 +200,8 @@ def _parallel_steps(replicas: Replicas) -> Iterator[Action]:
     ordinals = desired_ordinals(replicas.owner)
     blocked_position = _first_blocked_position(replicas, ordinals)
     if blocked_position is not None:
-        end_of_batch = (
-            2 ** blocked_position.bit_length() - 1
-        )  # batches end at positions 1, 3, 7 and so on
+        # The batches end at the positions 1, 3, 7 and so on.
+        end_of_batch = 2 ** blocked_position.bit_length() - 1
         ordinals = ordinals[:end_of_batch]
     existing = [ordinal for ordinal in ordinals if ordinal in replicas.pods]
     terminal = [ordinal for ordinal in existing if pods.is_terminal(replicas.pods[ordinal])]
@@ -247,22 +247,24 @@ def ordinals_to_update(replicas: Replicas) -> Iterator[int]:
     rolling = owner.spec.update_strategy.rolling_update
     if rolling is None or rolling.max_unavailable is None:
         unfinished = {*stale, *(set(ordinals) - available)}
-        highest = max(unfinished, default=-1)
+        if not unfinished:
+            return
+        highest = max(unfinished)
         if highest in stale and highest >= lowest_updatable:
             yield highest
         return
-    limit = max(1, intstr.scaled(rolling.max_unavailable, len(ordinals), round_up=False))
-    unavailable = len(ordinals) - len(available)
+    max_unavailable = max(1, intstr.scaled(rolling.max_unavailable, len(ordinals), round_up=False))
+    unavailable_count = len(ordinals) - len(available)
     # A replacement is in progress at each unavailable ordinal that no longer has a stale pod.
-    in_progress = unavailable - len(set(stale) - available)
+    in_progress_count = unavailable_count - len(set(stale) - available)
     for ordinal in reversed(stale):
-        if in_progress >= limit or ordinal < lowest_updatable:
+        if in_progress_count >= max_unavailable or ordinal < lowest_updatable:
             return
         if ordinal in available:
-            if unavailable >= limit:
+            if unavailable_count >= max_unavailable:
                 continue
-            unavailable += 1
-        in_progress += 1
+            unavailable_count += 1
+        in_progress_count += 1
         yield ordinal
 
 
@@ -303,7 +305,7 @@ def _create_pods(replicas: Replicas, ordinals: Iterable[int]) -> Iterator[Action
     for ordinal in ordinals:
         if replicas.is_blocked(ordinal):
             continue
-        if needed := claims.create_missing(owner, ordinal, replicas.claims):
+        if needed := statefulset_claims.create_missing(owner, ordinal, replicas.claims):
             claim_creates += needed
             continue
         pod_creates[ordinal] = Create(
@@ -338,8 +340,8 @@ def _sync_claims(replicas: Replicas, ordinals: Iterable[int]) -> Iterator[Action
     for ordinal in ordinals:
         pod = replicas.pods.get(ordinal)
         if pod and _is_pending(pod) and ordinal in desired_ordinals(owner):
-            yield from claims.create_missing(owner, ordinal, replicas.claims)
-        yield from claims.sync_owners(owner, ordinal, pod, replicas.claims)
+            yield from statefulset_claims.create_missing(owner, ordinal, replicas.claims)
+        yield from statefulset_claims.sync_owners(owner, ordinal, pod, replicas.claims)
 
 
 def _is_pending(pod: Pod) -> bool:
@@ -348,11 +350,13 @@ def _is_pending(pod: Pod) -> bool:
 
 def _delete_terminal(replicas: Replicas, terminal: Iterable[int]) -> Iterator[Action]:
     """Delete terminal pods; they are recreated once they are removed."""
-    due = {ordinal: _deletable_at(replicas.pods[ordinal], replicas.now) for ordinal in terminal}
+    deletable_times = {
+        ordinal: _deletable_at(replicas.pods[ordinal], replicas.now) for ordinal in terminal
+    }
     yield from _delete_pods(
-        replicas, [ordinal for ordinal, when in due.items() if when <= replicas.now]
+        replicas, [ordinal for ordinal, when in deletable_times.items() if when <= replicas.now]
     )
-    if later := [when for when in due.values() if when > replicas.now]:
+    if later := [when for when in deletable_times.values() if when > replicas.now]:
         yield RecheckAt(min(later))
 
 

@@ -47,7 +47,7 @@ class HpaObserver:
         """Each HPA's pod selector, to detect several HPAs that select the same pods."""
         self._histories: dict[Key, History] = {}
         """Each HPA's recent recommendations and scale events."""
-        self._settings = _settings(config)
+        self._settings = _settings_from(config)
         self._clock = context.clock
 
     async def observe(self, key: Key) -> horizontal.Observed | None:
@@ -58,7 +58,7 @@ class HpaObserver:
             self._selections.remove(key)
             return None
         scale: TargetScale | None = None
-        error = ""
+        scale_error = ""
         pods: Sequence[Pod] = ()
         readings: Sequence[Reading] = ()
         try:
@@ -66,15 +66,15 @@ class HpaObserver:
         except (errors.Unavailable, errors.Timeout):
             raise
         except errors.ApiError as api_error:
-            error = api_error.message
+            scale_error = api_error.message
         release = self._settings.release  # the Kubernetes version, which decides feature gates
         if scale is not None and horizontal.uses_metrics(hpa, scale.spec.replicas, release):
-            pods = self._select_pods(key, scale.status.selector)
+            pods = self._record_selector_and_list_pods(key, scale.status.selector)
             readings = await self._metrics.read(hpa, scale.status.selector)
         return horizontal.Observed(
             hpa=hpa,
             scale=scale,
-            error=error,
+            error=scale_error,
             pods=pods,
             selecting_hpas=self._selections.of(pods),
             readings=readings,
@@ -88,11 +88,8 @@ class HpaObserver:
         # The generator yields the actions, and its return value is the new history.
         self._histories[key_of(observed.hpa)] = yield from horizontal.reconcile(observed)
 
-    def _select_pods(self, key: Key, selector_text: str) -> Sequence[Pod]:
-        """Record the HPA's selector, and return the matching pods.
-
-        An empty or invalid selector matches no pods.
-        """
+    def _record_selector_and_list_pods(self, key: Key, selector_text: str) -> Sequence[Pod]:
+        """An empty or invalid selector matches no pods."""
         selector = selector_of(selector_text)
         if selector.is_nothing:
             self._selections.remove(key)
@@ -109,7 +106,6 @@ def horizontal_pod_autoscalers(context: ControllerContext, config: Config) -> Lo
     """
     observer = HpaObserver(context, config)
     hpas = observer.hpas
-    release = config.release
     needs: tuple[Informer[Any], ...] = (hpas, observer.pods)
     events = EventRecorder(context.client, component=NAME, clock=context.clock, ids=context.ids)
     context.tasks.create_task(events.run(), name=f"events-{NAME}")
@@ -135,8 +131,7 @@ def horizontal_pod_autoscalers(context: ControllerContext, config: Config) -> Lo
         replicas = 1 if new.spec.replicas is None else new.spec.replicas
         target_key = _target_key(meta.namespace, new.resource.group, new.resource.kind, meta.name)
         for hpa in hpas.by_index("target", target_key):
-            # If the metrics do not decide, a nonzero count is outside the HPA's limits.
-            if old is None or (replicas and not horizontal.uses_metrics(hpa, replicas, release)):
+            if old is None or _is_outside_limits(hpa, replicas, config):
                 controller.queue.add(key_of(hpa))
 
     hpas.add_handler(on_spec_change(controller.queue.add))
@@ -145,7 +140,12 @@ def horizontal_pod_autoscalers(context: ControllerContext, config: Config) -> Lo
     return controller
 
 
-def _settings(config: Config) -> horizontal.Settings:
+def _is_outside_limits(hpa: HorizontalPodAutoscaler, replicas: int, config: Config) -> bool:
+    # An HPA ignores its metrics only for a target with zero replicas, or one outside its limits.
+    return replicas != 0 and not horizontal.uses_metrics(hpa, replicas, config.release)
+
+
+def _settings_from(config: Config) -> horizontal.Settings:
     return horizontal.Settings(
         period_s=config.horizontal_pod_autoscaler_sync_period_s,
         down_window_s=config.horizontal_pod_autoscaler_downscale_stabilization_s,

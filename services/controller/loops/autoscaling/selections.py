@@ -8,15 +8,16 @@ from pybernetes.client.kinds import Key
 from pybernetes.machinery import errors, labels
 from pybernetes.machinery.labels import Selector
 
-from ...caches import key_for, label_keys
+from ...caches import label_keys, match_labels_key
 
 
 class Selections:
     """The selectors of all HPAs, to detect pods that several of them select.
 
     An HPA's `Key` is its namespace and name. Its selector is filed under one index key, which
-    `key_for` builds from a label that the selector requires: `default/app=web`, or `default/` if it
-    requires none. `label_keys` yields all such keys for a pod, so few selectors need to be tried.
+    `match_labels_key` builds from a label that the selector requires: `default/app=web`, or
+    `default/` if it requires none. `label_keys` yields all such keys for a pod, so few selectors
+    need to be tried.
     """
 
     def __init__(self) -> None:
@@ -29,7 +30,7 @@ class Selections:
         """Record an HPA's selector."""
         self.remove(key)
         namespace, _ = key
-        index_key = key_for(namespace, _required_labels(selector))
+        index_key = match_labels_key(namespace, _required_labels(selector))
         self._index_keys[key] = index_key
         self._selectors.setdefault(index_key, {})[key] = selector
 
@@ -66,7 +67,7 @@ def selector_of(text: str) -> Selector:
 
 def pods_of(pods: Informer[Pod], namespace: str, selector: Selector) -> list[Pod]:
     """Return the selected pods, using the label index."""
-    candidates = pods.by_index("label", key_for(namespace, _required_labels(selector)))
+    candidates = pods.by_index("label", match_labels_key(namespace, _required_labels(selector)))
     return [pod for pod in candidates if selector.matches(pod.metadata.labels)]
 
 

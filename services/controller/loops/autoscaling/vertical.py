@@ -22,10 +22,10 @@ from pybernetes.logs import get_logger
 from pybernetes.machinery import errors
 
 from ...config import Config
-from ...core import pods
 from ...core.autoscaling import vertical
 from ...core.autoscaling.checkpoints import StoredCheckpoints, usage_of
 from ...core.autoscaling.observations import UsageHistory, update_history
+from ...core.pods import is_active
 from ...perform import Performer
 from ...shell import Controller
 from ..parts import ControllerContext, Loop, on_spec_change
@@ -34,7 +34,7 @@ from .scales import Scales
 from .selections import pods_of, selector_of
 
 NAME = "vertical-pod-autoscaler"
-UPDATER = "vpa-updater"
+EVENT_SOURCE = "vpa-updater"
 """The source component of this controller's Events, as in the upstream VPA."""
 CHECKPOINT_PERIOD = timedelta(minutes=1)
 """The checkpoint interval: a restart loses at most this much history."""
@@ -49,7 +49,7 @@ class VpaObserver:
         self.vpas = context.caches.of(VerticalPodAutoscaler)
         self.checkpoints = context.caches.of(VerticalPodAutoscalerCheckpoint)
         self.checkpoints.add_index("autoscaler", _autoscaler_keys)
-        self.ranges = context.caches.of(LimitRange)
+        self.limit_ranges = context.caches.of(LimitRange)
         self.pods = context.caches.pods
         self._client = context.client
         self._scales = Scales(context.client, context.discovery)
@@ -80,7 +80,7 @@ class VpaObserver:
         except errors.ApiError as api_error:
             error = f"Cannot read targetRef. Reason: {api_error.message}"
         selected = pods_of(self.pods, namespace, selector_of(selector)) if selector else []
-        active = [pod for pod in selected if pods.is_active(pod)]
+        active = [pod for pod in selected if is_active(pod)]
         metrics = await self._pod_metrics(namespace, selector) if active else ()
         checkpoints = {
             checkpoint.spec.container_name: checkpoint
@@ -91,7 +91,8 @@ class VpaObserver:
             history = UsageHistory(
                 {name: usage_of(checkpoint) for name, checkpoint in checkpoints.items()}
             )
-        history = self._histories[key] = update_history(history, active, metrics)
+        history = update_history(history, active, metrics)
+        self._histories[key] = history
         return vertical.Observed(
             vpa=vpa,
             error=error,
@@ -99,7 +100,7 @@ class VpaObserver:
             replicas=len(active) if replicas is None else replicas,
             usage=history.usage,
             checkpoints=StoredCheckpoints(checkpoints, CHECKPOINT_PERIOD),
-            ranges=self.ranges.list(namespace),
+            ranges=self.limit_ranges.list(namespace),
             period_s=self._period_s,
             now=self._clock.now(),
             can_resize=self._can_resize,
@@ -121,10 +122,12 @@ def vertical_pod_autoscalers(context: ControllerContext, config: Config) -> Loop
     needs: tuple[Informer[Any], ...] = (
         observer.vpas,
         observer.checkpoints,
-        observer.ranges,
+        observer.limit_ranges,
         observer.pods,
     )
-    events = EventRecorder(context.client, component=UPDATER, clock=context.clock, ids=context.ids)
+    events = EventRecorder(
+        context.client, component=EVENT_SOURCE, clock=context.clock, ids=context.ids
+    )
     context.tasks.create_task(events.run(), name=f"events-{NAME}")
     controller: Controller[Key, vertical.Observed] = Controller(
         NAME,

@@ -1,7 +1,6 @@
 """Wires up the Job controller, whose decisions are in `core/batch/job.py`.
 
-A pod is *tracked* while it has the Job tracking finalizer. A Job's *final condition* is Complete or
-Failed; it is None while the Job has not finished.
+A pod is *tracked* while it has the Job tracking finalizer.
 """
 
 from collections.abc import Iterable
@@ -39,7 +38,7 @@ class JobController:
         """The pod failures that determine each Job's backoff, by the Job's UID."""
         self._start_revision: int | None = None
         """The store's revision at this leader's first reconcile, which both caches must reach."""
-        self._jobs.add_index("selector", lambda job: (selector_key(job, job.spec.selector),))
+        self._jobs.add_index("selector", lambda owner: (selector_key(owner, owner.spec.selector),))
         self._caches.pods.add_index("job", _job_keys)
         self._controller = context.controller(
             "job",
@@ -48,7 +47,7 @@ class JobController:
             keys=lambda: map(key_of, self._jobs.list()),
             needs=(self._jobs, self._caches.pods),
         )
-        self._orphans = orphan_pods(context)
+        self._orphan_controller = orphan_pods(context)
         self._jobs.add_handler(self._job_changed)
         self._caches.pods.add_handler(self._pod_changed)
 
@@ -57,7 +56,7 @@ class JobController:
         self._start_revision = None
         async with TaskGroup() as tasks:
             tasks.create_task(self._controller.run(workers), name="job")
-            tasks.create_task(self._orphans.run(workers), name="orphan-pods")
+            tasks.create_task(self._orphan_controller.run(workers), name="orphan-pods")
 
     async def _observe(self, key: Key) -> job.Observed | None:
         """Return a Job with its pods.
@@ -87,7 +86,7 @@ class JobController:
         For a newly seen Job, the record of failures is rebuilt from its pods. For a deleted or
         finished Job, the record is dropped.
         """
-        if new is None or job_conditions.final_condition(new) is not None:
+        if new is None or _is_finished(new):
             for version in (old, new):
                 if version is not None:
                     self._failures.pop(version.metadata.uid, None)
@@ -108,7 +107,7 @@ class JobController:
                 continue
             # For a pod without a controller, `owners_of` yields the Jobs that might adopt it.
             for owner in owners_of(self._jobs, pod):
-                if job_conditions.final_condition(owner) is None:
+                if not _is_finished(owner):
                     is_serial = owner.spec.parallelism == 1
                     self._controller.queue.add_after(
                         key_of(owner), 0 if is_serial else BATCH_PERIOD_S
@@ -125,6 +124,11 @@ def jobs(context: ControllerContext, _: Config) -> Loop:
     return JobController(context)
 
 
+def _is_finished(owner: Job) -> bool:
+    """Whether a Job has the condition Complete or Failed."""
+    return job_conditions.final_condition(owner) is not None
+
+
 def _job_keys(pod: Pod) -> Iterable[str]:
     """Index a pod by its Job, but only while the pod is unfinished or not yet counted.
 
@@ -136,49 +140,49 @@ def _job_keys(pod: Pod) -> Iterable[str]:
 
 def orphan_pods(context: ControllerContext) -> Loop:
     """Remove the tracking finalizer from the pods of deleted or finished Jobs."""
-    pods = context.caches.pods
-    jobs = context.caches.of(Job)
+    pod_cache = context.caches.pods
+    job_cache = context.caches.of(Job)
 
     async def observe(key: Key) -> orphan.Observed | None:
-        pod = pods.get(*key)
+        pod = pod_cache.get(*key)
         if pod is None or not is_tracked(pod):
             return None
-        return orphan.Observed(pod, await _job_of(pod))
+        return orphan.Observed(pod, await find_job(pod))
 
-    async def _job_of(pod: Pod) -> Job | None:
+    async def find_job(pod: Pod) -> Job | None:
         """Return the pod's Job; on a cache miss, get it from the API server."""
         ref = controller_of(pod.metadata)
         if ref is None or not is_job_reference(ref):
             return None
-        job = jobs.get(pod.metadata.namespace, ref.name)
-        if job is None or job.metadata.uid != ref.uid:
+        owner = job_cache.get(pod.metadata.namespace, ref.name)
+        if owner is None or owner.metadata.uid != ref.uid:
             try:
-                job = await context.client.get(Job, ref.name, pod.metadata.namespace)
+                owner = await context.client.get(Job, ref.name, pod.metadata.namespace)
             except errors.NotFound:
                 return None
-        return job if job.metadata.uid == ref.uid else None
+        return owner if owner.metadata.uid == ref.uid else None
 
     controller = context.controller(
         "job-orphan-pods",
         observe=observe,
         reconcile=orphan.reconcile,
-        keys=lambda: [key_of(pod) for pod in pods.list() if is_tracked(pod)],
-        needs=(jobs, pods),
+        keys=lambda: [key_of(pod) for pod in pod_cache.list() if is_tracked(pod)],
+        needs=(job_cache, pod_cache),
     )
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
         if new is None or not is_tracked(new):
             return
-        job = next(owners_of(jobs, new), None) if controller_of(new.metadata) else None
-        if job is None or job_conditions.final_condition(job) is not None:
+        owner = next(owners_of(job_cache, new), None) if controller_of(new.metadata) else None
+        if owner is None or _is_finished(owner):
             controller.queue.add(key_of(new))
 
     def job_changed(old: Job | None, new: Job | None) -> None:
         """Enqueue the pods of a deleted or finished Job."""
-        if old is not None and (new is None or job_conditions.final_condition(new) is not None):
-            for pod in controlled(pods, old, index="job"):
+        if old is not None and (new is None or _is_finished(new)):
+            for pod in controlled(pod_cache, old, index="job"):
                 controller.queue.add(key_of(pod))
 
-    jobs.add_handler(job_changed)
-    pods.add_handler(pod_changed)
+    job_cache.add_handler(job_changed)
+    pod_cache.add_handler(pod_changed)
     return controller

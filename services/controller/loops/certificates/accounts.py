@@ -24,8 +24,8 @@ def token_secrets(context: ControllerContext, config: Config) -> Loop:
     secrets = context.caches.of(
         AccountToken, field_selector=f"type={well_known.SERVICE_ACCOUNT_SECRET}"
     )
-    secrets.add_index("account", lambda secret: (_account_of(secret),))
-    accounts.add_index("secret", _secrets_of)
+    secrets.add_index("account", lambda secret: (_account_key(secret),))
+    accounts.add_index("secret", _secret_keys)
     ca = ClusterCa(config.cluster_ca)
 
     async def observe(key: Key) -> account_tokens.Observation | None:
@@ -84,20 +84,24 @@ async def _find_account(context: ControllerContext, secret: Secret) -> ServiceAc
     """
     meta = secret.metadata
     name = meta.annotations.get(well_known.SERVICE_ACCOUNT_NAME, "")
-    uid = meta.annotations.get(account_tokens.UID, "")
+    required_uid = meta.annotations.get(account_tokens.UID, "")
+
+    def has_required_uid(candidate: ServiceAccount) -> bool:
+        return not required_uid or candidate.metadata.uid == required_uid
+
     account = context.caches.accounts.get(meta.namespace, name)
-    if account is None or uid not in ("", account.metadata.uid):
+    if account is None or not has_required_uid(account):
         try:
             account = await context.client.get(ServiceAccount, name, meta.namespace)
         except errors.NotFound:
             return None
-    return account if uid in ("", account.metadata.uid) else None
+    return account if has_required_uid(account) else None
 
 
-def _account_of(secret: Secret) -> str:
+def _account_key(secret: Secret) -> str:
     meta = secret.metadata
     return f"{meta.namespace}/{meta.annotations.get(well_known.SERVICE_ACCOUNT_NAME, '')}"
 
 
-def _secrets_of(account: ServiceAccount) -> tuple[str, ...]:
+def _secret_keys(account: ServiceAccount) -> tuple[str, ...]:
     return tuple(f"{account.metadata.namespace}/{ref.name}" for ref in account.secrets)

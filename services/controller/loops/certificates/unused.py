@@ -16,10 +16,10 @@ from ...core.certificates import unused_tokens
 from ..parts import ControllerContext, Loop
 from .accounts import AccountToken
 
-TRACKING = "kube-apiserver-legacy-service-account-token-tracking"
+TRACKING_CONFIG_MAP = "kube-apiserver-legacy-service-account-token-tracking"
 
 
-class Tracking(ConfigMap, frozen=True):
+class TrackingConfigMap(ConfigMap, frozen=True):
     """The ConfigMap that records since when the API server tracks legacy token usage."""
 
 
@@ -27,21 +27,20 @@ def unused_token_cleaner(context: ControllerContext, _: Config) -> Loop:
     """Delete auto-generated legacy tokens that are unused."""
     caches = context.caches
     secrets = caches.of(AccountToken, field_selector=f"type={well_known.SERVICE_ACCOUNT_SECRET}")
-    selector = f"metadata.name={TRACKING}"
-    tracking = caches.of(Tracking, field_selector=selector, namespace="kube-system")
+    selector = f"metadata.name={TRACKING_CONFIG_MAP}"
+    tracking = caches.of(TrackingConfigMap, field_selector=selector, namespace="kube-system")
 
     async def observe(key: Key) -> unused_tokens.Observed | None:
         secret = secrets.get(*key)
         if secret is None:
             return None
-        config_map = tracking.get("kube-system", TRACKING)
+        config_map = tracking.get("kube-system", TRACKING_CONFIG_MAP)
         since = unused_tokens.parse_day(config_map.data.get("since")) if config_map else None
-        is_referenced = is_listed_by_account(secret)
-        mounted = is_referenced and is_mounted(secret)
+        is_listed = is_listed_by_account(secret)
         return unused_tokens.Observed(
             secret=secret,
-            is_named=is_referenced,
-            is_mounted=mounted,
+            is_named=is_listed,
+            is_mounted=is_listed and is_mounted(secret),
             tracked_since=since,
             now=context.clock.now(),
         )
@@ -83,7 +82,7 @@ def unused_token_cleaner(context: ControllerContext, _: Config) -> Loop:
             for ref in new.secrets:
                 controller.queue.add((new.metadata.namespace, ref.name))
 
-    def tracking_changed(old: Tracking | None, new: Tracking | None) -> None:
+    def tracking_changed(old: TrackingConfigMap | None, new: TrackingConfigMap | None) -> None:
         for secret in secrets.list():
             controller.queue.add(key_of(secret))
 

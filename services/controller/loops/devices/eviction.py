@@ -23,9 +23,9 @@ from ..parts import ControllerContext, Loop, LoopGroup
 def device_taint_evictions(context: ControllerContext, config: Config) -> Loop:
     """Evict pods whose ResourceClaims do not, or no longer, tolerate their devices' taints."""
     evictions = _Evictions(context, config)
-    if evictions.rules is None:
+    if evictions.taint_rules is None:
         return evictions.controller
-    return LoopGroup(evictions.controller, evictions.rules.controller)
+    return LoopGroup(evictions.controller, evictions.taint_rules.controller)
 
 
 class _Evictions:
@@ -40,12 +40,12 @@ class _Evictions:
         self._pending_evictions: set[str] = set()
         """The uids of the pods that wait for a toleration to expire."""
         required_informers: list[Informer[Any]] = [self._pods, self._claims, self._slices]
-        self.rules = None
+        self.taint_rules = None
         if not config.release.disables("DRADeviceTaintRules"):
             from .taint_rules import TaintRules
 
-            self.rules = TaintRules(context, enqueue_pod=self._enqueue)
-            required_informers.append(self.rules.rules)  # the informer of DeviceTaintRules
+            self.taint_rules = TaintRules(context, enqueue_pod=self._enqueue)
+            required_informers.append(self.taint_rules.rule_cache)
         self.controller = context.controller(
             "device-taint-eviction",
             observe=self._observe,
@@ -57,25 +57,23 @@ class _Evictions:
         self._claims.add_handler(self._claim_changed)
         self._pods.add_handler(self._pod_changed)
 
-    def _enqueue(self, pod: Key) -> None:
-        self.controller.queue.add(pod)
+    def _enqueue(self, pod_key: Key) -> None:
+        self.controller.queue.add(pod_key)
 
-    def _all_taints(self, device: DeviceId) -> tuple[DeviceTaint, ...]:
-        """Return a device's NoExecute taints. Kubernetes: `allEvictingDeviceTaints`."""
-        from_rules = self.rules.taints_of(device) if self.rules else ()
+    def _no_execute_taints_of(self, device: DeviceId) -> tuple[DeviceTaint, ...]:
+        """Return the taints from slices and rules. Kubernetes: `allEvictingDeviceTaints`."""
+        from_rules = self.taint_rules.taints_of(device) if self.taint_rules else ()
         return (*_published_taints(self._slices, device), *from_rules)
 
     def _pods_with_tainted_devices(self) -> set[Key]:
         keys: set[Key] = set()
         for claim in self._claims.list():
-            if any(map(self._all_taints, devices_of(claim))):
+            if any(map(self._no_execute_taints_of, devices_of(claim))):
                 keys.update(consumers_of(claim))
         return keys
 
     async def _observe(self, key: Key) -> eviction.Observed | None:
-        """Gather the inputs of a pod's reconcile, and note whether its eviction is still to
-        come.
-        """
+        """Gather the inputs of a pod's reconcile, and update `_pending_evictions`."""
         pod = self._pods.get(*key)
         if pod is None:
             return None
@@ -83,7 +81,9 @@ class _Evictions:
         now = self._clock.now()
         claims = tuple(self._claims.by_index("consumer", uid))
         taints = {
-            device: self._all_taints(device) for claim in claims for device in devices_of(claim)
+            device: self._no_execute_taints_of(device)
+            for claim in claims
+            for device in devices_of(claim)
         }
         observed = eviction.Observed(
             pod=pod,
@@ -105,7 +105,7 @@ class _Evictions:
 
     def _claim_changed(self, old: ResourceClaim | None, new: ResourceClaim | None) -> None:
         """Enqueue the pods of a claim with a tainted device. Kubernetes: `handleClaimChange`."""
-        if any(map(self._all_taints, {*devices_of(old), *devices_of(new)})):
+        if any(map(self._no_execute_taints_of, {*devices_of(old), *devices_of(new)})):
             for key in {*consumers_of(old), *consumers_of(new)}:
                 self._enqueue(key)
 
@@ -122,7 +122,7 @@ class _Evictions:
 def _add_indexes(claims: Informer[ResourceClaim], slices: Informer[ResourceSlice]) -> None:
     claims.add_index("consumer", lambda claim: (ref.uid for ref in claim.status.reserved_for))
     claims.add_index("device", lambda claim: map("/".join, devices_of(claim)))
-    slices.add_index("pool", lambda resource_slice: (_pool(resource_slice),))
+    slices.add_index("pool", lambda resource_slice: (_pool_key(resource_slice),))
     slices.add_index(
         "tainted device", lambda resource_slice: map("/".join, no_execute_taints(resource_slice))
     )
@@ -131,7 +131,7 @@ def _add_indexes(claims: Informer[ResourceClaim], slices: Informer[ResourceSlice
 def _published_taints(slices: Informer[ResourceSlice], device: DeviceId) -> tuple[DeviceTaint, ...]:
     """Return a device's NoExecute taints in the newest generation of its pool."""
     for resource_slice in slices.by_index("tainted device", "/".join(device)):
-        pool_slices = slices.by_index("pool", _pool(resource_slice))
+        pool_slices = slices.by_index("pool", _pool_key(resource_slice))
         newest_generation = max(other.spec.pool.generation for other in pool_slices)
         if resource_slice.spec.pool.generation == newest_generation:
             return no_execute_taints(resource_slice)[device]
@@ -146,12 +146,12 @@ def _affected_devices(
     If the pool's newest generation may have changed, this includes the devices of the pool's other
     slices, because only the taints of the newest generation count.
     """
-    affected = {**no_execute_taints(old), **no_execute_taints(new)}
+    taints_by_device = {**no_execute_taints(old), **no_execute_taints(new)}
     if old is None or new is None or old.spec.pool != new.spec.pool:
         for resource_slice in filter(None, (old, new)):
-            for other in slices.by_index("pool", _pool(resource_slice)):
-                affected |= no_execute_taints(other)
-    return affected
+            for other in slices.by_index("pool", _pool_key(resource_slice)):
+                taints_by_device |= no_execute_taints(other)
+    return taints_by_device.keys()
 
 
 def _consumers_of_devices(
@@ -163,5 +163,5 @@ def _consumers_of_devices(
             yield from consumers_of(claim)
 
 
-def _pool(resource_slice: ResourceSlice) -> str:
+def _pool_key(resource_slice: ResourceSlice) -> str:
     return f"{resource_slice.spec.driver}/{resource_slice.spec.pool.name}"

@@ -19,27 +19,27 @@ class Observer:
     """Looks up pods and ResourceClaims in the caches, with live reads where they may be stale."""
 
     def __init__(self, context: ControllerContext) -> None:
-        self.pods = context.caches.pods
-        self.claims = context.caches.of(ResourceClaim)
-        self.templates = context.caches.of(ResourceClaimTemplate)
-        self.deallocated: set[str] = set()
+        self.pod_cache = context.caches.pods
+        self.claim_cache = context.caches.of(ResourceClaim)
+        self.template_cache = context.caches.of(ResourceClaimTemplate)
+        self.deallocated_uids: set[str] = set()
         """The uids of ResourceClaims that have lost their allocation but still have the finalizer.
 
         The watch handler in `resource_claims.py` maintains this set.
         """
         self._client = context.client
-        self.pods.add_index("resource claim", device_claims.claim_keys)
-        self.pods.add_index("resource claim template", _template_keys)
-        self.claims.add_index("pod", lambda claim: (device_claims.owner_uid(claim),))
+        self.pod_cache.add_index("resource claim", device_claims.claim_keys)
+        self.pod_cache.add_index("resource claim template", _template_keys)
+        self.claim_cache.add_index("pod", lambda claim: (device_claims.owner_uid(claim),))
 
-    def pod(self, namespace: str, name: str) -> pod_claims.Observed | None:
+    def observe_pod(self, namespace: str, name: str) -> pod_claims.Observed | None:
         """Return a pod with its ResourceClaims and their templates."""
-        pod = self.pods.get(namespace, name)
+        pod = self.pod_cache.get(namespace, name)
         if pod is None:
             return None
         template_names = [entry.resource_claim_template_name for entry in pod.spec.resource_claims]
         templates = (
-            self.templates.get(namespace, template) for template in template_names if template
+            self.template_cache.get(namespace, template) for template in template_names if template
         )
         return pod_claims.Observed(
             pod,
@@ -49,9 +49,9 @@ class Observer:
             },
         )
 
-    async def claim(self, namespace: str, name: str) -> claims.Observed | None:
+    async def observe_claim(self, namespace: str, name: str) -> claims.Observed | None:
         """Return a ResourceClaim with the state of its consumers."""
-        claim = self.claims.get(namespace, name)
+        claim = self.claim_cache.get(namespace, name)
         if claim is None:
             return None
         consumers = claim.status.reserved_for
@@ -60,23 +60,25 @@ class Observer:
             claim,
             stale_consumers=frozenset(stale),
             is_obsolete=self._is_obsolete(claim),
-            was_deallocated=claim.metadata.uid in self.deallocated,
+            was_deallocated=claim.metadata.uid in self.deallocated_uids,
         )
 
     def claims_of(self, pod: Pod) -> Iterator[ResourceClaim]:
         """Yield the ResourceClaims that a pod references or owns."""
         for key in device_claims.claim_keys(pod):
             namespace, _, name = key.partition("/")
-            if (claim := self.claims.get(namespace, name)) is not None:
+            if (claim := self.claim_cache.get(namespace, name)) is not None:
                 yield claim
-        yield from self.claims.by_index("pod", pod.metadata.uid)
+        yield from self.claim_cache.by_index("pod", pod.metadata.uid)
 
     def _is_obsolete(self, claim: ResourceClaim) -> bool:
         """Whether the claim was generated for a pod that no longer needs it."""
-        uid = device_claims.owner_uid(claim)
-        owner = next((ref.name for ref in claim.metadata.owner_references if ref.uid == uid), "")
-        pod = self.pods.get(claim.metadata.namespace, owner)
-        return pod is not None and pod.metadata.uid == uid and not claims.needs_claims(pod)
+        owner_uid = device_claims.owner_uid(claim)
+        owner_name = next(
+            (ref.name for ref in claim.metadata.owner_references if ref.uid == owner_uid), ""
+        )
+        pod = self.pod_cache.get(claim.metadata.namespace, owner_name)
+        return pod is not None and pod.metadata.uid == owner_uid and not claims.needs_claims(pod)
 
     async def _is_stale(self, namespace: str, consumer: ResourceClaimConsumerReference) -> bool:
         """Whether a consumer is a pod that is gone or no longer needs its claim.
@@ -85,7 +87,7 @@ class Observer:
         """
         if (consumer.api_group, consumer.resource) != ("", Pod.resource.plural):
             return False
-        pod = self.pods.get(namespace, consumer.name)
+        pod = self.pod_cache.get(namespace, consumer.name)
         if pod is None or pod.metadata.uid != consumer.uid:
             try:
                 pod = await self._client.get(Pod, consumer.name, namespace)

@@ -27,15 +27,15 @@ class TaintRules:
     def __init__(self, context: ControllerContext, enqueue_pod: Callable[[Key], None]) -> None:
         """`enqueue_pod` makes the eviction controller examine a pod again."""
         caches = context.caches
-        self.rules = caches.of(DeviceTaintRule)
+        self.rule_cache = caches.of(DeviceTaintRule)
         self._pods = caches.pods
         self._claims = caches.of(ResourceClaim)
         self._slices = caches.of(ResourceSlice)
         self._clock = context.clock
         self._enqueue_pod = enqueue_pod
-        self._evicted: Counter[str] = Counter()
+        self._evicted_counts: Counter[str] = Counter()
         """The number of evicted pods, by the rule's uid."""
-        self.rules.add_index("selector", lambda rule: (_selector_key(rule),))
+        self.rule_cache.add_index("selector", lambda rule: (_selector_key(rule),))
         self._claims.add_index(
             "selector",
             lambda claim: (
@@ -46,11 +46,11 @@ class TaintRules:
             "device-taint-rule",
             observe=self._observe,
             reconcile=taint_rules.reconcile,
-            keys=lambda: (rule.metadata.name for rule in self.rules.list()),
-            needs=(self.rules, self._pods, self._claims, self._slices),
+            keys=lambda: (rule.metadata.name for rule in self.rule_cache.list()),
+            needs=(self.rule_cache, self._pods, self._claims, self._slices),
             size=lambda observed: len(observed.users),
         )
-        self.rules.add_handler(self._rule_changed)
+        self.rule_cache.add_handler(self._rule_changed)
         self._claims.add_handler(self._enqueue_rules_of)
         self._pods.add_handler(self._pod_changed)
 
@@ -62,24 +62,28 @@ class TaintRules:
         rules = (
             rule
             for key in _matching_selector_keys(device)
-            for rule in self.rules.by_index("selector", key)
+            for rule in self.rule_cache.by_index("selector", key)
         )
         return (rule for rule in rules if rule.spec.taint.effect == "NoExecute")
 
     async def _observe(self, name: str) -> taint_rules.Observed | None:
         """Gather the inputs for a rule's status; None if the rule is gone or no update is due."""
-        rule = self.rules.get("", name)
+        rule = self.rule_cache.get("", name)
         now = self._clock.now()
-        if rule is None or (due := taint_rules.update_at(rule, now)) is None:
+        if rule is None:
+            return None
+        due = taint_rules.update_at(rule, now)
+        if due is None:
             return None
         if due > now:
             self.controller.queue.recheck_after(name, (due - now).total_seconds())
             return None
         claims = self._claims.by_index("selector", _selector_key(rule))
         users = [(pod, claim) for claim in claims for pod in self._pods_of(claim)]
-        # The effect None makes a rule a dry run, whose status says how many devices it selects.
-        published = self._count_published(rule) if rule.spec.taint.effect == "None" else 0
-        evicted = self._evicted[rule.metadata.uid]
+        # The status of a dry run says how many devices the rule selects.
+        is_dry_run = rule.spec.taint.effect == "None"
+        published = self._count_selected_devices(rule) if is_dry_run else 0
+        evicted = self._evicted_counts[rule.metadata.uid]
         return taint_rules.Observed(rule, claims, users, published, evicted, now)
 
     def _pods_of(self, claim: ResourceClaim) -> Iterator[Pod]:
@@ -88,7 +92,7 @@ class TaintRules:
             if pod is not None and pod.metadata.uid == consumer.uid:
                 yield pod
 
-    def _count_published(self, rule: DeviceTaintRule) -> int:
+    def _count_selected_devices(self, rule: DeviceTaintRule) -> int:
         """Count the selected devices in the newest generation of each pool.
 
         Kubernetes: `countTaintedDevices`.
@@ -96,11 +100,11 @@ class TaintRules:
         specs = [resource_slice.spec for resource_slice in self._slices.list()]
         specs.sort(key=lambda spec: spec.pool.generation)
         # The specs are sorted, so each pool's highest generation overwrites the others.
-        newest = {(spec.driver, spec.pool.name): spec.pool.generation for spec in specs}
+        newest_generations = {(spec.driver, spec.pool.name): spec.pool.generation for spec in specs}
         return sum(
             device_taints.selects(rule, (spec.driver, spec.pool.name, device.name))
             for spec in specs
-            if spec.pool.generation == newest[spec.driver, spec.pool.name]
+            if spec.pool.generation == newest_generations[spec.driver, spec.pool.name]
             for device in spec.devices
         )
 
@@ -117,11 +121,12 @@ class TaintRules:
         """
         pod = old or new
         assert pod is not None
+        # The eviction controller adds the "consumer" index, whose keys are pod uids.
         claims = self._claims.by_index("consumer", pod.metadata.uid)
         self._enqueue_rules_of(*claims)
         is_deleted = new is None or new.metadata.deletion_timestamp is not None
         if claims and is_deleted and is_marked(new or pod):  # marked for eviction by a taint
-            self._evicted.update(self._uids_of_rules_evicting(pod, claims))
+            self._evicted_counts.update(self._uids_of_rules_evicting(pod, claims))
 
     def _uids_of_rules_evicting(self, pod: Pod, claims: list[ResourceClaim]) -> set[str]:
         uids = set()
@@ -140,7 +145,7 @@ class TaintRules:
         if new is not None:
             self.controller.queue.add(new.metadata.name)
         elif old is not None:
-            del self._evicted[old.metadata.uid]
+            del self._evicted_counts[old.metadata.uid]
         if old is None or new is None or old.spec != new.spec:
             for rule in filter(None, (old, new)):
                 for claim in self._claims.by_index("selector", _selector_key(rule)):

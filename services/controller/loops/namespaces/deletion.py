@@ -41,8 +41,8 @@ def namespace_deletions(context: ControllerContext, _: Config) -> Loop:
     caches = context.caches
 
     async def observe(name: str) -> namespace.Observed | None:
-        obj = caches.namespaces.get("", name)
-        if obj is None or obj.metadata.deletion_timestamp is None:
+        cached = caches.namespaces.get("", name)
+        if cached is None or cached.metadata.deletion_timestamp is None:
             return None
         # Ask the API server and not a cache, because a missed object would not be deleted.
         discovered = await context.client.preferred_resources(non_empty_in=name)
@@ -58,11 +58,11 @@ def namespace_deletions(context: ControllerContext, _: Config) -> Loop:
         if any(entry.resource == API_SERVICES for entry in discovered):
             aggregated = await list_extension_objects(context.client, name)
         contents |= {
-            key: namespace.summarize(key, remaining)
-            for key, remaining in aggregated.objects.items()
+            resource: namespace.summarize(resource, remaining)
+            for resource, remaining in aggregated.objects.items()
         }
         return namespace.Observed(
-            namespace=obj,
+            namespace=cached,
             contents=contents,
             now=context.clock.now(),
             failures=failures,
@@ -99,7 +99,7 @@ def namespace_deletions(context: ControllerContext, _: Config) -> Loop:
 
 
 async def _list_contents(
-    client: ObjectsClient, name: str, discovered: Sequence[ApiResource]
+    client: ObjectsClient, namespace_name: str, discovered: Sequence[ApiResource]
 ) -> tuple[dict[Resource, namespace.RemainingObjects], tuple[str, ...]]:
     """Return the remaining objects, and any list errors. Kubernetes: `listCollection`."""
     contents = {}
@@ -111,7 +111,7 @@ async def _list_contents(
         if not resource.namespaced or is_subresource or not _REQUIRED_VERBS.issubset(verbs):
             continue
         try:
-            remaining = await client.list_raw(resource, name)
+            remaining = await client.list_raw(resource, namespace_name)
         except (errors.NotFound, errors.Unavailable, errors.Timeout):
             raise  # NotFound: a CRD has changed, and another version may serve the objects
         except errors.ApiError as error:

@@ -16,12 +16,12 @@ from pybernetes.client.kinds import Key, key_of
 from pybernetes.client.workqueue import WorkQueue
 from pybernetes.machinery import well_known
 
-from ...caches import Caches, key_for, label_keys
+from ...caches import Caches, label_keys, match_labels_key
 from ...config import Config
 from ...core.networking import endpoints, endpointslice, hints, membership
 from ..parts import ControllerContext, Loop
 
-AUTOMATIC = "automatic-hints"
+AUTOMATIC_HINTS_INDEX = "automatic-hints"
 """The index that lists, under the key "", the Services with the topology mode annotation.
 
 Their endpoints get zone hints in proportion to each zone's share of the CPUs.
@@ -47,31 +47,33 @@ def endpoint_slices(context: ControllerContext, _: Config) -> Loop:
     """Publish each Service's backends in EndpointSlices."""
     caches = context.caches
     caches.services.add_index(
-        AUTOMATIC, lambda service: ("",) if hints.is_automatic(service) else ()
+        AUTOMATIC_HINTS_INDEX, lambda service: ("",) if hints.is_automatic(service) else ()
     )
     # Each zone's share of the CPUs is cached until `node_changed` clears it.
-    zone_shares = cache(lambda: hints.zone_shares(caches.nodes.list()))
-    automatic: set[Key] = set()  # the Services that had the annotation at their last reconcile
+    cached_zone_shares = cache(lambda: hints.zone_shares(caches.nodes.list()))
+    # These Services had the topology mode annotation at their last reconcile.
+    last_seen_automatic: set[Key] = set()
 
     async def observe(key: Key) -> endpointslice.Observed | None:
         service = caches.services.get(*key)
-        was_automatic = key in automatic
-        automatic.discard(key)
+        was_automatic = key in last_seen_automatic
+        last_seen_automatic.discard(key)
         if service is None:
             return None
-        if hints.is_automatic(service):
-            automatic.add(key)
-        candidates = _candidates(caches, service)
-        zones, missing = _look_up_nodes(caches, candidates)
+        is_automatic = hints.is_automatic(service)
+        if is_automatic:
+            last_seen_automatic.add(key)
+        candidates = _candidate_pods(caches, service)
+        zones, missing_nodes = _look_up_nodes(caches, candidates)
         slices = tuple(caches.slices.by_index("service", "/".join(key)))
-        shares = zone_shares() if key in automatic else {}
+        shares = cached_zone_shares() if is_automatic else {}
         return endpointslice.Observed(
             service=service,
             pods=candidates,
             slices=slices,
             zones=zones,
             zone_shares=shares,
-            missing_nodes=missing,
+            missing_nodes=missing_nodes,
             was_automatic=was_automatic,
         )
 
@@ -97,18 +99,17 @@ def endpoint_slices(context: ControllerContext, _: Config) -> Loop:
         Kubernetes: `checkNodeTopologyDistribution`.
         """
         if hints.capacity(old) != hints.capacity(new):
-            zone_shares.cache_clear()
-            for service in caches.services.by_index(AUTOMATIC, ""):
+            cached_zone_shares.cache_clear()
+            for service in caches.services.by_index(AUTOMATIC_HINTS_INDEX, ""):
                 controller.queue.add(key_of(service))
-        # None (no node) differs from "" (no zone), so adding or deleting a node counts as a change.
-        old_zone = old.metadata.labels.get(well_known.ZONE, "") if old else None
-        new_zone = new.metadata.labels.get(well_known.ZONE, "") if new else None
-        if old_zone != new_zone and (node := new or old):
+        is_added_or_deleted = old is None or new is None
+        node = new or old
+        if node is not None and (is_added_or_deleted or _zone_of(old) != _zone_of(new)):
             for pod in caches.pods.by_index("node", node.metadata.name):
                 for service in _services_of(caches, pod):
                     controller.queue.add(key_of(service))
 
-    _add_handlers(caches, controller.queue)
+    _add_service_and_pod_handlers(caches, controller.queue)
     caches.slices.add_handler(slice_changed)
     caches.nodes.add_handler(node_changed)
     return controller
@@ -129,7 +130,7 @@ def endpoint_objects(context: ControllerContext, _: Config) -> Loop:
         if service is not None or existing is None:
             deleted_services.discard(key)
         if service is not None:
-            return endpoints.Observed(service, existing, _candidates(caches, service))
+            return endpoints.Observed(service, existing, _candidate_pods(caches, service))
         if existing is None:
             return None
         return endpoints.Observed(
@@ -165,12 +166,12 @@ def endpoint_objects(context: ControllerContext, _: Config) -> Loop:
             deleted_services.add(key_of(old))
 
     caches.services.add_handler(service_deleted)
-    _add_handlers(caches, controller.queue)
+    _add_service_and_pod_handlers(caches, controller.queue)
     caches.endpoints.add_handler(endpoints_changed)
     return controller
 
 
-def _add_handlers(caches: Caches, queue: WorkQueue[Key]) -> None:
+def _add_service_and_pod_handlers(caches: Caches, queue: WorkQueue[Key]) -> None:
     """Enqueue a Service when it or one of its pods changes."""
 
     def service_changed(old: Service | None, new: Service | None) -> None:
@@ -190,20 +191,24 @@ def _add_handlers(caches: Caches, queue: WorkQueue[Key]) -> None:
     caches.pods.add_handler(pod_changed)
 
 
+def _zone_of(node: Node | None) -> str:
+    return node.metadata.labels.get(well_known.ZONE, "") if node else ""
+
+
 def _services_of(caches: Caches, pod: Pod) -> Iterator[Service]:
     """Yield the Services that select a pod. Kubernetes: `GetServicesToUpdate`."""
     labels = pod.metadata.labels.items()
     # A Service is indexed under only one label of its selector, such as "default/app=web". So look
     # up each of the pod's labels, and then test the whole selector.
-    for key in label_keys(pod):
-        for service in caches.services.by_index("selector", key):
+    for label_key in label_keys(pod):
+        for service in caches.services.by_index("selector", label_key):
             if service.spec.selector.items() <= labels:
                 yield service
 
 
-def _candidates(caches: Caches, service: Service) -> tuple[Pod, ...]:
+def _candidate_pods(caches: Caches, service: Service) -> tuple[Pod, ...]:
     """Return the pods that have one label of the Service's selector, and so may match."""
     if not service.spec.selector:
         return ()
-    key = key_for(service.metadata.namespace, service.spec.selector)
-    return tuple(caches.pods.by_index("label", key))
+    label_key = match_labels_key(service.metadata.namespace, service.spec.selector)
+    return tuple(caches.pods.by_index("label", label_key))

@@ -19,15 +19,13 @@ from pybernetes.client.kinds import Key, key_of
 from ...config import Config
 from ...core.actions import Action, Create
 from ...core.networking import load_balancer
-from ...core.networking.load_balancer import is_in, is_managed, owner_of
+from ...core.networking.load_balancer import is_in_pool, is_managed, owner_of
 from ..parts import ControllerContext, Loop
 
-INDEX = "load-balancer"
-"""The name of an index in each of two caches.
-
-IPAddresses are indexed by `owner_of`: the "namespace/name" of the Service that they are reserved
-for. Among the Services, all pending ones are indexed under the single value PENDING.
-"""
+OWNER_INDEX = "load-balancer"
+"""Finds IPAddresses by the "namespace/name" of the Service that they are reserved for."""
+PENDING_INDEX = "load-balancer"
+"""Lists all pending Services, under the single key PENDING."""
 PENDING = "pending"
 REMOVALS_MAX = 3
 """How often another client may remove a Service's address before the controller gives up.
@@ -41,9 +39,9 @@ def load_balancers(context: ControllerContext, config: Config) -> Loop:
     services = context.caches.services
     addresses = context.caches.addresses
     pool = IPv4Network(config.load_balancer_cidr) if config.load_balancer_cidr else None
-    addresses.add_index(INDEX, owner_of)
-    services.add_index(INDEX, lambda service: (PENDING,) if _is_pending(service) else ())
-    removals: Counter[Key] = Counter()
+    addresses.add_index(OWNER_INDEX, owner_of)
+    services.add_index(PENDING_INDEX, lambda service: (PENDING,) if _is_pending(service) else ())
+    removal_counts: Counter[Key] = Counter()
     # Older Kubernetes releases have no IPAddress objects.
     has_ip_addresses = config.release.serves("networking.k8s.io", "ipaddresses")
     status_reservations = None if has_ip_addresses else _StatusReservations(services)
@@ -56,10 +54,10 @@ def load_balancers(context: ControllerContext, config: Config) -> Loop:
     async def observe(key: Key) -> load_balancer.Observed:
         return load_balancer.Observed(
             service=services.get(*key),
-            reserved=tuple(addresses.by_index(INDEX, "/".join(key))),
+            reserved=tuple(addresses.by_index(OWNER_INDEX, "/".join(key))),
             pool=pool,
             is_taken=lambda address: is_taken(address, key),
-            is_contested=removals[key] >= REMOVALS_MAX,
+            is_contested=removal_counts[key] >= REMOVALS_MAX,
             has_reservations=has_ip_addresses,
         )
 
@@ -77,16 +75,16 @@ def load_balancers(context: ControllerContext, config: Config) -> Loop:
             return
         key = key_of(service)
         if old is None or new is None or old.spec != new.spec:
-            del removals[key]
+            del removal_counts[key]
         elif _is_pending(new) and not _is_pending(old):
-            removals[key] += 1  # the spec is the same, so another client removed the address
+            removal_counts[key] += 1  # the spec is the same, so another client removed the address
         controller.queue.add(key)
         # Without IPAddress objects, only a Service's status shows that an address became free.
         if status_reservations and _published_addresses(old) - _published_addresses(new):
             retry_pending()
 
     def retry_pending() -> None:
-        for service in services.by_index(INDEX, PENDING):
+        for service in services.by_index(PENDING_INDEX, PENDING):
             controller.queue.add(key_of(service))
 
     def address_changed(old: IPAddress | None, new: IPAddress | None) -> None:
@@ -94,7 +92,7 @@ def load_balancers(context: ControllerContext, config: Config) -> Loop:
             for owner in owner_of(address):
                 namespace, _, name = owner.partition("/")
                 controller.queue.add((namespace, name))
-        if old is not None and new is None and is_in(pool, old.metadata.name):
+        if old is not None and new is None and is_in_pool(pool, old.metadata.name):
             retry_pending()
 
     services.add_handler(service_changed)
@@ -107,7 +105,7 @@ class _StatusReservations:
 
     def __init__(self, services: Informer[Service]) -> None:
         self._services = services
-        self._chosen: dict[str, Service] = {}
+        self._service_by_chosen_address: dict[str, Service] = {}
         """The Service that each address was given to; valid until the cache has a newer version."""
         services.add_index(
             "address", lambda service: {*service.spec.cluster_ips, *_published_addresses(service)}
@@ -116,11 +114,11 @@ class _StatusReservations:
     def is_taken(self, address: str, key: Key) -> bool:
         """Whether an address is a ClusterIP, or belongs to a Service other than `key`."""
         holders = self._services.by_index("address", address)
-        chosen = self._chosen.get(address)
+        chosen_for = self._service_by_chosen_address.get(address)
         # While the cache holds the very object that the address was chosen for, it has not seen the
         # status write yet, and so the index lacks this holder.
-        if chosen is not None and self._services.get(*key_of(chosen)) is chosen:
-            holders.append(chosen)
+        if chosen_for is not None and self._services.get(*key_of(chosen_for)) is chosen_for:
+            holders.append(chosen_for)
         return any(
             key_of(holder) != key or address in holder.spec.cluster_ips for holder in holders
         )
@@ -129,7 +127,7 @@ class _StatusReservations:
         """Reconcile, but remember an address instead of creating its IPAddress."""
         for action in load_balancer.reconcile(observed):
             if isinstance(action, Create) and observed.service is not None:
-                self._chosen[action.tree["metadata"]["name"]] = observed.service
+                self._service_by_chosen_address[action.tree["metadata"]["name"]] = observed.service
             else:
                 yield action
 

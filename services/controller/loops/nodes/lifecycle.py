@@ -27,7 +27,7 @@ from .reachability import ProbingLoop, Reachability
 NODE_WORKERS = 32
 """The minimum number of workers, for when thousands of nodes register together."""
 
-STARTUP_S = 60
+STARTUP_GRACE_S = 60
 """The grace period for a new node's first Lease. Source: --node-startup-grace-period."""
 
 EXCLUDE_DISRUPTION = "node.kubernetes.io/exclude-disruption"
@@ -40,7 +40,7 @@ def node_lifecycle_controller(context: ControllerContext, config: Config) -> Loo
     Kubernetes: `NewNodeLifecycleController`.
     """
     monitor = _Monitor(context, config)
-    return ProbingLoop(monitor.loop, monitor.reachability)
+    return ProbingLoop(monitor.controller, monitor.reachability)
 
 
 class _Monitor:
@@ -49,7 +49,7 @@ class _Monitor:
     def __init__(self, context: ControllerContext, config: Config) -> None:
         self._context = context
         self._grace_s = config.node_monitor_grace_s
-        self._heartbeats: dict[str, datetime] = {}
+        self._heartbeat_times: dict[str, datetime] = {}
         self._uids: dict[str, str] = {}
         """The uid of each node that has been reconciled, by name."""
         self._not_ready: set[str] = set()
@@ -60,7 +60,7 @@ class _Monitor:
         """When the last outage of all nodes ended; None during one."""
         self.reachability = Reachability(context, config)
         caches = context.caches
-        self.loop: Controller[str, node_lifecycle.Observation] = context.controller(
+        self.controller: Controller[str, node_lifecycle.Observation] = context.controller(
             "node-lifecycle",
             component="node-controller",
             observe=self._observe,
@@ -74,14 +74,12 @@ class _Monitor:
         caches.pods.add_handler(self._pod_changed)
 
     async def _observe(self, name: str) -> node_lifecycle.Observation | None:
-        """Return `Observed` for an existing node, and `Removed` once for a deleted one; else
-        None.
-        """
+        """Gather a node's inputs. A deleted node is reported once, as `Removed`."""
         caches = self._context.caches
         now = self._context.clock.now()
         node = caches.nodes.get("", name)
         if node is None:
-            self._heartbeats.pop(name, None)
+            self._heartbeat_times.pop(name, None)
             if (uid := self._uids.pop(name, None)) is None:
                 return None
             return node_lifecycle.Removed(Node(metadata=ObjectMeta(name=name, uid=uid)))
@@ -89,11 +87,13 @@ class _Monitor:
         self._uids[name] = node.metadata.uid
         lease = caches.leases.get(NODE_LEASES, name)
         node_pods = caches.pods.by_index("node", name) if node_lifecycle.needs_pods(node) else ()
+        # A node that has sent no heartbeat yet is timed from its first reconcile.
+        last_heartbeat_at = self._heartbeat_times.setdefault(name, now)
         observed = node_lifecycle.Observed(
             node=node,
-            heartbeat_at=max(self._heartbeats.setdefault(name, now), self.reachability.since()),
+            heartbeat_at=max(last_heartbeat_at, self.reachability.since()),
             pods=tuple(node_pods),
-            grace_s=max(self._grace_s, _lease_s(lease)),
+            grace_s=max(self._grace_s, _lease_duration_s(lease)),
             now=now,
             is_new=is_new,
             any_ready_since=self._any_ready_since,
@@ -102,7 +102,7 @@ class _Monitor:
         )
         is_suspect = is_ready(node) and node_lifecycle.is_heartbeat_expired(observed)
         if is_suspect and await self._may_be_alive(name, lease):
-            self._heartbeats[name] = now
+            self._heartbeat_times[name] = now
             return replace(observed, heartbeat_at=now)
         return observed
 
@@ -112,7 +112,7 @@ class _Monitor:
         It may be if its last reconcile failed, because whatever blocks this controller's writes can
         block heartbeats too. It also may be if the API server has a newer Lease than the cache.
         """
-        failure = self.loop.queue.failure(name)
+        failure = self.controller.queue.failure(name)
         if failure is not None and not isinstance(failure, errors.Conflict):
             return True
         try:
@@ -126,18 +126,18 @@ class _Monitor:
             return
         name = new.metadata.name
         if old is None or old.spec.renew_time != new.spec.renew_time:
-            self._heartbeats[name] = self._context.clock.now()
-        if _lease_s(old) != _lease_s(new) or name in self._not_ready:
-            self.loop.queue.add(name)
+            self._heartbeat_times[name] = self._context.clock.now()
+        if _lease_duration_s(old) != _lease_duration_s(new) or name in self._not_ready:
+            self.controller.queue.add(name)
 
     def _node_changed(self, old: Node | None, new: Node | None) -> None:
         node = new or old
         assert node is not None
         name = node.metadata.name
         if old is not None and new is not None and _has_reported(old, new):
-            self._heartbeats[name] = self._context.clock.now()
+            self._heartbeat_times[name] = self._context.clock.now()
         self._track_readiness(name, new)
-        self.loop.queue.add(name)
+        self.controller.queue.add(name)
 
     def _track_readiness(self, name: str, new: Node | None) -> None:
         """Record a node's readiness; if an outage begins or ends, requeue the unready nodes."""
@@ -153,19 +153,22 @@ class _Monitor:
         if is_outage != was_outage:
             self._any_ready_since = None if is_outage else self._context.clock.now()
             for unready_name in self._not_ready:
-                self.loop.queue.add(unready_name)
+                self.controller.queue.add(unready_name)
 
     def _pod_changed(self, old: Pod | None, new: Pod | None) -> None:
         if new is not None and new.spec.node_name in self._not_ready:
-            self.loop.queue.add(new.spec.node_name)
+            self.controller.queue.add(new.spec.node_name)
 
 
 def _has_reported(old: Node, new: Node) -> bool:
     """Whether a node's update is a status report, which counts as a heartbeat."""
-    is_newer = node_lifecycle.reported_at(new) not in (None, node_lifecycle.reported_at(old))
+    reported_at = node_lifecycle.reported_at(new)
+    is_newer = reported_at is not None and reported_at != node_lifecycle.reported_at(old)
     return is_newer or (is_ready(new) and not is_ready(old))
 
 
-def _lease_s(lease: Lease | None) -> float:
+def _lease_duration_s(lease: Lease | None) -> float:
     """Return the node's leaseDurationSeconds, or the startup grace period without a Lease."""
-    return STARTUP_S if lease is None else lease.spec.lease_duration_seconds or 0
+    if lease is None:
+        return STARTUP_GRACE_S
+    return lease.spec.lease_duration_seconds or 0

@@ -43,21 +43,21 @@ def pod_garbage(context: ControllerContext, _: Config) -> Loop:
         missing = await missing_since(pod.spec.node_name)
         return pod_gc.Observed(pod, node, missing, clock.now())
 
-    async def missing_since(node: str) -> datetime | None:
+    async def missing_since(node_name: str) -> datetime | None:
         """Return since when a node is missing; None if it exists, or the name is empty.
 
         Kubernetes: `discoverDeletedNodes`.
         """
-        if not node or caches.nodes.get("", node) is not None:
+        if not node_name or caches.nodes.get("", node_name) is not None:
             return None
-        since = missing_nodes.setdefault(node, clock.now())
+        since = missing_nodes.setdefault(node_name, clock.now())
         # The margin is needed because the reconciler gets a slightly later time than this one.
         if clock.now() - since >= pod_gc.QUARANTINE - timedelta(seconds=1):
             try:
-                await context.client.get(Node, node)
+                await context.client.get(Node, node_name)
             except errors.NotFound:
                 return since
-            missing_nodes.pop(node, None)
+            missing_nodes.pop(node_name, None)
             return None
         return since
 

@@ -19,6 +19,8 @@ LATE_S = 1.0
 RENEWAL_WAIT_S = 0.1
 """Extra delay of a probe, so that a Lease renewal that is due then can make it unnecessary."""
 
+_NEVER = float("-inf")
+"""A response time so long ago that it always counts as a gap."""
 log = get_logger("node-lifecycle")
 
 
@@ -34,10 +36,10 @@ class Reachability:
         self._client = context.client
         self._clock = context.clock
         self._period_s = min(config.node_monitor_period_s, config.node_monitor_grace_s / 4)
-        self._since = context.clock.now()
-        self._responded_s = float("-inf")
-        """The monotonic time of the last response. Minus infinity forces a gap."""
-        self._responded_at = self._since
+        self._reachable_since = context.clock.now()
+        self._responded_monotonic_s = _NEVER
+        """The monotonic time of the last response."""
+        self._responded_at = self._reachable_since
         """The wall-clock time of the last response."""
         self._probe_due_s = 0.0
         """The event loop's time at which the next probe is due."""
@@ -45,33 +47,33 @@ class Reachability:
 
     def since(self) -> datetime:
         """Return when the last gap ended; during a gap, the current time."""
-        return self._clock.now() if self._is_overdue() else self._since
+        return self._clock.now() if self._is_in_gap() else self._reachable_since
 
-    def _is_overdue(self) -> bool:
+    def _is_in_gap(self) -> bool:
         """Whether the last response is so old that this is a gap.
 
         A wall clock that was set forward counts too: no node could renew its Lease in the skipped
         time.
         """
-        elapsed_s = self._clock.monotonic_s() - self._responded_s
+        elapsed_s = self._clock.monotonic_s() - self._responded_monotonic_s
         wall_elapsed_s = (self._clock.now() - self._responded_at).total_seconds()
         return max(elapsed_s, wall_elapsed_s) > self._period_s + LATE_S
 
     async def run(self) -> None:
         """Probe in every period without a renewal, until cancelled."""
-        loop = asyncio.get_running_loop()
-        self._responded_s = float("-inf")  # a new leader begins with a full grace period
+        event_loop = asyncio.get_running_loop()
+        self._responded_monotonic_s = _NEVER  # a new leader begins with a full grace period
         while True:
             if await self._probe():
                 self._record_response()
             else:
-                self._responded_s = float("-inf")
-            self._probe_due_s = max(self._probe_due_s, loop.time() + self._period_s)
+                self._responded_monotonic_s = _NEVER
+            self._probe_due_s = max(self._probe_due_s, event_loop.time() + self._period_s)
             # Each Lease renewal postpones the probe, so sleep until the time no longer moves.
-            awaited_s = 0.0
-            while awaited_s < self._probe_due_s:
-                awaited_s = self._probe_due_s
-                await asyncio.sleep(awaited_s - loop.time())
+            slept_until_s = 0.0
+            while slept_until_s < self._probe_due_s:
+                slept_until_s = self._probe_due_s
+                await asyncio.sleep(slept_until_s - event_loop.time())
 
     def _lease_changed(self, old: Lease | None, new: Lease | None) -> None:
         if old is not None and new is not None:
@@ -80,10 +82,10 @@ class Reachability:
             self._probe_due_s = now_s + self._period_s + RENEWAL_WAIT_S
 
     def _record_response(self) -> None:
-        if self._is_overdue():
-            self._since = self._clock.now()
+        if self._is_in_gap():
+            self._reachable_since = self._clock.now()
             log.debug("API server is reachable again: restarting node grace periods")
-        self._responded_s = self._clock.monotonic_s()
+        self._responded_monotonic_s = self._clock.monotonic_s()
         self._responded_at = self._clock.now()
 
     async def _probe(self) -> bool:

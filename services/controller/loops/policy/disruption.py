@@ -5,16 +5,17 @@ either, and the pure `disruption.reconcile` decides. A pod is enqueued if its Di
 condition can become stale, which is when `disruption.stale_at` returns a time.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import TypeAlias
 
 from pybernetes.api.apps_v1 import Deployment, ReplicaSet
 from pybernetes.api.core_v1 import Pod, PodTemplateSpec
+from pybernetes.api.meta_v1 import OwnerReference
 from pybernetes.api.policy_v1 import PodDisruptionBudget
 from pybernetes.client.informer import Informer
 from pybernetes.machinery import labels
 
-from ...caches import key_for, selector_key
+from ...caches import match_labels_key, selector_key
 from ...config import Config
 from ...core.ownership import controller_of
 from ...core.policy import disruption
@@ -38,21 +39,19 @@ def disruption_budgets(context: ControllerContext, _: Config) -> Loop:
     scales = Scales(context)
 
     async def observe(object_key: ObjectKey) -> disruption.Observation | None:
-        plural, *key = object_key
+        plural, namespace, name = object_key
         if plural == PODS:
-            pod = caches.pods.get(*key)
+            pod = caches.pods.get(namespace, name)
             return None if pod is None else disruption.DisruptedPod(pod, clock.now())
-        pdb = pdbs.get(*key)
+        pdb = pdbs.get(namespace, name)
         if pdb is None:
             return None
         selected = _selected_pods(caches.pods, pdb)
         # By workload UID: the desired replicas, or an error message if they cannot be read. Only a
         # PDB with maxUnavailable or a percentage needs them.
         replicas: dict[str, int | str] = {}
-        if disruption.needs_scales(pdb):
-            # Keep one pod for each controller, so that each is looked up only once.
-            refs = {ref.uid: (ref, pod) for pod in selected if (ref := controller_of(pod.metadata))}
-            for ref, owned_pod in refs.values():
+        if disruption.needs_workload_replicas(pdb):
+            for ref, owned_pod in _one_pod_per_controller(selected):
                 workload_uid, scale = await scales.of(ref, owned_pod)
                 replicas[workload_uid] = scale
         return disruption.Observed(pdb, selected, replicas, clock.now())
@@ -112,14 +111,19 @@ def _selector_keys(pdb: PodDisruptionBudget) -> tuple[str, ...]:
     return (selector_key(pdb, pdb.spec.selector),)
 
 
+def _one_pod_per_controller(pods: Iterable[Pod]) -> Iterable[tuple[OwnerReference, Pod]]:
+    by_uid = {ref.uid: (ref, pod) for pod in pods if (ref := controller_of(pod.metadata))}
+    return by_uid.values()
+
+
 def _selected_pods(pod_cache: Informer[Pod], pdb: PodDisruptionBudget) -> tuple[Pod, ...]:
     """Return the pods that a PDB selects. Kubernetes: `getPodsForPdb`."""
     selector = pdb.spec.selector
     if selector is None:
         return ()
-    matching = labels.from_label_selector(selector)
+    matcher = labels.from_label_selector(selector)
     candidates = pod_cache.by_index("label", selector_key(pdb, selector))
-    return tuple(pod for pod in candidates if matching.matches(pod.metadata.labels))
+    return tuple(pod for pod in candidates if matcher.matches(pod.metadata.labels))
 
 
 def _matching_pdbs(
@@ -128,11 +132,11 @@ def _matching_pdbs(
     """Yield the PDBs that select these labels. Kubernetes: `getPdbForPod`."""
     pod_labels = pod_or_template.metadata.labels
     # A PDB is indexed under one of its matchLabels, or under its namespace if it has none.
-    keys = {
-        key_for(namespace, {}),
-        *(key_for(namespace, {key: pod_labels[key]}) for key in pod_labels),
+    index_keys = {
+        match_labels_key(namespace, {}),
+        *(match_labels_key(namespace, {label: value}) for label, value in pod_labels.items()),
     }
-    for key in sorted(keys):
-        for pdb in pdbs.by_index("selector", key):
+    for index_key in sorted(index_keys):
+        for pdb in pdbs.by_index("selector", index_key):
             if labels.from_label_selector(pdb.spec.selector).matches(pod_labels):
                 yield pdb

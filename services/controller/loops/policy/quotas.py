@@ -51,9 +51,10 @@ class _QuotaLoop:
 
     def _initial_keys(self) -> Iterator[Key]:
         """Yield every quota's key for a new leader, and treat the quota as just charged."""
-        for obj in self._quotas.list():
-            self._charges.change(None, obj)  # the previous leader's informers may have been ahead
-            yield key_of(obj)
+        for resource_quota in self._quotas.list():
+            # The previous leader's informers may have been ahead.
+            self._charges.change(None, resource_quota)
+            yield key_of(resource_quota)
 
     def _quota_changed(self, old: ResourceQuota | None, new: ResourceQuota | None) -> None:
         self._charges.change(old, new)
@@ -62,51 +63,55 @@ class _QuotaLoop:
 
     def _objects_changed(self, resource: quota.GroupResource, namespace: str) -> None:
         """Enqueue the namespace's quotas that count a resource. Kubernetes: `replenishQuota`."""
-        for obj in self._quotas.list(namespace):
-            if resource in resourcequota.tracked_resources(obj):
-                self.controller.queue.add(key_of(obj))
+        for resource_quota in self._quotas.list(namespace):
+            if resource in resourcequota.tracked_resources(resource_quota):
+                self.controller.queue.add(key_of(resource_quota))
 
     async def _observe(self, key: Key) -> resourcequota.Observed | None:
         """Return a quota with the usage of each object that it counts; None if it is gone."""
-        obj = self._quotas.get(*key)
-        if obj is None:
+        resource_quota = self._quotas.get(*key)
+        if resource_quota is None:
             return None
-        informers = await self._synced_informers(obj)
-        obj = self._quotas.get(*key)  # the quota may have been charged while an informer synced
-        if obj is None:
+        informers = await self._synced_informers(resource_quota)
+        # The quota may have been charged while an informer synced.
+        resource_quota = self._quotas.get(*key)
+        if resource_quota is None:
             return None
-        await self._check_informers_current(key, obj, informers)
+        await self._check_informers_current(key, resource_quota, informers)
         now = self._clock.now()
-        namespace = obj.metadata.namespace
-        spec = msgspec.to_builtins(obj.spec)
+        namespace = resource_quota.metadata.namespace
+        spec = msgspec.to_builtins(resource_quota.spec)
         usages = {
-            resource: list(self._usage_tracker.of(informer, namespace, spec, now))
+            resource: list(self._usage_tracker.in_namespace(informer, namespace, spec, now))
             for resource, informer in informers.items()
         }
         # A terminating pod stops counting after its grace period, and no event announces that.
         counts_pods = quota.PODS in informers
         recheck_at = self._usage_tracker.next_expiry(namespace, now) if counts_pods else None
-        return resourcequota.Observed(obj, usages, recheck_at)
+        return resourcequota.Observed(resource_quota, usages, recheck_at)
 
     async def _synced_informers(
-        self, obj: ResourceQuota
+        self, resource_quota: ResourceQuota
     ) -> dict[quota.GroupResource, Informer[Any]]:
         """Return the informer of each resource that a quota counts and the API server serves."""
         informers = {}
-        for resource in resourcequota.tracked_resources(obj):
+        for resource in resourcequota.tracked_resources(resource_quota):
             informer = await self._usage_tracker.follow(resource)
             if informer is not None:
                 informers[resource] = informer
         return informers
 
     async def _check_informers_current(
-        self, key: Key, obj: ResourceQuota, informers: dict[quota.GroupResource, Informer[Any]]
+        self,
+        key: Key,
+        resource_quota: ResourceQuota,
+        informers: dict[quota.GroupResource, Informer[Any]],
     ) -> None:
         """Raise Conflict unless the informers have every object that the quota was charged for."""
         stale = [
             informer.name
             for resource, informer in informers.items()
-            if informer.revision < self._charges.last(obj, resource)
+            if informer.revision < self._charges.last(resource_quota, resource)
         ]
         if stale:
             await self.controller.request_bookmark_if_overdue(key)

@@ -1,7 +1,7 @@
 """Computes what the objects of a namespace count against a ResourceQuota.
 
-The quota controller calls `follow` to start watching a resource, and then `of` for the usage of its
-objects. An object's usage is cached until the object changes.
+The quota controller calls `follow` to start watching a resource, and then `in_namespace` for the
+usage of its objects. An object's usage is cached until the object changes.
 """
 
 import asyncio
@@ -21,21 +21,22 @@ from pybernetes.primitives.cached import cached_property
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules import device_claims, device_quota, quota
 
-from ...core import pods
 from ...core.actions import Object
+from ...core.pods import is_terminal
 from ...core.policy import resourcequota
 from ..parts import ControllerContext
 
-SYNC_S = 10.0
+ALL_NAMESPACES = ""
+SYNC_TIMEOUT_S = 10.0
 """How long to wait for an informer; one that cannot list must not hold up other quotas."""
 
 
 @dataclass(frozen=True, slots=True)
 class _CachedUsage:
-    version: str
+    resource_version: str
     """The object's resourceVersion when its usage was computed."""
     usage: quota.Amounts
-    scoped: Json
+    scope_fields: Json
     """The fields of the object that quota scopes look at."""
 
 
@@ -45,10 +46,7 @@ class Usages:
     def __init__(
         self, context: ControllerContext, on_change: Callable[[quota.GroupResource, str], None]
     ) -> None:
-        """`on_change(resource, namespace)` is called when usage may have changed.
-
-        The namespace "" stands for all namespaces.
-        """
+        """`on_change(resource, namespace)` is called when usage may have changed."""
         self._context = context
         self._on_change = on_change
         self._typed_informers: dict[quota.GroupResource, Informer[Any]] = {
@@ -62,17 +60,17 @@ class Usages:
         """The informers that already have our change handler."""
         self._usage_cache: dict[str, _CachedUsage] = {}
         """The usage of each object, by its uid."""
-        self._absent: dict[quota.GroupResource, None] = {}
+        self._unserved_resources: dict[quota.GroupResource, None] = {}
         """Resources that quotas limit but the API server does not serve yet."""
-        context.discovery.add_handler(self._retry_absent)
+        context.discovery.add_handler(self._retry_unserved)
         # An informer is dropped when its CRD is deleted or changed.
-        context.caches.drop_handlers.append(lambda resource: on_change(resource, ""))
+        context.caches.drop_handlers.append(lambda resource: on_change(resource, ALL_NAMESPACES))
 
     @cached_property
-    def _classes(self) -> Informer[DeviceClass]:
+    def _device_classes(self) -> Informer[DeviceClass]:
         """The DeviceClass informer, started once a quota counts ResourceClaims."""
         classes = self._context.caches.of(DeviceClass)
-        classes.add_handler(lambda old, new: self._on_change(quota.DEVICE_CLAIMS, ""))
+        classes.add_handler(lambda old, new: self._on_change(quota.DEVICE_CLAIMS, ALL_NAMESPACES))
         return classes
 
     async def follow(self, resource: quota.GroupResource) -> Informer[Any] | None:
@@ -90,41 +88,42 @@ class Usages:
                 or not discovered.resource.namespaced
                 or "watch" not in discovered.verbs
             ):
-                self._absent[resource] = None
+                self._unserved_resources[resource] = None
                 return None
             informer = self._context.caches.of_resource(discovered.resource)
         try:
-            async with asyncio.timeout(SYNC_S):  # Python 3.11's wait_for can lose a cancellation
+            # Python 3.11's wait_for can lose a cancellation.
+            async with asyncio.timeout(SYNC_TIMEOUT_S):
                 await informer.synced.wait()
         except TimeoutError:
             raise errors.Timeout(f"the {informer.name} cannot list its objects") from None
         if informer.is_dropped:
             raise errors.Conflict(f"the {informer.name} was stopped")
         if resource == quota.DEVICE_CLAIMS:
-            await self._classes.synced.wait()
+            await self._device_classes.synced.wait()
         if informer not in self._followed:  # a recreated CRD has a new informer
             self._followed.add(informer)
             informer.add_handler(lambda old, new: self._object_changed(resource, old, new))
         return informer
 
-    def of(
-        self, informer: Informer[Any], namespace: str, spec: Json, now: datetime
+    def in_namespace(
+        self, informer: Informer[Any], namespace: str, quota_spec: Json, now: datetime
     ) -> Iterator[quota.Amounts]:
         """Yield the usage of each object in a namespace that is in a quota's scope."""
         resource = (informer.kind.resource.group, informer.kind.resource.plural)
         objects = informer.list(namespace)
         if resource not in self._typed_informers:
             # Only the number of these objects counts, so `{}` stands in for each of them.
-            if quota.is_in_scope(spec, resource, {}):
+            if quota.is_in_scope(quota_spec, resource, {}):
                 yield from [quota.usage(resource, {}, now)] * len(objects)
             return
         if resource == quota.DEVICE_CLAIMS:
-            if quota.is_in_scope(spec, resource, {}):
+            if quota.is_in_scope(quota_spec, resource, {}):
                 yield from self._usage_of_claims(objects, namespace, now)
             return
         for obj in objects:
             cached = self._usage_of_object(resource, obj, now)
-            if quota.is_in_scope(spec, resource, cached.scoped):
+            if quota.is_in_scope(quota_spec, resource, cached.scope_fields):
                 yield cached.usage
 
     def next_expiry(self, namespace: str, now: datetime) -> datetime | None:
@@ -132,7 +131,7 @@ class Usages:
         deadlines = []
         for pod in self._context.caches.pods.list(namespace):
             meta = pod.metadata
-            if meta.deletion_timestamp is not None and not pods.is_terminal(pod):
+            if meta.deletion_timestamp is not None and not is_terminal(pod):
                 grace = timestamps.span(meta.deletion_grace_period_seconds or 0)
                 deadlines.append(meta.deletion_timestamp + grace)
         return min((end for end in deadlines if end > now), default=None)
@@ -147,17 +146,17 @@ class Usages:
         """
         extended_name_by_class = {
             device_class.metadata.name: device_class.spec.extended_resource_name or ""
-            for device_class in self._classes.list()
+            for device_class in self._device_classes.list()
         }
-        owners = {pod.metadata.uid: pod for pod in self._context.caches.pods.list(namespace)}
+        pods_by_uid = {pod.metadata.uid: pod for pod in self._context.caches.pods.list(namespace)}
         for claim in sorted(claims, key=lambda claim: str(claim.metadata.creation_timestamp)):
-            charged: quota.Amounts = {}
+            charged_to_pod: quota.Amounts = {}
             is_extended = claim.metadata.annotations.get(device_claims.EXTENDED_CLAIM) == "true"
             # `pop`, so that a pod's charge is deducted only from its oldest claim.
-            if is_extended and (pod := owners.pop(device_claims.owner_uid(claim), None)):
-                charged = self._usage_of_object(quota.PODS, pod, now).usage
+            if is_extended and (pod := pods_by_uid.pop(device_claims.owner_uid(claim), None)):
+                charged_to_pod = self._usage_of_object(quota.PODS, pod, now).usage
             claim_usage = self._usage_of_object(quota.DEVICE_CLAIMS, claim, now).usage
-            yield device_quota.with_extended(claim_usage, extended_name_by_class, charged)
+            yield device_quota.with_extended(claim_usage, extended_name_by_class, charged_to_pod)
 
     def _usage_of_object(
         self, resource: quota.GroupResource, obj: Object, now: datetime
@@ -168,21 +167,24 @@ class Usages:
         """
         meta = obj.metadata
         cached = self._usage_cache.get(meta.uid)
-        if cached is None or cached.version != meta.resource_version or meta.deletion_timestamp:
+        if (
+            cached is None
+            or cached.resource_version != meta.resource_version
+            or meta.deletion_timestamp
+        ):
             tree: Json = msgspec.to_builtins(obj, builtin_types=(datetime,))
             usage = quota.usage(resource, tree, now)
-            scoped = quota.scope_part(tree)
-            cached = self._usage_cache[meta.uid] = _CachedUsage(
-                meta.resource_version, usage, scoped
-            )
+            scope_fields = quota.scope_part(tree)
+            cached = _CachedUsage(meta.resource_version, usage, scope_fields)
+            self._usage_cache[meta.uid] = cached
         return cached
 
-    def _retry_absent(self) -> None:
+    def _retry_unserved(self) -> None:
         """Enqueue the quotas whose resources may exist by now."""
-        absent = self._absent
-        self._absent = {}
-        for resource in absent:
-            self._on_change(resource, "")
+        unserved = self._unserved_resources
+        self._unserved_resources = {}
+        for resource in unserved:
+            self._on_change(resource, ALL_NAMESPACES)
 
     def _object_changed(
         self, resource: quota.GroupResource, old: Object | None, new: Object | None

@@ -18,8 +18,8 @@ from pybernetes.client.kinds import Key, key_of
 from pybernetes.rules import volumes
 
 from ...config import Config
-from ...core import pods
 from ...core.actions import Action
+from ...core.pods import is_terminal
 from ...core.storage import claims, consumers, provisioning, reclaiming, sources
 from ...shell import Controller
 from ..parts import ControllerContext, Loop
@@ -30,12 +30,13 @@ def binder(context: ControllerContext, _: Config) -> Loop:
     """Keep the PV and PVC of every binding consistent. Kubernetes: `PersistentVolumeController`."""
     caches = context.caches
     observer = Observer(context)
+    storage_caches = (observer.pvc_cache, observer.pv_cache, observer.class_cache)
     controller: Controller[Key, Observation] = context.controller(
         "persistentvolume-binder",
         observe=observer.observe,
         reconcile=_reconcile,
         keys=observer.keys,
-        needs=(observer.claims, observer.volumes, observer.classes, caches.pods, caches.nodes),
+        needs=(*storage_caches, caches.pods, caches.nodes),
         component="persistentvolume-controller",
     )
 
@@ -43,17 +44,17 @@ def binder(context: ControllerContext, _: Config) -> Loop:
         pvc = new or old
         if pvc is not None:
             controller.queue.add(key_of(pvc))
-            for volume in observer.volumes.by_index("claim", "/".join(key_of(pvc))):
-                controller.queue.add(key_of(volume))
+            for pv in observer.pv_cache.by_index("claim", "/".join(key_of(pvc))):
+                controller.queue.add(key_of(pv))
 
     def volume_changed(old: PersistentVolume | None, new: PersistentVolume | None) -> None:
-        for volume in (old, new):
-            if volume is None:
+        for pv in (old, new):
+            if pv is None:
                 continue
-            controller.queue.add(key_of(volume))
-            for pvc in observer.claims.by_index("volume", volume.metadata.name):
+            controller.queue.add(key_of(pv))
+            for pvc in observer.pvc_cache.by_index("volume", pv.metadata.name):
                 controller.queue.add(key_of(pvc))
-            if (ref := volume.spec.claim_ref) is not None:
+            if (ref := pv.spec.claim_ref) is not None:
                 controller.queue.add((ref.namespace, ref.name))
         if new is not None and new.spec.claim_ref is None and new.status.phase == "Available":
             enqueue_pending(volumes.class_of(new))
@@ -65,32 +66,32 @@ def binder(context: ControllerContext, _: Config) -> Loop:
                 enqueue_pending(NO_CLASS)
 
     def enqueue_pending(class_name: str) -> None:
-        for pvc in observer.claims.by_index("pending", class_name):
+        for pvc in observer.pvc_cache.by_index("pending", class_name):
             controller.queue.add(key_of(pvc))
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
         """When a pod finishes or is deleted, enqueue the PVs that it recycled or used."""
         pod = new or old
-        if pod is None or (new is not None and not pods.is_terminal(new)):
+        if pod is None or (new is not None and not is_terminal(new)):
             return
         if recycled := reclaiming.recycled_by(pod):
             controller.queue.add(("", recycled))
         for key in consumers.claim_keys(pod):
-            for volume in observer.volumes.by_index("claim", key):
-                controller.queue.add(key_of(volume))
+            for pv in observer.pv_cache.by_index("claim", key):
+                controller.queue.add(key_of(pv))
 
     def node_changed(old: Node | None, new: Node | None) -> None:
         if old is not None and new is None:
-            for volume in observer.volumes.by_index("node", old.metadata.name):
-                controller.queue.add(key_of(volume))
+            for pv in observer.pv_cache.by_index("node", old.metadata.name):
+                controller.queue.add(key_of(pv))
         elif new is not None and provisioning.may_offer_more(old, new):
-            for storage_class in observer.classes.list():
+            for storage_class in observer.class_cache.list():
                 enqueue_pending(storage_class.metadata.name)
 
     _follow_sources(observer, controller.queue.add)
-    observer.claims.add_handler(claim_changed)
-    observer.volumes.add_handler(volume_changed)
-    observer.classes.add_handler(class_changed)
+    observer.pvc_cache.add_handler(claim_changed)
+    observer.pv_cache.add_handler(volume_changed)
+    observer.class_cache.add_handler(class_changed)
     caches.pods.add_handler(pod_changed)
     caches.nodes.add_handler(node_changed)
     return controller
@@ -100,7 +101,7 @@ def _follow_sources(observer: Observer, enqueue: Callable[[Key], None]) -> None:
     """Enqueue the PVCs whose data source has changed."""
 
     def source_changed(key: str) -> None:
-        for pvc in observer.claims.by_index("source", key):
+        for pvc in observer.pvc_cache.by_index("source", key):
             enqueue(key_of(pvc))
 
     def claim_changed(_: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None) -> None:
@@ -113,8 +114,8 @@ def _follow_sources(observer: Observer, enqueue: Callable[[Key], None]) -> None:
             for key in sources.snapshots_in(new):
                 source_changed(f"VolumeSnapshot/{key}")
 
-    observer.claims.add_handler(claim_changed)
-    observer.volumes.add_handler(volume_changed)
+    observer.pvc_cache.add_handler(claim_changed)
+    observer.pv_cache.add_handler(volume_changed)
 
 
 def _reconcile(observed: Observation) -> Iterator[Action]:

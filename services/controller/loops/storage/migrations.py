@@ -40,8 +40,9 @@ class Migrator:
 
     def __init__(self, context: ControllerContext) -> None:
         self._context = context
-        self._migrations = migrations = context.caches.of(StorageVersionMigration)
-        migrations.add_index("resource", lambda obj: ("/".join(_key(obj)),))
+        migrations = context.caches.of(StorageVersionMigration)
+        self._migrations = migrations
+        migrations.add_index("resource", lambda obj: ("/".join(_resource_of(obj)),))
         self._running: dict[GroupResource, _Running] = {}
         self._undiscovered: set[GroupResource] = set()
         """The resources that API discovery did not list.
@@ -53,18 +54,16 @@ class Migrator:
             self.name,
             observe=self._observe,
             reconcile=migration.reconcile,
-            keys=lambda: map(_key, migrations.list()),
+            keys=lambda: map(_resource_of, migrations.list()),
             needs=(migrations,),
         )
-        migrations.add_handler(on_change(lambda obj: self._controller.queue.add(_key(obj))))
+        migrations.add_handler(on_change(lambda obj: self._controller.queue.add(_resource_of(obj))))
         context.discovery.add_handler(self._retry_undiscovered)
         # The progress tracker calls `left`, for clients that wait until the cluster is idle.
         context.client.progress.add(self)
 
     def left(self) -> Iterator[str]:
-        """Yield the resources that are being rewritten; `Blocked` marks those held up by an
-        error.
-        """
+        """Yield the resources that are being rewritten, as `Blocked` after an error."""
         for (group, plural), running in self._running.items():
             name = errors.qualified(group, plural)
             error = running.rewriter.state.error
@@ -78,63 +77,71 @@ class Migrator:
         finally:
             self._running.clear()
 
-    async def _observe(self, key: GroupResource) -> migration.Observed | None:
-        """Gather the inputs for the resource's running or oldest waiting migration; None without
-        one.
+    async def _observe(self, group_resource: GroupResource) -> migration.Observed | None:
+        """Gather the inputs for the resource's current migration, and start or stop its Rewriter.
 
-        This also starts or stops the resource's Rewriter.
+        The current migration is the running one, or else the oldest that waits.
         """
-        current = migration.pick(self._migrations.by_index("resource", "/".join(key)))
-        rewritten = self._sync_rewriter(key, current)
+        current = migration.pick(self._migrations.by_index("resource", "/".join(group_resource)))
+        progress = self._start_or_stop_rewriter(group_resource, current)
         if current is None:
             return None
-        self._undiscovered.add(key)  # before the request: a CRD may appear meanwhile
-        discovered = (await self._context.discovery.all()).get(key)
-        crd = await self._get_crd(key)
-        version = ""
+        self._undiscovered.add(group_resource)  # before the request: a CRD may appear meanwhile
+        discovered = (await self._context.discovery.all()).get(group_resource)
+        crd = await self._get_crd(group_resource)
+        resource_version = ""
         if discovered is not None:
-            self._undiscovered.discard(key)
+            self._undiscovered.discard(group_resource)
             # Read the version after the CRD, so that it covers all writes before the CRD's last
             # change.
             if not current.status.resource_version:
-                version = await self._latest_version(discovered)
+                resource_version = await self._latest_resource_version(discovered)
         resource = None if discovered is None else discovered.resource
         now = self._context.clock.now()
         return migration.Observed(
             migration=current,
             crd=crd,
             resource=resource,
-            version=version,
-            rewritten=rewritten,
+            version=resource_version,
+            rewritten=progress,
             now=now,
         )
 
-    def _sync_rewriter(
-        self, key: GroupResource, current: StorageVersionMigration | None
+    def _start_or_stop_rewriter(
+        self, group_resource: GroupResource, current: StorageVersionMigration | None
     ) -> migration.RewriteProgress:
-        """Start or stop the resource's Rewriter, and return its state."""
-        rewriting_uid = current.metadata.uid if current and migration.is_rewriting(current) else ""
-        if key in self._running and self._running[key].uid != rewriting_uid:
-            self._running.pop(key).task.cancel()
+        """Run a Rewriter only while the current migration needs one; return its progress."""
+        is_rewriting = current is not None and migration.is_rewriting(current)
+        rewriting_uid = current.metadata.uid if current and is_rewriting else None
+        running = self._running.get(group_resource)
+        if running is not None and running.uid != rewriting_uid:
+            self._running.pop(group_resource).task.cancel()
         if current is None or not rewriting_uid:
             return migration.RewriteProgress()
-        if key not in self._running:
-            version = int(current.status.resource_version)
+        if group_resource not in self._running:
+            resource_version = int(current.status.resource_version)
             queue = self._controller.queue
-            rewriter = Rewriter(self._context, key, version, on_progress=lambda: queue.add(key))
-            _, plural = key
+            rewriter = Rewriter(
+                self._context,
+                group_resource,
+                resource_version,
+                on_progress=lambda: queue.add(group_resource),
+            )
+            _, plural = group_resource
             task = self._tasks.create_task(rewriter.run(), name=f"migration-{plural}")
-            self._running[key] = _Running(rewriting_uid, rewriter, task)
-        return self._running[key].rewriter.state
+            self._running[group_resource] = _Running(rewriting_uid, rewriter, task)
+        return self._running[group_resource].rewriter.state
 
-    async def _get_crd(self, key: GroupResource) -> CustomResourceDefinition | None:
+    async def _get_crd(self, group_resource: GroupResource) -> CustomResourceDefinition | None:
         """Return the resource's CRD, whose name is `plural.group`; None if it has none."""
         try:
-            return await self._context.client.get(CustomResourceDefinition, errors.qualified(*key))
+            return await self._context.client.get(
+                CustomResourceDefinition, errors.qualified(*group_resource)
+            )
         except errors.NotFound:
             return None
 
-    async def _latest_version(self, discovered: ApiResource) -> str:
+    async def _latest_resource_version(self, discovered: ApiResource) -> str:
         """Return a resource's current resourceVersion; "" if it lacks a required verb.
 
         Kubernetes: `getLatestResourceVersion`.
@@ -150,5 +157,5 @@ class Migrator:
             self._controller.queue.add(self._undiscovered.pop())
 
 
-def _key(obj: StorageVersionMigration) -> GroupResource:
+def _resource_of(obj: StorageVersionMigration) -> GroupResource:
     return obj.spec.resource.group, obj.spec.resource.resource

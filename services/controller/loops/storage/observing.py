@@ -13,7 +13,7 @@ from pybernetes.contracts import local_volumes
 from pybernetes.machinery import errors
 from pybernetes.rules import volumes
 
-from ...core import pods
+from ...core.pods import is_terminal
 from ...core.storage import claims, provisioning, reclaiming, sources
 from ..parts import ControllerContext
 
@@ -31,98 +31,110 @@ class Observer:
         self._client = context.client
         self._caches = context.caches
         self._clock = context.clock
-        self.claims = context.caches.of(PersistentVolumeClaim)
-        self.volumes = context.caches.of(PersistentVolume)
-        self.classes = context.caches.of(StorageClass)
-        # The cache `self.claims` is indexed by: the class of an unbound PVC, the name of a PVC's
-        # PV, and the data source of an unbound PVC.
-        self.claims.add_index("pending", _pending_keys)
-        self.claims.add_index("volume", lambda pvc: (pvc.spec.volume_name,))
-        self.claims.add_index("source", sources.pending_source)
-        # The cache `self.volumes` is indexed by: the snapshots stored with a PV, the class of an
-        # unclaimed PV, the "namespace/name" of a PV's PVC, and the node of a local PV.
-        self.volumes.add_index("snapshot", sources.snapshots_in)
-        self.volumes.add_index("free", _free_keys)
-        self.volumes.add_index("claim", _claim_keys)
-        self.volumes.add_index("node", lambda pv: (pv.metadata.labels.get(local_volumes.NODE, ""),))
+        self.pvc_cache = context.caches.of(PersistentVolumeClaim)
+        self.pv_cache = context.caches.of(PersistentVolume)
+        self.class_cache = context.caches.of(StorageClass)
+        self._add_indexes()
+
+    def _add_indexes(self) -> None:
+        # Unbound PVCs, by the name of their StorageClass.
+        self.pvc_cache.add_index("pending", _pending_keys)
+        # PVCs, by the name of their PV.
+        self.pvc_cache.add_index("volume", lambda pvc: (pvc.spec.volume_name,))
+        # Unbound PVCs, by the "kind/namespace/name" of their data source.
+        self.pvc_cache.add_index("source", sources.pending_source)
+        # PVs, by the "namespace/name" of each snapshot that is stored with them.
+        self.pv_cache.add_index("snapshot", sources.snapshots_in)
+        # Unclaimed PVs, by the name of their StorageClass.
+        self.pv_cache.add_index("free", _free_keys)
+        # PVs, by the "namespace/name" of their PVC.
+        self.pv_cache.add_index("claim", _claim_keys)
+        # Local PVs, by the name of their node.
+        self.pv_cache.add_index(
+            "node", lambda pv: (pv.metadata.labels.get(local_volumes.NODE, ""),)
+        )
 
     def keys(self) -> Iterator[Key]:
         """Yield the keys of all PVCs and PVs."""
-        yield from map(key_of, self.claims.list())
-        yield from map(key_of, self.volumes.list())
+        yield from map(key_of, self.pvc_cache.list())
+        yield from map(key_of, self.pv_cache.list())
 
     async def observe(self, key: Key) -> Observation | None:
         """Return the inputs of one reconcile; None if the object does not exist."""
         namespace, _ = key
         if namespace:  # a PVC; PVs are cluster-scoped
-            pvc = self.claims.get(*key)
+            pvc = self.pvc_cache.get(*key)
             return None if pvc is None else await self._observe_claim(pvc)
-        volume = self.volumes.get(*key)
-        return None if volume is None else await self._observe_volume(volume)
+        pv = self.pv_cache.get(*key)
+        return None if pv is None else await self._observe_volume(pv)
 
     async def _observe_claim(self, pvc: PersistentVolumeClaim) -> claims.Observed:
-        if name := pvc.spec.volume_name:
-            volume = self.volumes.get("", name)
-            if volume is None and volumes.BIND_COMPLETED in pvc.metadata.annotations:
-                volume = await self._get_live(PersistentVolume, name)
-            return claims.Observed(pvc, volume)
+        if pv_name := pvc.spec.volume_name:
+            pv = self.pv_cache.get("", pv_name)
+            if pv is None and volumes.BIND_COMPLETED in pvc.metadata.annotations:
+                pv = await self._get_live(PersistentVolume, pv_name)
+            return claims.Observed(pvc, pv)
         class_name = volumes.class_of(pvc)
-        key = "/".join(key_of(pvc))
-        storage_class = self.classes.get("", class_name)
-        reserved = self.volumes.by_index("claim", key)  # PVs whose claimRef names this PVC
-        source = self._source(pvc) if volumes.is_local_copy(pvc, storage_class) else None
+        pvc_key = "/".join(key_of(pvc))
+        storage_class = self.class_cache.get("", class_name)
+        reserved = self.pv_cache.by_index("claim", pvc_key)  # PVs whose claimRef names this PVC
+        source = (
+            self._source_pv_or_unready_pvc(pvc)
+            if volumes.is_local_copy(pvc, storage_class)
+            else None
+        )
         unscheduled_pods = (
             pod.metadata.name
-            for pod in self._caches.pods.by_index("claim", key)
-            if not pod.spec.node_name and not pods.is_terminal(pod)
+            for pod in self._caches.pods.by_index("claim", pvc_key)
+            if not pod.spec.node_name and not is_terminal(pod)
         )
         return claims.Observed(
             pvc,
             source=source,
-            candidates=(*reserved, *self.volumes.by_index("free", class_name)),
+            candidates=(*reserved, *self.pv_cache.by_index("free", class_name)),
             storage_class=storage_class,
-            default_class=self._default_class(),
-            nodes=tuple(self._nodes(pvc, storage_class, source)),
+            default_class=self._default_class_name(),
+            nodes=tuple(self._candidate_nodes(pvc, storage_class, source)),
             waiting=tuple(sorted(unscheduled_pods)),
         )
 
-    async def _observe_volume(self, volume: PersistentVolume) -> reclaiming.Observed:
-        ref = volume.spec.claim_ref
-        node = volume.metadata.labels.get(local_volumes.NODE)
-        has_node = node is None or self._caches.nodes.get("", node) is not None
+    async def _observe_volume(self, pv: PersistentVolume) -> reclaiming.Observed:
+        ref = pv.spec.claim_ref
+        node_name = pv.metadata.labels.get(local_volumes.NODE)
+        has_node = node_name is None or self._caches.nodes.get("", node_name) is not None
         if ref is None or not ref.uid:  # without a UID, the PV is only reserved, not bound
-            return reclaiming.Observed(volume, has_node=has_node)
-        pvc = self.claims.get(ref.namespace, ref.name)
+            return reclaiming.Observed(pv, has_node=has_node)
+        pvc = self.pvc_cache.get(ref.namespace, ref.name)
         if pvc is None or pvc.metadata.uid != ref.uid:
             pvc = await self._get_live(PersistentVolumeClaim, ref.name, ref.namespace)
         return reclaiming.Observed(
-            volume,
+            pv,
             pvc,
             users=tuple(
                 "/".join(key_of(pod))
                 for pod in self._caches.pods.by_index("claim", f"{ref.namespace}/{ref.name}")
-                if not pods.is_terminal(pod)
+                if not is_terminal(pod)
             ),
-            recycler=self._caches.pods.get(*reclaiming.recycler_key(volume)),
+            recycler=self._caches.pods.get(*reclaiming.recycler_key(pv)),
             has_node=has_node,
             now=self._clock.now(),
         )
 
-    def _source(
+    def _source_pv_or_unready_pvc(
         self, pvc: PersistentVolumeClaim
     ) -> PersistentVolumeClaim | PersistentVolume | None:
         """Return the PV that holds the data to copy, or None if the source does not exist.
 
-        If the source is a PVC that is unbound or being deleted, that PVC is returned instead.
+        A source PVC is unready while it is unbound or being deleted.
         """
         ref = pvc.spec.data_source_ref
         namespace = pvc.metadata.namespace
         assert ref is not None
         if volumes.source_kind(pvc) == local_volumes.SNAPSHOT_SOURCE:
-            return next(iter(self.volumes.by_index("snapshot", f"{namespace}/{ref.name}")), None)
-        source = self.claims.get(namespace, ref.name)
-        volume = self.volumes.get("", source.spec.volume_name) if source else None
-        return sources.stored_in(source, volume)
+            return next(iter(self.pv_cache.by_index("snapshot", f"{namespace}/{ref.name}")), None)
+        source_pvc = self.pvc_cache.get(namespace, ref.name)
+        pv = self.pv_cache.get("", source_pvc.spec.volume_name) if source_pvc else None
+        return sources.stored_in(source_pvc, pv)
 
     async def _get_live(self, kind: type[T], name: str, namespace: str = "") -> T | None:
         """Read from the API server: acting on a stale cache miss could lose data."""
@@ -131,14 +143,14 @@ class Observer:
         except errors.NotFound:
             return None
 
-    def _default_class(self) -> str:
+    def _default_class_name(self) -> str:
         return volumes.default_class(
             (meta.name, meta.creation_timestamp.timestamp(), meta.annotations)
-            for meta in (storage_class.metadata for storage_class in self.classes.list())
+            for meta in (storage_class.metadata for storage_class in self.class_cache.list())
             if meta.creation_timestamp is not None
         )
 
-    def _nodes(
+    def _candidate_nodes(
         self,
         pvc: PersistentVolumeClaim,
         storage_class: StorageClass | None,
@@ -147,29 +159,35 @@ class Observer:
         """Yield the candidate nodes for provisioning a local directory."""
         if storage_class is None or storage_class.provisioner != local_volumes.PROVISIONER:
             return
-        selected = pvc.metadata.annotations.get(volumes.SELECTED_NODE)
         if source is not None:  # a copy must be made on the node of its source
-            selected = source.metadata.labels.get(local_volumes.NODE, "")
-        if selected is None and not volumes.waits_for_consumer(pvc, storage_class):
+            node_name = source.metadata.labels.get(local_volumes.NODE, "")
+            yield from self._node_if_exists(node_name)
+        elif volumes.SELECTED_NODE in pvc.metadata.annotations:
+            yield from self._node_if_exists(pvc.metadata.annotations[volumes.SELECTED_NODE])
+        elif not volumes.waits_for_consumer(pvc, storage_class):
             yield from filter(provisioning.is_usable, self._caches.nodes.list())
-        elif selected and (node := self._caches.nodes.get("", selected)) is not None:
+
+    def _node_if_exists(self, name: str) -> Iterator[Node]:
+        if name and (node := self._caches.nodes.get("", name)) is not None:
             yield node
 
 
 def _pending_keys(pvc: PersistentVolumeClaim) -> Iterator[str]:
-    """Index an unbound PVC by its class, and also by NO_CLASS if it names none."""
+    """Index an unbound PVC by its class, and also by NO_CLASS if it names none.
+
+    The second key finds the PVCs that a new default StorageClass applies to.
+    """
     if not pvc.spec.volume_name:
         yield volumes.class_of(pvc)
         if not volumes.has_explicit_class(pvc):
             yield NO_CLASS
 
 
-def _free_keys(volume: PersistentVolume) -> Iterator[str]:
-    """Index an unclaimed PV by its class."""
-    if volume.spec.claim_ref is None:
-        yield volumes.class_of(volume)
+def _free_keys(pv: PersistentVolume) -> Iterator[str]:
+    if pv.spec.claim_ref is None:
+        yield volumes.class_of(pv)
 
 
-def _claim_keys(volume: PersistentVolume) -> Iterator[str]:
-    if (ref := volume.spec.claim_ref) is not None:
+def _claim_keys(pv: PersistentVolume) -> Iterator[str]:
+    if (ref := pv.spec.claim_ref) is not None:
         yield f"{ref.namespace}/{ref.name}"

@@ -41,20 +41,20 @@ _TRANSIENT = (
 
 
 class Rewriter:
-    """One migration's pass over the objects whose resourceVersion is at most `version`."""
+    """One migration's pass over the objects up to `resource_version_max`."""
 
     def __init__(
         self,
         context: ControllerContext,
-        key: GroupResource,
-        version: int,
+        group_resource: GroupResource,
+        resource_version_max: int,
         on_progress: Callable[[], None],
     ) -> None:
         """`on_progress` is called when `state` is worth reporting."""
         self.state = RewriteProgress()
         self._context = context
-        self._group_resource = key
-        self._resource_version_max = version
+        self._group_resource = group_resource
+        self._resource_version_max = resource_version_max
         self._on_progress = on_progress
         self._last_rewritten_key = ""
         """The last rewritten object, at which a retry continues: lists are in key order."""
@@ -95,16 +95,16 @@ class Rewriter:
 
     async def _pages(self, resource: Resource) -> AsyncGenerator[list[Metadata], None]:
         """Yield, page by page, the objects that still need a rewrite."""
-        after = self._last_rewritten_key
+        resume_after = self._last_rewritten_key
         kind = metadata_type(resource)
         async with aclosing(self._context.client.pages(kind, limit=PAGE_OBJECTS)) as pages:
             async for page in pages:
-                old = (
+                not_written_since = (
                     obj
                     for obj in page.items
                     if int(obj.metadata.resource_version) <= self._resource_version_max
                 )
-                yield [obj for obj in old if _key(obj) > after]
+                yield [obj for obj in not_written_since if _list_order_key(obj) > resume_after]
 
     async def _rewrite(self, objects: list[Metadata]) -> None:
         failure = None
@@ -116,7 +116,7 @@ class Rewriter:
             failure = failures.exceptions[0]
         if failure is not None:
             raise failure
-        self._last_rewritten_key = _key(objects[-1])
+        self._last_rewritten_key = _list_order_key(objects[-1])
         self.state = replace(self.state, done=self.state.done + len(objects), error="")
 
     def _report(self, **changes: Any) -> None:
@@ -138,5 +138,5 @@ async def _patch(client: ObjectsClient, obj: Metadata) -> None:
             raise
 
 
-def _key(obj: Metadata) -> str:
+def _list_order_key(obj: Metadata) -> str:
     return f"{obj.metadata.namespace}/{obj.metadata.name}"

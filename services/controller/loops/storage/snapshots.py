@@ -35,9 +35,9 @@ CONTENT = "content"
 VOLUME = "volume"
 UNSYNCED_RECHECK_S = 0.2
 """The requeue delay while the cache of a new CRD has not synced."""
-_KINDS: Final = (VolumeSnapshot, VolumeSnapshotContent, VolumeSnapshotClass)
+_SNAPSHOT_KINDS: Final = (VolumeSnapshot, VolumeSnapshotContent, VolumeSnapshotClass)
 
-Key = tuple[str, str, str]
+QueueKey = tuple[str, str, str]
 """SNAPSHOT, CONTENT or VOLUME, then namespace and name."""
 Observation = snapshots.Observed | contents.Observed | contents.ObservedVolume
 
@@ -48,41 +48,43 @@ class Snapshots:
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client
         self._clock = context.clock
-        self._claims = context.caches.of(PersistentVolumeClaim)
-        self._volumes = context.caches.of(PersistentVolume)
+        self._pvc_cache = context.caches.of(PersistentVolumeClaim)
+        self._pv_cache = context.caches.of(PersistentVolume)
         self._storage_classes = context.caches.of(StorageClass)
-        self._informers = Informers(context.client, context.tasks, managed_fields=False)
-        self._informers.start()
+        self._snapshot_informers = Informers(context.client, context.tasks, managed_fields=False)
+        self._snapshot_informers.start()
         self._informer_by_kind: dict[type, Informer[Any]] = {}
-        self.controller: Controller[Key, Observation] = context.controller(
+        self.controller: Controller[QueueKey, Observation] = context.controller(
             "local-snapshot",
             observe=self._observe,
             reconcile=_reconcile,
             keys=lambda: (),  # the handlers enqueue every object
-            needs=(self._claims, self._volumes, self._storage_classes),
+            needs=(self._pvc_cache, self._pv_cache, self._storage_classes),
         )
         self._enqueue = self.controller.queue.add
-        # "restore" finds the unbound PVCs by their data source, `KIND/NAMESPACE/NAME`. "listed"
-        # finds the PVs by each snapshot in their annotation, `NAMESPACE/NAME`.
-        self._claims.add_index("restore", sources.pending_source)
-        self._volumes.add_index("listed", sources.snapshots_in)
-        self._claims.add_handler(self._claim_changed)
-        self._volumes.add_handler(self._volume_changed)
+        # Unbound PVCs, by the `KIND/NAMESPACE/NAME` of their data source.
+        self._pvc_cache.add_index("restore", sources.pending_source)
+        # PVs, by the `NAMESPACE/NAME` of each snapshot that their annotation lists.
+        self._pv_cache.add_index("listed", sources.snapshots_in)
+        self._pvc_cache.add_handler(self._claim_changed)
+        self._pv_cache.add_handler(self._volume_changed)
 
     def watch(self, plural: str, *, exists: bool) -> None:
         """Start or stop watching a snapshot resource. `exists` says whether its CRD does."""
         kind: Any = next(
-            (candidate for candidate in _KINDS if candidate.resource.plural == plural), None
+            (candidate for candidate in _SNAPSHOT_KINDS if candidate.resource.plural == plural),
+            None,
         )
         if kind is None:
             return
         if not exists:
             dropped = self._informer_by_kind.pop(kind)
-            self._informers.drop(dropped)
+            self._snapshot_informers.drop(dropped)
             for obj in dropped.list():
                 self._snapshot_object_changed(obj, None)
             return
-        informer = self._informer_by_kind[kind] = self._informers.of(kind)
+        informer = self._snapshot_informers.of(kind)
+        self._informer_by_kind[kind] = informer
         informer.add_index("related", _related_keys)
         informer.add_handler(self._snapshot_object_changed)
 
@@ -90,10 +92,10 @@ class Snapshots:
         informer = self._informer_by_kind.get(kind)
         return None if informer is None else informer.get(namespace, name)
 
-    def _find_related(self, kind: type[T], key: str) -> list[T]:
-        """Return the objects of a kind for which `_related_keys` yields `key`."""
+    def _find_related(self, kind: type[T], index_key: str) -> list[T]:
+        """Return the objects of a kind for which `_related_keys` yields `index_key`."""
         informer = self._informer_by_kind.get(kind)
-        return [] if informer is None else informer.by_index("related", key)
+        return [] if informer is None else informer.by_index("related", index_key)
 
     def _snapshot_object_changed(self, old: object, new: object) -> None:
         match new or old:
@@ -122,8 +124,8 @@ class Snapshots:
         if contents.stores_snapshot(volume):
             self._enqueue((VOLUME, *key_of(volume)))
         if old is not None:
-            for key in sources.snapshots_in(old):
-                namespace, _, name = key.partition("/")
+            for snapshot_key in sources.snapshots_in(old):
+                namespace, _, name = snapshot_key.partition("/")
                 self._enqueue((SNAPSHOT, namespace, name))
         for content in self._find_related(VolumeSnapshotContent, volume.metadata.name):
             self._enqueue_content(content)
@@ -142,28 +144,28 @@ class Snapshots:
         for snapshot in self._find_related(VolumeSnapshot, f"content/{content.metadata.name}"):
             self._enqueue((SNAPSHOT, *key_of(snapshot)))
 
-    async def _observe(self, key: Key) -> Observation | None:
+    async def _observe(self, key: QueueKey) -> Observation | None:
         if not all(informer.synced.is_set() for informer in self._informer_by_kind.values()):
             self.controller.queue.add_after(key, UNSYNCED_RECHECK_S)
             return None
-        kind, namespace, name = key
-        if kind == SNAPSHOT and (snapshot := self._get(VolumeSnapshot, namespace, name)):
+        key_type, namespace, name = key
+        if key_type == SNAPSHOT and (snapshot := self._get(VolumeSnapshot, namespace, name)):
             return await self._observe_snapshot(snapshot)
-        if kind == CONTENT and (content := self._get(VolumeSnapshotContent, "", name)):
-            source = self._volumes.get("", content.spec.source.volume_handle)
-            volume = self._volumes.get("", content.handle)
-            now = self._clock.now()
-            return contents.Observed(
-                content=content,
-                now=now,
-                snapshot=self._bound_snapshot(content),
-                volume=volume,
-                source=source,
-            )
-        volume = self._volumes.get("", name)
-        if kind == VOLUME and volume is not None and contents.stores_snapshot(volume):
+        if key_type == CONTENT and (content := self._get(VolumeSnapshotContent, "", name)):
+            return self._observe_content(content)
+        volume = self._pv_cache.get("", name)
+        if key_type == VOLUME and volume is not None and contents.stores_snapshot(volume):
             return await self._observe_volume(volume)
         return None
+
+    def _observe_content(self, content: VolumeSnapshotContent) -> contents.Observed:
+        return contents.Observed(
+            content=content,
+            now=self._clock.now(),
+            snapshot=self._bound_snapshot(content),
+            volume=self._pv_cache.get("", content.handle),
+            source=self._pv_cache.get("", content.spec.source.volume_handle),
+        )
 
     async def _observe_volume(self, volume: PersistentVolume) -> contents.ObservedVolume:
         name = volume.metadata.name
@@ -180,8 +182,8 @@ class Snapshots:
         if content is None and snapshots.FINALIZER in snapshot.metadata.finalizers:
             with suppress(errors.NotFound):  # acting on a stale cache miss could leak the content
                 content = await self._client.get(VolumeSnapshotContent, snapshot.content_name)
-        name = snapshot.spec.source.persistent_volume_claim_name
-        pvc = self._claims.get(snapshot.metadata.namespace, name)
+        pvc_name = snapshot.spec.source.persistent_volume_claim_name
+        pvc = self._pvc_cache.get(snapshot.metadata.namespace, pvc_name)
         storage_class = pvc and self._storage_classes.get("", volumes.class_of(pvc))
         return snapshots.Observed(
             snapshot,
@@ -189,11 +191,11 @@ class Snapshots:
             content=content,
             classes=tuple(self._find_related(VolumeSnapshotClass, "all")),
             source=sources.stored_in(
-                pvc, self._volumes.get("", pvc.spec.volume_name if pvc else "")
+                pvc, self._pv_cache.get("", pvc.spec.volume_name if pvc else "")
             ),
             provisioner=storage_class.provisioner if storage_class else "",
             restores=await self._pending_restores(snapshot),
-            is_listed=bool(self._volumes.by_index("listed", snapshot.key)),
+            is_listed=bool(self._pv_cache.by_index("listed", snapshot.key)),
         )
 
     def _bound_snapshot(self, content: VolumeSnapshotContent) -> VolumeSnapshot | None:
@@ -208,13 +210,13 @@ class Snapshots:
         because the cache may lack a PVC that was just created.
         """
         meta = snapshot.metadata
-        key = f"VolumeSnapshot/{snapshot.key}"
-        if meta.deletion_timestamp is None or not self._volumes.by_index("listed", snapshot.key):
+        source_key = f"VolumeSnapshot/{snapshot.key}"
+        if meta.deletion_timestamp is None or not self._pv_cache.by_index("listed", snapshot.key):
             return ()
-        pvcs = self._claims.by_index("restore", key)
+        pvcs = self._pvc_cache.by_index("restore", source_key)
         if not pvcs:
             live = await self._client.list(PersistentVolumeClaim, meta.namespace)
-            pvcs = [pvc for pvc in live.items if key in sources.pending_source(pvc)]
+            pvcs = [pvc for pvc in live.items if source_key in sources.pending_source(pvc)]
         return tuple(sorted(pvc.metadata.name for pvc in pvcs))
 
 

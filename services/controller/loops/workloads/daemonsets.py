@@ -23,16 +23,16 @@ def daemonsets(context: ControllerContext, _: Config) -> Loop:
     """
     caches = context.caches
     clock = context.clock
-    owners = caches.of(DaemonSet)
+    daemonset_cache = caches.of(DaemonSet)
     # `owners_of` uses this index to find the DaemonSets that might adopt an orphan.
-    owners.add_index("selector", lambda ds: (selector_key(ds, ds.spec.selector),))
+    daemonset_cache.add_index("selector", lambda ds: (selector_key(ds, ds.spec.selector),))
     revisions = caches.revisions
     # This wraps the reconciler, to roll a failed rollout back automatically.
-    rollbacks = Rollbacks(context, owners, daemonset.reconcile)
+    rollbacks = Rollbacks(context, daemonset_cache, daemonset.reconcile)
     failures: dict[Key, Failures] = {}  # each DaemonSet's back-off for replacing failed pods
 
     async def observe(key: Key) -> daemonset.Observed | None:
-        owner = owners.get(*key)
+        owner = daemonset_cache.get(*key)
         if owner is None:
             failures.pop(key, None)
             return None
@@ -59,13 +59,13 @@ def daemonsets(context: ControllerContext, _: Config) -> Loop:
         # The pause after a reconcile is proportional to this size.
         size=lambda observed: len(observed.pods) + len(observed.nodes),
     )
-    _add_handlers(caches, owners, revisions, controller.queue)
+    _add_handlers(caches, daemonset_cache, revisions, controller.queue)
     return controller
 
 
 def _add_handlers(
     caches: Caches,
-    owners: Informer[DaemonSet],
+    daemonset_cache: Informer[DaemonSet],
     revisions: Informer[ControllerRevision],
     queue: WorkQueue[Key],
 ) -> None:
@@ -78,13 +78,13 @@ def _add_handlers(
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
         for pod in (old, new):
             if pod is not None:
-                for owner in owners_of(owners, pod):
+                for owner in owners_of(daemonset_cache, pod):
                     queue.add(key_of(owner))
 
     def revision_changed(old: ControllerRevision | None, new: ControllerRevision | None) -> None:
         for revision in (old, new):
             if revision is not None:
-                for owner in owners_of(owners, revision):
+                for owner in owners_of(daemonset_cache, revision):
                     if old is not None or not _is_externally_created(revision, owner):
                         queue.add(key_of(owner))
 
@@ -95,14 +95,14 @@ def _add_handlers(
         """
         if old is not None and new is not None and _has_same_labels_and_taints(old, new):
             return
-        for owner in owners.list():
+        for owner in daemonset_cache.list():
             requirements = NodeRequirements(owner)
-            before = requirements.of(old) if old else Fit.EXCLUDED
-            after = requirements.of(new) if new else Fit.EXCLUDED
-            if before != after or new is None:
+            old_fit = requirements.of(old) if old else Fit.EXCLUDED
+            new_fit = requirements.of(new) if new else Fit.EXCLUDED
+            if old_fit != new_fit or new is None:
                 queue.add(key_of(owner))
 
-    owners.add_handler(owner_changed)
+    daemonset_cache.add_handler(owner_changed)
     revisions.add_handler(revision_changed)
     caches.pods.add_handler(pod_changed)
     caches.nodes.add_handler(node_changed)

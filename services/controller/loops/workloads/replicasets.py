@@ -14,7 +14,7 @@ from ...core.workloads import replicaset
 from ...shell import Controller
 from ..parts import ControllerContext, Loop
 
-O = TypeVar("O", ReplicaSet, ReplicationController)  # noqa: E741 (an owner)
+Owner = TypeVar("Owner", ReplicaSet, ReplicationController)
 
 
 def replicasets(context: ControllerContext, config: Config) -> Loop:
@@ -31,7 +31,7 @@ def replicationcontrollers(context: ControllerContext, config: Config) -> Loop:
 
 
 def _replica_controller(
-    context: ControllerContext, config: Config, name: str, component: str, owners: Informer[O]
+    context: ControllerContext, config: Config, name: str, component: str, owners: Informer[Owner]
 ) -> Loop:
     """Build the controller for the kind in `owners`; `component` is the source of its Events.
 
@@ -47,9 +47,9 @@ def _replica_controller(
             return None
         # The candidates are the pods that the owner controls, and the orphans that it may adopt.
         candidate_pods = candidates(caches.pods, owner, replicaset.selector_of(owner))
-        active = sum(pods.is_active(pod) for pod in candidate_pods)
+        active_count = sum(pods.is_active(pod) for pod in candidate_pods)
         # Related pods are needed only to choose which surplus pods to delete.
-        has_surplus = active > replicaset.desired_replicas(owner)
+        has_surplus = active_count > replicaset.desired_replicas(owner)
         related = related_pods(owner) if has_surplus else ()
         now = context.clock.now()
         error = controller.rejection_message(key)
@@ -67,8 +67,10 @@ def _replica_controller(
 
         Kubernetes: `getIndirectlyRelatedPods`, `getReplicaSetsWithSameController`.
         """
-        keys = controller_keys(owner)
-        siblings = (rs for key in keys for rs in caches.replicasets.by_index("controller", key))
+        parent_keys = controller_keys(owner)
+        siblings = (
+            rs for key in parent_keys for rs in caches.replicasets.by_index("controller", key)
+        )
         return tuple(pod for sibling in siblings for pod in controlled(caches.pods, sibling))
 
     controller: Controller[Key, replicaset.Observed] = context.controller(
@@ -87,7 +89,7 @@ def _replica_controller(
                 for owner in owners_of(owners, pod):
                     controller.queue.add(key_of(owner))
 
-    def owner_changed(old: O | None, new: O | None) -> None:
+    def owner_changed(old: Owner | None, new: Owner | None) -> None:
         if new is not None:
             controller.queue.add(key_of(new))
 

@@ -26,9 +26,9 @@ from ...shell import Controller
 from ..parts import ControllerContext
 
 if TYPE_CHECKING:
-    from ...core.workloads.rollback_inputs import Reference
+    from ...core.workloads.rollback_inputs import Inputs, Reference
 
-_SETTINGS: Final = (ENABLED, WINDOW, DEADLINE)
+_SETTING_ANNOTATIONS: Final = (ENABLED, WINDOW, DEADLINE)
 
 
 class _Plan(NamedTuple):
@@ -97,13 +97,13 @@ class Rollbacks:
         value = own_value or self._namespace_annotations(meta.namespace).get(ENABLED)
         return value == "true"
 
-    async def _decide(self, kind_observed: Any) -> Iterator[Action]:
-        """Return the actions for a workload. `kind_observed` is what `observe` returned for it."""
-        owner = kind_observed.owner
+    async def _decide(self, workload_observed: Any) -> Iterator[Action]:
+        """Return the actions for a workload."""
+        owner = workload_observed.owner
         meta = owner.metadata
         has_rollback_state = STATE in meta.annotations
         if meta.deletion_timestamp or not (has_rollback_state or self.is_enabled(owner)):
-            return self._reconcile(kind_observed)
+            return self._reconcile(workload_observed)
         from ...core.workloads import rollback, rollback_actions, rollback_kinds
         from ...core.workloads.rollback_inputs import LookupNeeded
 
@@ -111,7 +111,7 @@ class Rollbacks:
             return iter([rollback_actions.turn_off(owner)])
         # Convert the inputs to the form that the state machine uses for all three kinds.
         rollback_observed = rollback_kinds.translate(
-            kind_observed,
+            workload_observed,
             {**self._namespace_annotations(meta.namespace), **meta.annotations},
             _NodesByName(self._caches.nodes),
             is_refused=bool(self._controller.rejection_message(key_of(owner))),
@@ -125,18 +125,20 @@ class Rollbacks:
                 return rollback_actions.reconcile(
                     rollback_observed,
                     step,
-                    lambda workload: self._reconcile(replace(kind_observed, owner=workload)),
+                    lambda workload: self._reconcile(replace(workload_observed, owner=workload)),
                 )
-            # The request is a set of objects to read, or else a write to try as a dry run.
-            if isinstance(request, set):
-                for reference in request:
-                    rollback_observed.inputs.objects[reference] = await self._get(
-                        meta.namespace, reference
-                    )
-            else:
-                rollback_observed.inputs.dry_runs.append(
-                    (request, await self._dry_run(owner, request))
-                )
+            await self._look_up(request, owner, into=rollback_observed.inputs)
+
+    async def _look_up(
+        self, request: "set[Reference] | Create | Patch", owner: Object, *, into: "Inputs"
+    ) -> None:
+        """Read the requested objects, or try the requested write as a dry run."""
+        if isinstance(request, set):
+            for reference in request:
+                into.objects[reference] = await self._get(owner.metadata.namespace, reference)
+        else:
+            error = await self._dry_run(owner, request)
+            into.dry_runs.append((request, error))
 
     async def _get(self, namespace: str, reference: "Reference") -> Any:
         """Return a referenced object, or None if it does not exist.
@@ -176,7 +178,7 @@ class Rollbacks:
             return
         before = old.metadata.annotations if old else {}
         after = new.metadata.annotations
-        if any(before.get(key) != after.get(key) for key in _SETTINGS):
+        if any(before.get(key) != after.get(key) for key in _SETTING_ANNOTATIONS):
             for owner in self._owners.list(new.metadata.name):
                 self._controller.queue.add(key_of(owner))
 

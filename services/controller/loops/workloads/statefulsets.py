@@ -40,16 +40,16 @@ def statefulsets(context: ControllerContext, config: Config) -> Loop:
         if owner is None:
             return None
         namespace, _ = key
-        pods = _pods_of(owner, caches)
+        pods_by_name = _pods_of(owner, caches)
         return statefulset.Observed(
             owner=owner,
-            pods=tuple(pods.values()),
+            pods=tuple(pods_by_name.values()),
             revisions=candidates(revisions, owner, owner.spec.selector),
             # The revision, if any, that already has the name that the current template would get.
             colliding_revision=revisions.get(namespace, history.name_of(owner)),
             claims={
                 name: pvc
-                for name in _claim_names(owner, pods)
+                for name in _claim_names(owner, pods_by_name)
                 if (pvc := pvcs.get(namespace, name)) is not None
             },
             now=context.clock.now(),
@@ -101,27 +101,27 @@ def _add_handlers(caches: Caches, queue: WorkQueue[Key]) -> None:
 def _pods_of(owner: StatefulSet, caches: Caches) -> dict[str, Pod]:
     """Return the owner's candidate pods, and any other pods that have its pod names."""
     candidate_pods = candidates(caches.pods, owner, owner.spec.selector)
-    pods = {pod.metadata.name: pod for pod in candidate_pods}
+    pods_by_name = {pod.metadata.name: pod for pod in candidate_pods}
     for ordinal in desired_ordinals(owner):
         name = pod_name(owner, ordinal)
-        if name not in pods and (pod := caches.pods.get(owner.metadata.namespace, name)):
-            pods[name] = pod
-    return pods
+        if name not in pods_by_name and (pod := caches.pods.get(owner.metadata.namespace, name)):
+            pods_by_name[name] = pod
+    return pods_by_name
 
 
-def _possible_set_names(pvc: str) -> Iterator[str]:
+def _possible_set_names(pvc_name: str) -> Iterator[str]:
     """Yield the possible StatefulSet names in a PVC name: `<template>-<set>-<ordinal>`.
 
     Both names may contain dashes, so `data-my-db-0` yields `my-db` and `db`.
     """
-    rest = pvc.rpartition("-")[0]
+    rest = pvc_name.rpartition("-")[0]
     while rest := rest.partition("-")[2]:
         yield rest
 
 
-def _claim_names(owner: StatefulSet, pods: Iterable[str]) -> Iterator[str]:
+def _claim_names(owner: StatefulSet, pod_names: Iterable[str]) -> Iterator[str]:
     """Yield the PVC names of all existing and desired pods."""
-    existing = {ordinal_of(owner, name) for name in pods}
-    for ordinal in existing.union(desired_ordinals(owner)):
+    existing_ordinals = {ordinal_of(owner, name) for name in pod_names}
+    for ordinal in existing_ordinals.union(desired_ordinals(owner)):
         if ordinal is not None:
-            yield from statefulset_claims.names(owner, ordinal)
+            yield from statefulset_claims.pvc_names(owner, ordinal)

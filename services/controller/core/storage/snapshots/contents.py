@@ -77,14 +77,14 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 def reconcile_volume(observed: ObservedVolume) -> Iterator[Action]:
     """List on a PV the VolumeSnapshots that PVCs can restore from it."""
     volume = observed.volume
-    keys = sorted(
+    restorable_keys = sorted(
         snapshot.key
         for snapshot, is_needed in observed.snapshots
         if local_volumes.COPY_FROM not in volume.metadata.annotations
         and (snapshot.metadata.deletion_timestamp is None or is_needed)
     )
-    if keys != sources.snapshots_in(volume):
-        annotations = {local_volumes.SNAPSHOTS: ",".join(keys)}
+    if restorable_keys != sources.snapshots_in(volume):
+        annotations = {local_volumes.SNAPSHOTS: ",".join(restorable_keys)}
         yield Patch(volume, {"metadata": {"annotations": annotations}})
 
 

@@ -62,7 +62,9 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     elif content is None:
         yield from _create_content(observed)
     elif not content.is_for(snapshot):
-        yield from _fail(observed, f'its content "{content.metadata.name}" names another snapshot')
+        yield from _report_error(
+            observed, f'its content "{content.metadata.name}" names another snapshot'
+        )
     elif FINALIZER not in snapshot.metadata.finalizers:
         yield objects.add_finalizer(snapshot, FINALIZER)
     elif not content.spec.volume_snapshot_ref.uid:
@@ -101,33 +103,35 @@ def _create_content(observed: Observed) -> Iterator[Action]:
     """
     snapshot = observed.snapshot
     source = observed.source
-    claim = snapshot.spec.source.persistent_volume_claim_name
+    pvc_name = snapshot.spec.source.persistent_volume_claim_name
     class_name = snapshot.spec.volume_snapshot_class_name
     snapshot_class = _find_class(observed, class_name)
-    if not claim or snapshot.status.bound_volume_snapshot_content_name:
+    if not pvc_name or snapshot.status.bound_volume_snapshot_content_name:
         # The snapshot names a pre-provisioned content, or had one before: do not create another.
-        yield from _fail(observed, f'its content "{snapshot.content_name}" does not exist')
+        yield from _report_error(observed, f'its content "{snapshot.content_name}" does not exist')
     elif reason := sources.copy_error(source):
-        yield from _fail(observed, f'PVC "{claim}" {reason}')
+        yield from _report_error(observed, f'PVC "{pvc_name}" {reason}')
     elif not class_name:
         yield from _set_default_class(observed)
     elif snapshot_class is None:
-        yield from _fail(observed, f'VolumeSnapshotClass "{class_name}" does not exist')
+        yield from _report_error(observed, f'VolumeSnapshotClass "{class_name}" does not exist')
     elif snapshot_class.driver != local_volumes.PROVISIONER or snapshot_class.parameters:
         text = f"must have the driver {local_volumes.PROVISIONER} and no parameters"
-        yield from _fail(observed, f'VolumeSnapshotClass "{class_name}" {text}')
+        yield from _report_error(observed, f'VolumeSnapshotClass "{class_name}" {text}')
     elif FINALIZER not in snapshot.metadata.finalizers:
         yield objects.add_finalizer(snapshot, FINALIZER)
     else:
         assert source is not None
         # `{name}` is replaced with the name of the created content when the Event is recorded.
-        text = f'Copying PVC "{claim}" for VolumeSnapshotContent {{name}}'
+        text = f'Copying PVC "{pvc_name}" for VolumeSnapshotContent {{name}}'
         events = WriteEvents(snapshot, "CreatingSnapshot", text)
-        tree = _content(snapshot, snapshot_class, source.metadata.name)
+        tree = _new_content(snapshot, snapshot_class, source.metadata.name)
         yield Create(VolumeSnapshotContent, tree, events)
 
 
-def _content(snapshot: VolumeSnapshot, snapshot_class: VolumeSnapshotClass, volume: str) -> Json:
+def _new_content(
+    snapshot: VolumeSnapshot, snapshot_class: VolumeSnapshotClass, source_pv_name: str
+) -> Json:
     meta = snapshot.metadata
     resource = snapshot.resource
     ref = {
@@ -140,7 +144,7 @@ def _content(snapshot: VolumeSnapshot, snapshot_class: VolumeSnapshotClass, volu
     spec = {
         "driver": local_volumes.PROVISIONER,
         "deletionPolicy": snapshot_class.deletion_policy,
-        "source": {"volumeHandle": volume},
+        "source": {"volumeHandle": source_pv_name},
         "sourceVolumeMode": "Filesystem",
         "volumeSnapshotClassName": snapshot_class.metadata.name,
         "volumeSnapshotRef": ref,
@@ -160,41 +164,48 @@ def _set_default_class(observed: Observed) -> Iterator[Action]:
         and snapshot_class.metadata.annotations.get(IS_DEFAULT_CLASS) == "true"
     )
     if len(defaults) > 1:
-        yield from _fail(observed, f"several classes are the default: {', '.join(defaults)}")
+        yield from _report_error(
+            observed, f"several classes are the default: {', '.join(defaults)}"
+        )
     elif defaults or _find_class(observed, FALLBACK_CLASS):
         name = defaults[0] if defaults else FALLBACK_CLASS
         yield Patch(observed.snapshot, {"spec": {"volumeSnapshotClassName": name}})
     else:
-        members = {"driver": local_volumes.PROVISIONER, "deletionPolicy": objects.DELETE}
+        fields = {"driver": local_volumes.PROVISIONER, "deletionPolicy": objects.DELETE}
         yield Create(
-            VolumeSnapshotClass, objects.new(VolumeSnapshotClass, FALLBACK_CLASS, **members)
+            VolumeSnapshotClass, objects.new(VolumeSnapshotClass, FALLBACK_CLASS, **fields)
         )
 
 
 def _write_status(observed: Observed, content: VolumeSnapshotContent) -> Iterator[Action]:
     """Copy the content's status to the snapshot."""
     snapshot = observed.snapshot
-    old = snapshot.status
-    new = content.status
+    snapshot_status = snapshot.status
+    content_status = content.status
     change: Json = {}
-    if old.bound_volume_snapshot_content_name != content.metadata.name:
+    if snapshot_status.bound_volume_snapshot_content_name != content.metadata.name:
         change["boundVolumeSnapshotContentName"] = content.metadata.name
-    if old.ready_to_use != bool(new.ready_to_use):
-        change["readyToUse"] = bool(new.ready_to_use)
-    if old.creation_time is None and new.creation_time is not None:
-        created = datetime.fromtimestamp(new.creation_time // objects.NS_PER_S, UTC)
+    if snapshot_status.ready_to_use != bool(content_status.ready_to_use):
+        change["readyToUse"] = bool(content_status.ready_to_use)
+    if snapshot_status.creation_time is None and content_status.creation_time is not None:
+        created = datetime.fromtimestamp(content_status.creation_time // objects.NS_PER_S, UTC)
         change["creationTime"] = timestamps.format(created)
-    if old.restore_size is None and new.restore_size is not None:
+    if snapshot_status.restore_size is None and content_status.restore_size is not None:
         # "1Ki" is only a sample of the format: it selects binary suffixes.
-        change["restoreSize"] = quantity.format_like(Decimal(new.restore_size), "1Ki")
-    if old.error != new.error:
-        change["error"] = new.error and {"message": new.error.message, "time": new.error.time}
+        change["restoreSize"] = quantity.format_like(Decimal(content_status.restore_size), "1Ki")
+    if snapshot_status.error != content_status.error:
+        change["error"] = content_status.error and {
+            "message": content_status.error.message,
+            "time": content_status.error.time,
+        }
     if change:
         yield Patch(snapshot, {"status": change}, subresource="status")
     if change.get("readyToUse"):
         yield RecordEvent(snapshot, "Normal", "SnapshotReady", "The snapshot is ready to use")
-    elif change and new.error is not None:
-        yield RecordEvent(snapshot, "Warning", "SnapshotCreationFailed", new.error.message)
+    elif change and content_status.error is not None:
+        yield RecordEvent(
+            snapshot, "Warning", "SnapshotCreationFailed", content_status.error.message
+        )
 
 
 def _delete(observed: Observed) -> Iterator[Action]:
@@ -212,7 +223,7 @@ def _delete(observed: Observed) -> Iterator[Action]:
         yield from objects.remove_finalizers(snapshot, FINALIZER)
 
 
-def _fail(observed: Observed, reason: str) -> Iterator[Action]:
+def _report_error(observed: Observed, reason: str) -> Iterator[Action]:
     """Report an error in the status and as an Event.
 
     An error that an external snapshot-controller wrote is left in place, because that controller
@@ -221,7 +232,8 @@ def _fail(observed: Observed, reason: str) -> Iterator[Action]:
     snapshot = observed.snapshot
     message = _ERROR_PREFIX + reason
     old = snapshot.status.error
-    if old is None or (old.message != message and old.message.startswith(_ERROR_PREFIX)):
+    is_our_error = old is not None and old.message.startswith(_ERROR_PREFIX)
+    if old is None or (is_our_error and old.message != message):
         error = {"message": message, "time": timestamps.format(observed.now)}
         status = {"readyToUse": False, "error": error}
         yield Patch(snapshot, {"status": status}, subresource="status")

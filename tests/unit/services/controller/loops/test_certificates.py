@@ -12,7 +12,7 @@ from pybernetes.api.certificates_v1 import CertificateSigningRequest as Csr
 from pybernetes.api.certificates_v1 import ClusterTrustBundle, PodCertificateRequest
 from pybernetes.api.core_v1 import ConfigMap, Namespace, Pod, Secret, ServiceAccount
 from pybernetes.machinery import well_known
-from pybernetes.services.controller.loops.certificates.unused import TRACKING
+from pybernetes.services.controller.loops.certificates.unused import TRACKING_CONFIG_MAP
 from tests.support.certificate_requests import private_key, request_tree
 from tests.support.simulated_cluster.api import START
 from tests.support.simulated_cluster.manifests import pod
@@ -142,7 +142,7 @@ def test_unused_legacy_tokens_are_invalidated_once_their_use_is_tracked(start, s
     cluster.put(Pod, "web", **pod(volumes=[{"name": "v", "secret": {"secretName": "mounted"}}]))
     cluster.wait()
     cluster.delete(Secret, "deleted")
-    cluster.put(ConfigMap, TRACKING, namespace="kube-system", data={"since": since})
+    cluster.put(ConfigMap, TRACKING_CONFIG_MAP, namespace="kube-system", data={"since": since})
     invalid = [each.metadata.name for each in cluster.all(Secret) if each.metadata.labels]
     assert invalid == ([] if since == "yesterday" else ["unused"])
 

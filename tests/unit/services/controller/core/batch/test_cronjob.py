@@ -16,7 +16,7 @@ from pybernetes.services.controller.core.actions import (
 )
 from pybernetes.services.controller.core.batch import schedules
 from pybernetes.services.controller.core.batch.cronjob import (
-    SCHEDULED,
+    SCHEDULED_ANNOTATION,
     SKEW,
     Observed,
     due_name,
@@ -72,7 +72,7 @@ def actions(owner: CronJob, now: str, *jobs: Job, existing_job: Job | None = Non
 
 def created(result: list[Any]) -> list[str]:
     return [
-        act.tree["metadata"]["annotations"][SCHEDULED][11:19]
+        act.tree["metadata"]["annotations"][SCHEDULED_ANNOTATION][11:19]
         for act in result
         if isinstance(act, Create)
     ]
@@ -102,7 +102,7 @@ def test_job_is_created_on_schedule_and_named_after_its_time() -> None:
         "name": f"tick-{minutes}",
         "namespace": "ns",
         "labels": {"a": "b"},
-        "annotations": {SCHEDULED: "2026-01-01T12:05:00Z"},
+        "annotations": {SCHEDULED_ANNOTATION: "2026-01-01T12:05:00Z"},
         "ownerReferences": [{**OWNED, "controller": True, "blockOwnerDeletion": True}],
     }
     assert create.tree["spec"] == {"completions": 3}
@@ -112,7 +112,9 @@ def test_job_is_created_on_schedule_and_named_after_its_time() -> None:
 def test_scheduled_timestamp_annotation_uses_the_time_zone() -> None:
     owner = cronjob("31 17 * * *", timeZone="Asia/Kolkata")
     (create,) = [act for act in actions(owner, "12:02:00") if isinstance(act, Create)]
-    assert create.tree["metadata"]["annotations"][SCHEDULED] == "2026-01-01T17:31:00+05:30"
+    assert (
+        create.tree["metadata"]["annotations"][SCHEDULED_ANNOTATION] == "2026-01-01T17:31:00+05:30"
+    )
 
 
 def test_created_job_missing_from_the_status_is_recorded() -> None:

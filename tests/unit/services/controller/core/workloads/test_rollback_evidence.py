@@ -65,9 +65,9 @@ def verdict(
     create = Create(Pod, {})
     absent = {Reference(kind, "shared"): None for kind in (ConfigMap, Secret)}
     rollout = Rollout(
-        new=Revision(new or template(), members, None, lambda: create),
-        old=Revision(template(), old, None, lambda: create),
-        old_pods=old,
+        judged=Revision(new or template(), members, None, lambda: create),
+        alternative=Revision(template(), old, None, lambda: create),
+        other_pods=old,
         is_rollback=is_rollback,
         is_refused=refusal is not None,
         nodes={"up": node("True"), "lost": node("Unknown")},
