@@ -37,21 +37,20 @@ class ValidatingWebhookConfigurations(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Require a unique name, a clientConfig and valid rules for each webhook."""
-        seen: set[str] = set()
-        # `path` is the field path for error messages, such as `webhooks[0]`.
+        seen_names: set[str] = set()
         for path, webhook in trees.indexed(obj, "webhooks"):
             yield from _validate_webhook(path, webhook, is_mutating=self.is_mutating)
-            field = f"{path}.admissionReviewVersions"
+            versions_path = f"{path}.admissionReviewVersions"
             versions = trees.items(webhook, "admissionReviewVersions")
             if not versions:
                 supported = ", ".join(webhook_rules.REVIEW_VERSIONS)
-                yield checks.required(field, f"must specify one of {supported}")
+                yield checks.required(versions_path, f"must specify one of {supported}")
             else:
-                yield from webhook_rules.review_versions(field, versions)
+                yield from webhook_rules.review_versions(versions_path, versions)
             name = webhook.get("name") or ""
-            if name and name in seen:
+            if name and name in seen_names:
                 yield checks.duplicate(f"{path}.name", name)
-            seen.add(name)
+            seen_names.add(name)
 
 
 class MutatingWebhookConfigurations(ValidatingWebhookConfigurations):
@@ -62,19 +61,19 @@ class MutatingWebhookConfigurations(ValidatingWebhookConfigurations):
 
 def _validate_webhook(path: str, webhook: Json, *, is_mutating: bool) -> Causes:
     yield from _validate_name(f"{path}.name", webhook.get("name") or "")
-    for rule_path, rule in trees.indexed(webhook, "rules", f"{path}."):
+    for rule_path, rule in trees.indexed(webhook, "rules", base=f"{path}."):
         yield from admission_rules.rule(rule_path, rule)
     for key, supported in (
         ("failurePolicy", admission_rules.FAILURE_POLICIES),
         ("matchPolicy", admission_rules.MATCH_POLICIES),
     ):
         yield from checks.unset_or_one_of(f"{path}.{key}", webhook.get(key), supported)
-    effects = webhook.get("sideEffects")
-    field = f"{path}.sideEffects"
-    if effects is None:
-        yield checks.required(field, f"must specify one of {', '.join(_SIDE_EFFECTS)}")
-    elif effects not in _SIDE_EFFECTS:
-        yield checks.not_supported(field, effects, _SIDE_EFFECTS)
+    side_effects = webhook.get("sideEffects")
+    side_effects_path = f"{path}.sideEffects"
+    if side_effects is None:
+        yield checks.required(side_effects_path, f"must specify one of {', '.join(_SIDE_EFFECTS)}")
+    elif side_effects not in _SIDE_EFFECTS:
+        yield checks.not_supported(side_effects_path, side_effects, _SIDE_EFFECTS)
     timeout_s = webhook.get("timeoutSeconds")
     if timeout_s is not None and not 1 <= timeout_s <= TIMEOUT_S_MAX:
         detail = f"the timeout value must be between 1 and {TIMEOUT_S_MAX} seconds"
@@ -91,11 +90,11 @@ def _validate_webhook(path: str, webhook: Json, *, is_mutating: bool) -> Causes:
     yield from admission_rules.conditions(f"{path}.matchConditions", match_conditions)
 
 
-def _validate_name(field: str, name: str) -> Causes:
+def _validate_name(path: str, name: str) -> Causes:
     if not name:
-        yield checks.required(field)
+        yield checks.required(path)
     elif messages := names.dns1123_subdomain(name):
-        yield checks.invalid(field, name, ",".join(messages))
+        yield checks.invalid(path, name, ",".join(messages))
     elif len(name.split(".")) < NAME_LABELS_MIN:
         detail = "should be a domain with at least three segments separated by dots"
-        yield checks.invalid(field, name, detail)
+        yield checks.invalid(path, name, detail)

@@ -1,9 +1,8 @@
 """Strategies for ValidatingAdmissionPolicy, MutatingAdmissionPolicy and their bindings.
 
 A *strategy* holds the API server's rules for one resource. These strategies validate the objects,
-which includes compiling their CEL expressions; a compiled expression's `fault` is its error
-message, if it has one. Validators yield `Causes`, which are Kubernetes' field errors.
-Applying the policies to requests is the job of `..admission.policies`.
+which includes compiling their CEL expressions. Validators yield `Causes`, which are Kubernetes'
+field errors. Applying the policies to requests is the job of `..admission.policies`.
 
 Source: Kubernetes pkg/registry/admissionregistration, pkg/apis/admissionregistration/validation.
 """
@@ -27,16 +26,20 @@ if TYPE_CHECKING:
 AUDIT_ANNOTATIONS_MAX: Final = 20
 AUDIT_EXPRESSION_BYTES_MAX: Final = 5 * 1024
 
-_ACTIONS: Final = ("Audit", "Deny", "Warn")
+_VALIDATION_ACTIONS: Final = ("Audit", "Deny", "Warn")
 _MUTABLE_OPERATIONS: Final = ("*", "CONNECT", "CREATE", "UPDATE")
-_REASONS: Final = ("Forbidden", "Invalid", "RequestEntityTooLarge")
+_DENIAL_REASONS: Final = ("Forbidden", "Invalid", "RequestEntityTooLarge")
 _PATCH_FIELDS: Final = {"ApplyConfiguration": "applyConfiguration", "JSONPatch": "jsonPatch"}
 """For each patchType of a mutation, the field that holds its expression."""
-_RESERVED: Final = re.compile(
+_CEL_RESERVED_WORDS: Final = re.compile(
     "true|false|null|in|as|break|const|continue|else|for|function|if|import|let|loop|package|"
     "namespace|return|var|void|while"
 )
-"""CEL reserved words, which cannot be variable names."""
+
+
+def _param_kind_cell(obj: Json) -> str:
+    param_kind = trees.at(obj, "spec.paramKind")
+    return f"{param_kind.get('apiVersion')}/{param_kind.get('kind')}" if param_kind else cols.UNSET
 
 
 class ValidatingPolicies(Strategy):
@@ -51,9 +54,7 @@ class ValidatingPolicies(Strategy):
     columns = (
         cols.NAME,
         cols.item_count("Validations", "spec.validations", "Number of validations."),
-        cols.computed(
-            "ParamKind", lambda obj: _param_kind_cell(obj), "Kind of the parameter objects."
-        ),
+        cols.computed("ParamKind", _param_kind_cell, "Kind of the parameter objects."),
         cols.AGE,
     )
 
@@ -61,24 +62,24 @@ class ValidatingPolicies(Strategy):
         """Validate the match constraints, validations and audit annotations."""
         spec = trees.members(obj, "spec")
         compiler = _new_compiler(spec, has_variables=bool(spec.get("variables")))
-        yield from _validate_policy(obj, compiler)
-        annotations = trees.items(spec, "auditAnnotations")
-        if not spec.get("validations") and not annotations:
+        yield from _validate_common_policy_fields(obj, compiler)
+        audit_annotations = trees.items(spec, "auditAnnotations")
+        if not spec.get("validations") and not audit_annotations:
             detail = "validations or auditAnnotations must contain at least one item"
             yield checks.required("spec.validations", detail)
             yield checks.required("spec.auditAnnotations", detail)
         for path, validation in trees.indexed(obj, "spec.validations"):
             yield from _validate_validation_rule(path, validation, compiler)
-        if len(annotations) > AUDIT_ANNOTATIONS_MAX:
+        if len(audit_annotations) > AUDIT_ANNOTATIONS_MAX:
             detail = f"must not have more than {AUDIT_ANNOTATIONS_MAX} auditAnnotations"
-            yield checks.invalid("spec.auditAnnotations", annotations, detail)
-        seen: set[str] = set()
+            yield checks.invalid("spec.auditAnnotations", audit_annotations, detail)
+        seen_keys: set[str] = set()
         for path, annotation in trees.indexed(obj, "spec.auditAnnotations"):
             key = annotation.get("key") or ""
             yield from _validate_audit_annotation(path, annotation, trees.name_of(obj), compiler)
-            if key in seen:
+            if key in seen_keys:
                 yield checks.duplicate(f"{path}.key", key)
-            seen.add(key)
+            seen_keys.add(key)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Validate the type-checking warnings and conditions of a status update."""
@@ -102,16 +103,14 @@ class MutatingPolicies(Strategy):
     columns = (
         cols.NAME,
         cols.item_count("Mutations", "spec.mutations", "Number of mutations."),
-        cols.computed(
-            "ParamKind", lambda obj: _param_kind_cell(obj), "Kind of the parameter objects."
-        ),
+        cols.computed("ParamKind", _param_kind_cell, "Kind of the parameter objects."),
         cols.AGE,
     )
 
     def validate(self, obj: Json) -> Causes:
         """Validate the match constraints, mutations and reinvocation policy."""
         compiler = _new_compiler(trees.members(obj, "spec"), has_variables=True)
-        yield from _validate_policy(obj, compiler, is_mutating=True)
+        yield from _validate_common_policy_fields(obj, compiler, is_mutating=True)
         if not trees.items(obj, "spec.mutations"):
             yield checks.required("spec.mutations", "mutations must contain at least one item")
         for path, mutation in trees.indexed(obj, "spec.mutations"):
@@ -121,8 +120,17 @@ class MutatingPolicies(Strategy):
         yield from checks.required_one_of("spec.reinvocationPolicy", policy, supported)
 
 
-class MutatingBindings(Strategy):
-    """admissionregistration.k8s.io/v1 MutatingAdmissionPolicyBinding."""
+def _param_ref_cell(obj: Json) -> str:
+    param_ref = trees.at(obj, "spec.paramRef") or {}
+    if param_ref.get("name"):
+        return f"{param_ref.get('namespace') or '*'}/{param_ref['name']}"
+    if param_ref.get("selector") is not None:
+        return cols.selector_text(param_ref["selector"])
+    return cols.UNSET
+
+
+class _Bindings(Strategy):
+    """The flags and columns that both kinds of binding have."""
 
     allows_unqualified_finalizers = True
     skips_schema_validation = True
@@ -131,34 +139,33 @@ class MutatingBindings(Strategy):
     columns = (
         cols.NAME,
         cols.at("PolicyName", "spec.policyName"),
-        cols.computed(
-            "ParamRef", lambda obj: _param_ref_cell(obj), "The objects used as parameters."
-        ),
+        cols.computed("ParamRef", _param_ref_cell, "The objects used as parameters."),
         cols.AGE,
     )
 
+
+class MutatingBindings(_Bindings):
+    """admissionregistration.k8s.io/v1 MutatingAdmissionPolicyBinding."""
+
     def validate(self, obj: Json) -> Causes:
         """Validate the policy name, paramRef and matchResources."""
-        yield from _validate_binding(obj)
+        yield from _validate_common_binding_fields(obj)
         yield from _require_mutable_operations(
             "spec.matchResources", trees.members(obj, "spec.matchResources")
         )
 
 
-class ValidatingBindings(MutatingBindings):
-    """admissionregistration.k8s.io/v1 ValidatingAdmissionPolicyBinding.
-
-    It inherits only the flags and columns, which are the same for both kinds of binding.
-    """
+class ValidatingBindings(_Bindings):
+    """admissionregistration.k8s.io/v1 ValidatingAdmissionPolicyBinding."""
 
     def validate(self, obj: Json) -> Causes:
         """Validate the policy name, paramRef, matchResources and validationActions."""
-        yield from _validate_binding(obj)
+        yield from _validate_common_binding_fields(obj)
         field = "spec.validationActions"
         actions = trees.items(obj, "spec.validationActions")
         for index, action in enumerate(actions):
-            if action not in _ACTIONS:
-                yield checks.not_supported(f"{field}[{index}]", action, _ACTIONS)
+            if action not in _VALIDATION_ACTIONS:
+                yield checks.not_supported(f"{field}[{index}]", action, _VALIDATION_ACTIONS)
             if action in actions[:index]:
                 yield checks.duplicate(f"{field}[{index}]", action)
         if "Deny" in actions and "Warn" in actions:
@@ -179,11 +186,15 @@ def _new_compiler(spec: Json, *, has_variables: bool) -> "Compiler":
     return Compiler(params=spec.get("paramKind") is not None, composes=has_variables)
 
 
-def _validate_policy(obj: Json, compiler: "Compiler", *, is_mutating: bool = False) -> Causes:
+def _validate_common_policy_fields(
+    obj: Json, compiler: "Compiler", *, is_mutating: bool = False
+) -> Causes:
     """Validate the fields that both kinds of policy have; define its variables in `compiler`."""
     spec = trees.members(obj, "spec")
-    policies = admission_rules.FAILURE_POLICIES
-    yield from checks.unset_or_one_of("spec.failurePolicy", spec.get("failurePolicy"), policies)
+    failure_policies = admission_rules.FAILURE_POLICIES
+    yield from checks.unset_or_one_of(
+        "spec.failurePolicy", spec.get("failurePolicy"), failure_policies
+    )
     if spec.get("paramKind") is not None:
         yield from _validate_param_kind("spec.paramKind", spec["paramKind"])
     field = "spec.matchConstraints"
@@ -197,19 +208,25 @@ def _validate_policy(obj: Json, compiler: "Compiler", *, is_mutating: bool = Fal
         if is_mutating:
             yield from _require_mutable_operations(field, constraints)
     conditions = trees.items(spec, "matchConditions")
-    params = spec.get("paramKind") is not None
-    yield from admission_rules.conditions("spec.matchConditions", conditions, params=params)
+    has_params = spec.get("paramKind") is not None
+    yield from admission_rules.conditions("spec.matchConditions", conditions, params=has_params)
+    yield from _validate_and_define_variables(spec, compiler)
+
+
+def _validate_and_define_variables(spec: Json, compiler: "Compiler") -> Causes:
     for path, variable in trees.indexed(spec, "variables", base="spec."):
         name = variable.get("name") or ""
         if not name.strip():
             yield checks.required(f"{path}.name", "name is not specified")
-        elif not re.fullmatch("[_a-zA-Z][_a-zA-Z0-9]*", name) or _RESERVED.fullmatch(name):
+        elif not re.fullmatch("[_a-zA-Z][_a-zA-Z0-9]*", name) or _CEL_RESERVED_WORDS.fullmatch(
+            name
+        ):
             yield checks.invalid(f"{path}.name", name, "must be a valid CEL identifier")
-        text = variable.get("expression") or ""
-        if not text.strip():
+        expression = variable.get("expression") or ""
+        if not expression.strip():
             yield checks.required(f"{path}.expression", "expression is not specified")
-        elif fault := compiler.define(name, text).fault:
-            yield checks.invalid(f"{path}.expression", text, fault)
+        elif compile_error := compiler.define(name, expression).fault:
+            yield checks.invalid(f"{path}.expression", expression, compile_error)
 
 
 def _validate_param_kind(path: str, param_kind: Json) -> Causes:
@@ -247,32 +264,35 @@ def _require_mutable_operations(path: str, match_resources: Json) -> Causes:
 
 def _validate_validation_rule(path: str, validation: Json, compiler: "Compiler") -> Causes:
     """Validate one item of `spec.validations`."""
-    text = validation.get("expression") or ""
-    if not text.strip():
+    expression = validation.get("expression") or ""
+    if not expression.strip():
         yield checks.required(f"{path}.expression", "expression is not specified")
-    elif fault := compiler.compile(text, expected_types=(BOOL,)).fault:
-        yield checks.invalid(f"{path}.expression", text, fault)
+    elif compile_error := compiler.compile(expression, expected_types=(BOOL,)).fault:
+        yield checks.invalid(f"{path}.expression", expression, compile_error)
     field = f"{path}.messageExpression"
-    text = validation.get("messageExpression") or ""
-    if text.strip():
-        if fault := compiler.compile(text, (STRING,), has_authorizer=False).fault:
-            yield checks.invalid(field, text, fault)
-    elif text:
-        yield checks.invalid(field, text, "must be non-empty if specified")
+    message_expression = validation.get("messageExpression") or ""
+    if message_expression.strip():
+        compiled = compiler.compile(
+            message_expression, expected_types=(STRING,), has_authorizer=False
+        )
+        if compile_error := compiled.fault:
+            yield checks.invalid(field, message_expression, compile_error)
+    elif message_expression:
+        yield checks.invalid(field, message_expression, "must be non-empty if specified")
     message = validation.get("message") or ""
     if message and not message.strip():
         yield checks.invalid(f"{path}.message", message, "must be non-empty if specified")
     elif re.search(r"[\n\r]", message.strip()):
         yield checks.invalid(f"{path}.message", message, "must not contain line breaks")
-    yield from checks.unset_or_one_of(f"{path}.reason", validation.get("reason"), _REASONS)
+    yield from checks.unset_or_one_of(f"{path}.reason", validation.get("reason"), _DENIAL_REASONS)
 
 
 def _validate_audit_annotation(
     path: str, annotation: Json, policy_name: str, compiler: "Compiler"
 ) -> Causes:
     key = annotation.get("key") or ""
-    value = annotation.get("valueExpression") or ""
-    expression = value.strip()
+    untrimmed_expression = annotation.get("valueExpression") or ""
+    expression = untrimmed_expression.strip()
     if policy_name:
         yield from checks.named(f"{path}.key", f"{policy_name}/{key}", names.qualified_name)
     else:
@@ -284,8 +304,8 @@ def _validate_audit_annotation(
         yield checks.required(
             field, f"must not exceed {AUDIT_EXPRESSION_BYTES_MAX} bytes in length"
         )
-    elif fault := compiler.compile(expression, (STRING, NULL)).fault:
-        yield checks.invalid(field, value, fault)
+    elif compile_error := compiler.compile(expression, expected_types=(STRING, NULL)).fault:
+        yield checks.invalid(field, untrimmed_expression, compile_error)
 
 
 def _validate_mutation(path: str, mutation: Json, compiler: "Compiler") -> Causes:
@@ -294,37 +314,37 @@ def _validate_mutation(path: str, mutation: Json, compiler: "Compiler") -> Cause
     yield from checks.required_one_of(f"{path}.patchType", chosen_type, _PATCH_FIELDS)
     if chosen_type not in _PATCH_FIELDS:
         return
-    for patch_type, member in _PATCH_FIELDS.items():
-        value = mutation.get(member)
-        field = f"{path}.{member}"
+    for patch_type, key in _PATCH_FIELDS.items():
+        patch = mutation.get(key)
+        field = f"{path}.{key}"
         if chosen_type != patch_type:
-            if value is not None:
+            if patch is not None:
                 detail = f"must not be specified when patchType is {chosen_type}"
                 # The error shows a placeholder, such as `{jsonPatch}`, instead of the value.
-                yield checks.invalid(field, f"{{{member}}}", detail)
-        elif value is None:
+                yield checks.invalid(field, f"{{{key}}}", detail)
+        elif patch is None:
             yield checks.required(field, f"must be specified when patchType is {chosen_type}")
-        elif text := (value.get("expression") or "").strip():
-            if fault := compiler.mutation(text, is_patch=member == "jsonPatch").fault:
-                yield checks.invalid(f"{field}.expression", text, fault)
+        elif expression := (patch.get("expression") or "").strip():
+            if compile_error := compiler.mutation(expression, is_patch=key == "jsonPatch").fault:
+                yield checks.invalid(f"{field}.expression", expression, compile_error)
         else:
             yield checks.required(f"{field}.expression")
 
 
-def _validate_binding(obj: Json) -> Causes:
-    name = trees.text(obj, "spec.policyName")
-    reference = trees.at(obj, "spec.paramRef")
-    yield from checks.required_name("spec.policyName", name, names.dns1123_subdomain)
-    if reference is not None:
-        yield from _validate_param_ref("spec.paramRef", reference)
-    resources = trees.at(obj, "spec.matchResources")
-    if resources is not None:
-        yield from admission_rules.match_resources("spec.matchResources", resources)
+def _validate_common_binding_fields(obj: Json) -> Causes:
+    policy_name = trees.text(obj, "spec.policyName")
+    param_ref = trees.at(obj, "spec.paramRef")
+    yield from checks.required_name("spec.policyName", policy_name, names.dns1123_subdomain)
+    if param_ref is not None:
+        yield from _validate_param_ref("spec.paramRef", param_ref)
+    match_resources = trees.at(obj, "spec.matchResources")
+    if match_resources is not None:
+        yield from admission_rules.match_resources("spec.matchResources", match_resources)
 
 
-def _validate_param_ref(path: str, reference: Json) -> Causes:
-    name = reference.get("name") or ""
-    selector = reference.get("selector")
+def _validate_param_ref(path: str, param_ref: Json) -> Causes:
+    name = param_ref.get("name") or ""
+    selector = param_ref.get("selector")
     has_both = bool(name) and selector is not None
     detail = "name and selector are mutually exclusive"
     if name:
@@ -336,19 +356,5 @@ def _validate_param_ref(path: str, reference: Json) -> Causes:
         yield checks.forbidden(f"{path}.selector", detail)
     if not name and selector is None:
         yield checks.required(path, "one of name or selector must be specified")
-    action = reference.get("parameterNotFoundAction")
+    action = param_ref.get("parameterNotFoundAction")
     yield from checks.required_one_of(f"{path}.parameterNotFoundAction", action, ("Deny", "Allow"))
-
-
-def _param_kind_cell(obj: Json) -> str:
-    kind = trees.at(obj, "spec.paramKind")
-    return f"{kind.get('apiVersion')}/{kind.get('kind')}" if kind else cols.UNSET
-
-
-def _param_ref_cell(obj: Json) -> str:
-    reference = trees.at(obj, "spec.paramRef") or {}
-    if reference.get("name"):
-        return f"{reference.get('namespace') or '*'}/{reference['name']}"
-    if reference.get("selector") is not None:
-        return cols.selector_text(reference["selector"])
-    return cols.UNSET

@@ -4,7 +4,7 @@ A strategy holds a resource's defaults, validation and table columns. Objects ar
 `trees` helpers read by dotted path. Validators yield field errors (`Causes`).
 
 Kubernetes validates a CRD in its internal form, in which the fields that are equal in all versions
-move up into `spec`. This module calls them "shared" fields, and reports their errors at the same
+are hoisted into `spec`. This module reports the errors of those fields at Kubernetes'
 paths: at `spec.validation`, for example, for the schema of a CRD with only one version.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/{registry,apis}.
@@ -26,13 +26,13 @@ from ..rules.checks import Causes
 SELECTABLE_FIELDS_MAX: Final = 8
 WARNING_LENGTH_MAX: Final = 256
 
-_SHAREABLE_FIELDS: Final = (
+_HOISTABLE_FIELDS: Final = (
     "schema",
     "subresources",
     "additionalPrinterColumns",
     "selectableFields",
 )
-"""The fields of a version that are shared if all versions have the same value."""
+"""The fields of a version that are hoisted if all versions have the same value."""
 _COLUMN_TYPES: Final = ("boolean", "date", "integer", "number", "string")
 _COLUMN_FORMATS: Final = (
     "byte",
@@ -45,7 +45,7 @@ _COLUMN_FORMATS: Final = (
     "password",
 )
 _SELECTABLE_TYPES: Final = ("string", "boolean", "integer")
-_STORED_VERSION_MISSING: Final = (
+_STORED_VERSION_MISSING_DETAIL: Final = (
     "missing from spec.versions; {0} was previously a storage version, and must remain in "
     "spec.versions until a storage migration ensures no data remains persisted in {0} and removes "
     "{0} from status.storedVersions"
@@ -101,15 +101,17 @@ class CustomResourceDefinitions(Strategy):
             crd_names.setdefault("listKind", f"{kind}List")
         if trees.at(obj, "spec.conversion.webhook") == {}:
             del obj["spec"]["conversion"]["webhook"]
-        if not trees.items(obj, "status.storedVersions") and (stored := _storage_versions(obj)):
-            trees.ensure(obj, "status")["storedVersions"] = stored[:1]
+        if not trees.items(obj, "status.storedVersions") and (
+            storage_versions := _versions_marked_storage(obj)
+        ):
+            trees.ensure(obj, "status")["storedVersions"] = storage_versions[:1]
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Initialize status.storedVersions with the storage version."""
         super().prepare_for_create(obj, ctx)
         obj["status"] = {
             "acceptedNames": {"plural": "", "kind": ""},
-            "storedVersions": _storage_versions(obj)[:1],
+            "storedVersions": _versions_marked_storage(obj)[:1],
         }
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
@@ -118,7 +120,9 @@ class CustomResourceDefinitions(Strategy):
         if ctx.subresource != "status" or not trees.items(new, "status.storedVersions"):
             status = trees.ensure(new, "status")
             stored_versions = trees.items(status, "storedVersions")
-            added = [name for name in _storage_versions(new)[:1] if name not in stored_versions]
+            added = [
+                name for name in _versions_marked_storage(new)[:1] if name not in stored_versions
+            ]
             status["storedVersions"] = [*stored_versions, *added]
 
     def mark_deleted(self, obj: Json) -> None:
@@ -149,29 +153,29 @@ class CustomResourceDefinitions(Strategy):
             "spec.scope", spec.get("scope"), ("Cluster", "Namespaced")
         )
         versions = trees.items(spec, "versions")
-        shared = _shared_fields(versions)
-        if "schema" not in shared:
-            for path, version in trees.indexed(spec, "versions", "spec."):
+        hoisted = _hoisted_fields(versions)
+        if "schema" not in hoisted:
+            for path, version in trees.indexed(spec, "versions", base="spec."):
                 if trees.at(version, "schema.openAPIV3Schema") is None:
                     yield checks.required(f"{path}.schema.openAPIV3Schema")
-        for path, version in trees.indexed(spec, "versions", "spec."):
+        for path, version in trees.indexed(spec, "versions", base="spec."):
             yield from _validate_dns_label(f"{path}.name", version.get("name") or "")
             yield from _validate_deprecation(path, version)
             has_status = trees.at(version, "subresources.status") is not None
-            per_version = trees.without(version, *shared)
+            own_fields = trees.without(version, *hoisted)
             yield from _validate_version_fields(
                 path,
-                per_version,
-                schema_field="schema",
+                own_fields,
+                schema_error_key="schema",
                 has_status=has_status,
                 bounds_names=self.bounds_names,
             )
         # The internal form also has `spec.version`, which is the name of the first version.
-        if versions and (first := versions[0].get("name")):
-            yield from _validate_dns_label("spec.version", first)
+        if versions and (first_version_name := versions[0].get("name")):
+            yield from _validate_dns_label("spec.version", first_version_name)
         if len({version.get("name") for version in versions}) < len(versions):
             yield checks.invalid("spec.versions", versions, "must contain unique version names")
-        if len(_storage_versions(obj)) != 1:
+        if len(_versions_marked_storage(obj)) != 1:
             detail = "must have exactly one version marked as storage version"
             yield checks.invalid("spec.versions", versions, detail)
         crd_names = trees.members(spec, "names")
@@ -179,14 +183,14 @@ class CustomResourceDefinitions(Strategy):
             if not crd_names.get(key):
                 yield checks.required(f"spec.names.{key}")
         yield from _validate_names("spec.names", crd_names)
-        has_status = any(
+        any_has_status = any(
             trees.at(version, "subresources.status") is not None for version in versions
         )
         yield from _validate_version_fields(
             "spec",
-            shared,
-            schema_field="validation",
-            has_status=has_status,
+            hoisted,
+            schema_error_key="validation",
+            has_status=any_has_status,
             bounds_names=self.bounds_names,
         )
         yield from _validate_conversion("spec.conversion", trees.members(spec, "conversion"))
@@ -214,43 +218,40 @@ class CustomResourceDefinitions(Strategy):
             yield from checks.immutable(path, trees.text(new, path), trees.text(old, path))
         yield from _validate_stored_versions(new)
         # The next two rules require a valid CA bundle, and forbid `$schema`. Each applies only if
-        # the stored CRD obeys it, so that the CRD stays writable. `bundle_fault` returns the error
-        # in the conversion webhook's CA bundle, or "".
+        # the stored CRD obeys it, so that the CRD stays writable.
         if is_established and not naming.bundle_fault(old):
-            fault = naming.bundle_fault(new)
-            if fault and trees.text(new, "spec.conversion.strategy") == "Webhook":
+            bundle_error = naming.bundle_fault(new)
+            if bundle_error and trees.text(new, "spec.conversion.strategy") == "Webhook":
                 field = "spec.conversion.webhookClientConfig.caBundle"
-                yield checks.invalid(field, trees.text(new, naming.BUNDLE), fault)
+                yield checks.invalid(field, trees.text(new, naming.BUNDLE), bundle_error)
         if not any(_forbid_schema_keyword(old)):
             yield from _forbid_schema_keyword(new)
         group = trees.text(new, "spec.group")
         yield from approval.check(group, trees.annotations_of(new), trees.annotations_of(old))
 
 
-def _storage_versions(obj: Json) -> list[str]:
+def _versions_marked_storage(obj: Json) -> list[str]:
     """Return the names of the versions marked `storage`; a valid CRD has exactly one."""
     versions = trees.items(obj, "spec.versions")
-    return [
-        version_spec.get("name") or "" for version_spec in versions if version_spec.get("storage")
-    ]
+    return [version.get("name") or "" for version in versions if version.get("storage")]
 
 
-def _shared_fields(versions: list[Any]) -> Json:
+def _hoisted_fields(versions: list[Any]) -> Json:
     """Return the per-version fields that are equal in all versions."""
     first = versions[0] if versions else {}
     return {
         key: first[key]
-        for key in _SHAREABLE_FIELDS
+        for key in _HOISTABLE_FIELDS
         if first.get(key) and all(version.get(key) == first[key] for version in versions)
     }
 
 
 def _forbid_schema_keyword(obj: Json) -> Causes:
     """Forbid `$schema`, the keyword that names a dialect of JSON Schema."""
-    is_shared = "schema" in _shared_fields(trees.items(obj, "spec.versions"))
+    is_schema_hoisted = "schema" in _hoisted_fields(trees.items(obj, "spec.versions"))
     for path, version in trees.indexed(obj, "spec.versions"):
         if schema_rules.has_schema_keyword(trees.members(version, "schema.openAPIV3Schema")):
-            field = "spec.validation" if is_shared else f"{path}.schema"
+            field = "spec.validation" if is_schema_hoisted else f"{path}.schema"
             detail = "OpenAPIV3Schema 'schema' is not supported"
             yield checks.invalid(f"{field}.openAPIV3Schema", "", detail)
 
@@ -301,40 +302,41 @@ def _validate_deprecation(path: str, version: Json) -> Causes:
 
 def _validate_version_fields(
     path: str,
-    version_spec: Json,
+    version_fields: Json,
     *,
-    schema_field: str,
+    schema_error_key: str,
     has_status: bool,
     bounds_names: bool,
 ) -> Causes:
-    """Validate the schema, scale, columns and selectable fields of one version, or the shared ones.
-
-    `schema_field` is the name of the schema in error paths.
-    """
-    schema = trees.at(version_spec, "schema.openAPIV3Schema")
+    """Validate the hoistable fields, either of one version or as hoisted into `spec`."""
+    schema = trees.at(version_fields, "schema.openAPIV3Schema")
     if schema is not None:
-        item_path = f"{path}.{schema_field}.openAPIV3Schema"
+        error_path = f"{path}.{schema_error_key}.openAPIV3Schema"
         yield from schema_rules.schema(
-            item_path, schema, has_status=has_status, bounds_names=bounds_names
+            error_path, schema, has_status=has_status, bounds_names=bounds_names
         )
-    scale = trees.at(version_spec, "subresources.scale")
+    scale = trees.at(version_fields, "subresources.scale")
     if scale is not None:
         yield from _validate_scale(f"{path}.subresources.scale", scale)
-    for item_path, column in trees.indexed(version_spec, "additionalPrinterColumns", f"{path}."):
-        yield from _validate_column(item_path, column)
-    fields = trees.items(version_spec, "selectableFields")
-    if fields and schema is None:
+    for column_path, column in trees.indexed(
+        version_fields, "additionalPrinterColumns", base=f"{path}."
+    ):
+        yield from _validate_column(column_path, column)
+    selectable_fields = trees.items(version_fields, "selectableFields")
+    if selectable_fields and schema is None:
         detail = "may only be set when validations.schema is included"
         yield checks.invalid(f"{path}.selectableFields", "", detail)
         return
-    for index, selectable in enumerate(fields):
-        item_path = f"{path}.selectableFields[{index}].jsonPath"
+    for index, selectable in enumerate(selectable_fields):
+        error_path = f"{path}.selectableFields[{index}].jsonPath"
         json_path = selectable.get("jsonPath")
-        yield from _validate_selectable_field(item_path, json_path or "", schema)
-        if json_path and selectable in fields[:index]:
-            yield checks.duplicate(item_path, json_path)
-    if len(fields) > SELECTABLE_FIELDS_MAX:
-        yield checks.too_many(f"{path}.selectableFields", len(fields), SELECTABLE_FIELDS_MAX)
+        yield from _validate_selectable_field(error_path, json_path or "", schema)
+        if json_path and selectable in selectable_fields[:index]:
+            yield checks.duplicate(error_path, json_path)
+    if len(selectable_fields) > SELECTABLE_FIELDS_MAX:
+        yield checks.too_many(
+            f"{path}.selectableFields", len(selectable_fields), SELECTABLE_FIELDS_MAX
+        )
 
 
 def _validate_scale(path: str, scale: Json) -> Causes:
@@ -343,16 +345,16 @@ def _validate_scale(path: str, scale: Json) -> Causes:
         ("statusReplicasPath", (".status",)),
         ("labelSelectorPath", (".spec", ".status")),
     ):
-        value = scale.get(key) or ""
+        json_path = scale.get(key) or ""
         field = f"{path}.{key}"
-        if not value:
+        if not json_path:
             if key != "labelSelectorPath":
                 yield checks.required(field)
-        elif not value.startswith("."):
-            yield checks.invalid(field, value, "must be a simple json path starting with .")
-        elif not value.startswith(tuple(f"{root}." for root in roots)):
-            under = roots[0] if len(roots) == 1 else f"either {' or '.join(roots)}"
-            yield checks.invalid(field, value, f"should be a json path under {under}")
+        elif not json_path.startswith("."):
+            yield checks.invalid(field, json_path, "must be a simple json path starting with .")
+        elif not json_path.startswith(tuple(f"{root}." for root in roots)):
+            allowed_roots = roots[0] if len(roots) == 1 else f"either {' or '.join(roots)}"
+            yield checks.invalid(field, json_path, f"should be a json path under {allowed_roots}")
 
 
 def _validate_column(path: str, column: Json) -> Causes:
@@ -376,26 +378,28 @@ def _validate_column(path: str, column: Json) -> Causes:
         yield checks.invalid(f"{path}.JSONPath", json_path, detail)
 
 
-def _validate_selectable_field(field: str, path: str, schema: Json) -> Causes:
-    """Require the JSON path `path`, such as `.spec.color`, to name a selectable field of `schema`.
+def _validate_selectable_field(field: str, json_path: str, schema: Json) -> Causes:
+    """Require `json_path`, such as `.spec.color`, to name a selectable field of `schema`.
 
     Errors are reported at `field`.
     """
-    if not path:
+    if not json_path:
         yield checks.required(field)
         return
-    root, *rest = path.removeprefix(".").split(".")
+    root, *rest = json_path.removeprefix(".").split(".")
     field_schema: Any = schema
     for name in (root, *rest):
         field_schema = trees.members(field_schema, "properties").get(name)
     if root == "metadata":
-        yield checks.invalid(field, path, "must not point to fields in metadata")
-    elif not path.startswith(".") or field_schema is None:
-        yield checks.invalid(field, path, "is an invalid path: does not refer to a valid field")
+        yield checks.invalid(field, json_path, "must not point to fields in metadata")
+    elif not json_path.startswith(".") or field_schema is None:
+        yield checks.invalid(
+            field, json_path, "is an invalid path: does not refer to a valid field"
+        )
     elif field_schema.get("type") not in _SELECTABLE_TYPES:
         yield checks.invalid(
             field,
-            path,
+            json_path,
             "must point to a field of type string, boolean or integer. Enum string fields and "
             "strings with formats are allowed.",
         )
@@ -410,13 +414,13 @@ def _validate_names(path: str, crd_names: Json) -> Causes:
         if value and (messages := names.dns1035_label(value.lower())):
             detail = f"may have mixed case, but should otherwise match: {','.join(messages)}"
             yield checks.invalid(f"{path}.{key}", value, detail)
-    for item_path, value in trees.indexed(crd_names, "shortNames", f"{path}."):
-        yield from _validate_dns_label(item_path, value)
+    for value_path, value in trees.indexed(crd_names, "shortNames", base=f"{path}."):
+        yield from _validate_dns_label(value_path, value)
     if crd_names.get("kind") and crd_names["kind"] == crd_names.get("listKind"):
         detail = "kind and listKind may not be the same"
         yield checks.invalid(f"{path}.listKind", crd_names["listKind"], detail)
-    for item_path, value in trees.indexed(crd_names, "categories", f"{path}."):
-        yield from _validate_dns_label(item_path, value)
+    for value_path, value in trees.indexed(crd_names, "categories", base=f"{path}."):
+        yield from _validate_dns_label(value_path, value)
 
 
 def _validate_dns_label(field: str, value: str) -> Causes:
@@ -428,24 +432,26 @@ def _validate_conversion(path: str, conversion: Json) -> Causes:
     strategy = conversion.get("strategy")
     webhook = conversion.get("webhook")
     yield from checks.required_one_of(f"{path}.strategy", strategy, ("None", "Webhook"))
-    config = trees.at(webhook, "clientConfig")
-    versions = trees.items(webhook, "conversionReviewVersions")
+    client_config = trees.at(webhook, "clientConfig")
+    review_versions = trees.items(webhook, "conversionReviewVersions")
     if strategy != "Webhook":
         detail = "should not be set when strategy is not set to Webhook"
-        if config is not None:
+        if client_config is not None:
             yield checks.forbidden(f"{path}.webhookClientConfig", detail)
-        if versions:
+        if review_versions:
             yield checks.forbidden(f"{path}.conversionReviewVersions", detail)
         return
-    if config is None:
+    if client_config is None:
         detail = "required when strategy is set to Webhook"
         yield checks.required(f"{path}.webhookClientConfig", detail)
     else:
-        yield from webhook_rules.client_config(f"{path}.webhookClientConfig", config)
-    if not versions:
+        yield from webhook_rules.client_config(f"{path}.webhookClientConfig", client_config)
+    if not review_versions:
         yield checks.required(f"{path}.conversionReviewVersions")
     else:
-        yield from webhook_rules.review_versions(f"{path}.conversionReviewVersions", versions)
+        yield from webhook_rules.review_versions(
+            f"{path}.conversionReviewVersions", review_versions
+        )
 
 
 def _validate_stored_versions(obj: Json) -> Causes:
@@ -454,12 +460,14 @@ def _validate_stored_versions(obj: Json) -> Causes:
     if not stored_versions:
         yield checks.invalid(field, None, "must have at least one stored version")
         return
-    for name in _storage_versions(obj):
+    for name in _versions_marked_storage(obj):
         if name not in stored_versions:
             yield checks.invalid(field, stored_versions, f"must have the storage version {name}")
-    version_names = {version_spec.get("name") for version_spec in trees.items(obj, "spec.versions")}
+    version_names = {version.get("name") for version in trees.items(obj, "spec.versions")}
     # A name that is listed twice is reported once, at its last index.
     last_indexes = {name: index for index, name in enumerate(stored_versions)}
     for name, index in last_indexes.items():
         if name not in version_names:
-            yield checks.invalid(f"{field}[{index}]", name, _STORED_VERSION_MISSING.format(name))
+            yield checks.invalid(
+                f"{field}[{index}]", name, _STORED_VERSION_MISSING_DETAIL.format(name)
+            )

@@ -21,7 +21,23 @@ from ..rules.checks import Causes
 
 GROUP_PRIORITY_MAX = 20_000
 VERSION_PRIORITY_MAX = 1_000
-_STATUSES = ("True", "False", "Unknown")
+_CONDITION_STATUSES = ("True", "False", "Unknown")
+
+
+def _service_cell(obj: Json) -> str:
+    service = trees.at(obj, "spec.service")
+    if service is None:
+        return "Local"
+    return f"{service.get('namespace') or ''}/{service.get('name') or ''}"
+
+
+def _available_cell(obj: Json) -> str:
+    for condition in trees.items(obj, "status.conditions"):
+        if condition.get("type") == "Available":
+            status = condition.get("status") or ""
+            reason = condition.get("reason") or ""
+            return f"{status} ({reason})" if status != "True" and reason else status
+    return "Unknown"
 
 
 class ApiServices(Strategy):
@@ -33,15 +49,10 @@ class ApiServices(Strategy):
     status_preserves = ("labels", "annotations", "finalizers", "ownerReferences")
     needs_resource_version = True
     name_rule = staticmethod(names.path_segment)
-    # The columns of `kubectl get`. The lambdas defer the lookup of functions defined below.
     columns = (
         cols.NAME,
-        cols.computed(
-            "Service", lambda obj: _service_cell(obj), "The Service that serves the API, or Local."
-        ),
-        cols.computed(
-            "Available", lambda obj: _available_cell(obj), "Whether the API is available."
-        ),
+        cols.computed("Service", _service_cell, "The Service that serves the API, or Local."),
+        cols.computed("Available", _available_cell, "Whether the API is available."),
         cols.AGE,
     )
 
@@ -64,8 +75,7 @@ class ApiServices(Strategy):
         expected = f"{trees.text(obj, 'spec.version')}.{trees.text(obj, 'spec.group')}"
         for field in ("metadata.generateName", "metadata.name"):
             name = trees.text(obj, field)
-            # `path_segment` returns a name's errors. Those are already reported through
-            # `name_rule`.
+            # A name that is not a valid path segment is already reported through `name_rule`.
             if name and name != expected and not names.path_segment(name):
                 detail = f'must be `spec.version+"."+spec.group`: "{expected}"'
                 yield checks.invalid(field, name, detail)
@@ -83,12 +93,12 @@ class ApiServices(Strategy):
         yield from checks.named("spec.version", version, names.dns1035_label)
         yield from _validate_priority("groupPriorityMinimum", spec, GROUP_PRIORITY_MAX)
         yield from _validate_priority("versionPriority", spec, VERSION_PRIORITY_MAX)
-        bundle = spec.get("caBundle")
+        ca_bundle = spec.get("caBundle")
         skips_verify = bool(spec.get("insecureSkipTLSVerify"))
         service = spec.get("service")
         if service is None:
-            if bundle:
-                size = f"{len(base64.b64decode(bundle))} bytes"
+            if ca_bundle:
+                size = f"{len(base64.b64decode(ca_bundle))} bytes"
                 detail = "local APIServices may not have a caBundle"
                 yield checks.invalid("spec.caBundle", size, detail)
             if skips_verify:
@@ -101,16 +111,16 @@ class ApiServices(Strategy):
         port = service.get("port") or 0
         for message in names.port_number(port):
             yield checks.invalid("spec.service.port", port, f"port is not valid: {message}")
-        if skips_verify and bundle:
+        if skips_verify and ca_bundle:
             detail = "may not be true if caBundle is present"
             yield checks.invalid("spec.insecureSkipTLSVerify", True, detail)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """In a status update, require each condition's status to be True, False or Unknown."""
         for path, condition in trees.indexed(new, "status.conditions"):
-            if subresource == "status" and condition.get("status") not in _STATUSES:
+            if subresource == "status" and condition.get("status") not in _CONDITION_STATUSES:
                 yield checks.not_supported(
-                    f"{path}.status", condition.get("status") or "", _STATUSES
+                    f"{path}.status", condition.get("status") or "", _CONDITION_STATUSES
                 )
 
 
@@ -118,19 +128,3 @@ def _validate_priority(key: str, spec: Json, maximum: int) -> Causes:
     value = spec.get(key) or 0
     if not 0 < value <= maximum:
         yield checks.invalid(f"spec.{key}", value, f"must be positive and less than {maximum}")
-
-
-def _service_cell(obj: Json) -> str:
-    service = trees.at(obj, "spec.service")
-    if service is None:
-        return "Local"
-    return f"{service.get('namespace') or ''}/{service.get('name') or ''}"
-
-
-def _available_cell(obj: Json) -> str:
-    for condition in trees.items(obj, "status.conditions"):
-        if condition.get("type") == "Available":
-            status = condition.get("status") or ""
-            reason = condition.get("reason") or ""
-            return f"{status} ({reason})" if status != "True" and reason else status
-    return "Unknown"

@@ -20,11 +20,11 @@ from ..writing import convert, hpa_behavior
 from . import autoscaler_columns
 from .requirements import validate_container_resource_name
 
-TYPES: Final = ("ContainerResource", "External", "Object", "Pods", "Resource")
+METRIC_TYPES: Final = ("ContainerResource", "External", "Object", "Pods", "Resource")
 
-_SOURCES = ("object", "external", "pods", "resource", "containerResource")
-"""The fields of a metric that can hold its source, one for each of TYPES."""
-_TARGETS = ("Utilization", "Value", "AverageValue")
+_SOURCE_KEYS = ("object", "external", "pods", "resource", "containerResource")
+"""The fields of a metric that can hold its source, one for each of METRIC_TYPES."""
+_TARGET_TYPES = ("Utilization", "Value", "AverageValue")
 _SELECT_POLICIES = ("Disabled", "Max", "Min")
 _POLICY_TYPES = ("Percent", "Pods")
 _WINDOW_MAX_S = 3600
@@ -45,7 +45,7 @@ class HorizontalPodAutoscalers(Strategy):
         spec.setdefault("minReplicas", 1)
         if _is_v1(obj):
             # The round trip through v2 brings a v1 object into its canonical form.
-            _write_back(obj, _as_v2(obj))
+            _write_back_if_v1(obj, _as_v2(obj))
             return
         # A v2 object has real fields for what v1 keeps in annotations, so drop those annotations.
         annotations = trees.annotations_of(obj)
@@ -59,25 +59,25 @@ class HorizontalPodAutoscalers(Strategy):
             spec["behavior"] = hpa_behavior.with_defaults(spec["behavior"])
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
-        converted = _as_v2(obj)
-        super().prepare_for_create(converted, ctx)
+        obj_v2 = _as_v2(obj)
+        super().prepare_for_create(obj_v2, ctx)
         # `ctx.release` is the emulated Kubernetes version, which may lack this feature gate.
         if not ctx.release.disables("HPAGeneration"):
-            converted["metadata"]["generation"] = 1
-        _write_back(obj, converted)
+            obj_v2["metadata"]["generation"] = 1
+        _write_back_if_v1(obj, obj_v2)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Compare in v2, since v1 has parts of both spec and status in annotations."""
-        converted = _as_v2(new)
-        stored = _as_v2(old)
-        super().prepare_for_update(converted, stored, ctx)
-        is_changed = not equal(converted.get("spec"), stored.get("spec"))
-        if is_changed and not ctx.release.disables("HPAGeneration"):
-            converted["metadata"]["generation"] = trees.count(old, "metadata.generation") + 1
-        if ctx.subresource and trees.at(converted, "status.currentMetrics") == []:
+        new_v2 = _as_v2(new)
+        old_v2 = _as_v2(old)
+        super().prepare_for_update(new_v2, old_v2, ctx)
+        changes_spec = not equal(new_v2.get("spec"), old_v2.get("spec"))
+        if changes_spec and not ctx.release.disables("HPAGeneration"):
+            new_v2["metadata"]["generation"] = trees.count(old, "metadata.generation") + 1
+        if ctx.subresource and trees.at(new_v2, "status.currentMetrics") == []:
             # If the empty list were stored, later patches would seem to set this field.
-            del converted["status"]["currentMetrics"]
-        _write_back(new, converted)
+            del new_v2["status"]["currentMetrics"]
+        _write_back_if_v1(new, new_v2)
 
     def validate(self, obj: Json) -> Causes:
         spec = trees.members(_as_v2(obj), "spec")
@@ -89,27 +89,30 @@ class HorizontalPodAutoscalers(Strategy):
         else:
             yield checks.required("spec.maxReplicas", "must be set and greater than 0")
         if min_replicas is not None and max_replicas < min_replicas:
-            text = "must be greater than or equal to `minReplicas`"
-            yield checks.invalid("spec.maxReplicas", max_replicas, text)
+            detail = "must be greater than or equal to `minReplicas`"
+            yield checks.invalid("spec.maxReplicas", max_replicas, detail)
         yield from _validate_reference(trees.members(spec, "scaleTargetRef"), "spec.scaleTargetRef")
-        for path, metric in trees.indexed(spec, "metrics", "spec."):
+        for path, metric in trees.indexed(spec, "metrics", base="spec."):
             yield from _validate_metric(metric, path)
-        types = {metric.get("type") for metric in trees.items(spec, "metrics")}
-        if min_replicas == 0 and not types & {"Object", "External"}:
-            text = "must specify at least one Object or External metric to support scaling to zero"
-            yield checks.forbidden("spec.metrics", f"{text} replicas")
+        metric_types = {metric.get("type") for metric in trees.items(spec, "metrics")}
+        if min_replicas == 0 and not metric_types & {"Object", "External"}:
+            detail = (
+                "must specify at least one Object or External metric to support scaling to zero "
+                "replicas"
+            )
+            yield checks.forbidden("spec.metrics", detail)
         for key in ("scaleUp", "scaleDown"):
             if (scaling_rules := trees.at(spec, f"behavior.{key}")) is not None:
                 yield from _validate_scaling(scaling_rules, f"spec.behavior.{key}")
 
     def validate_create(self, obj: Json) -> Causes:
         """Require an API group in scaleTargetRef."""
-        yield from _validate_target_group(obj)
+        yield from _validate_scale_target_group(obj)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Require an API group if the target's type changes, and non-negative replica counts."""
-        if _target_type(new) != _target_type(old):
-            yield from _validate_target_group(new)
+        if _scale_target_type(new) != _scale_target_type(old):
+            yield from _validate_scale_target_group(new)
         if subresource == "status":
             for field in ("status.currentReplicas", "status.desiredReplicas"):
                 yield from checks.at_least(field, trees.at(new, field), 0)
@@ -125,63 +128,63 @@ def _as_v2(autoscaler: Json) -> Json:
     return autoscaler
 
 
-def _write_back(autoscaler: Json, converted: Json) -> None:
-    """Write the v2 form `converted` back into a v1 object. A v2 object is its own v2 form."""
-    if converted is not autoscaler:
-        autoscaler.update(convert.from_storage(converted, convert.OLD_AUTOSCALERS))
+def _write_back_if_v1(autoscaler: Json, v2_form: Json) -> None:
+    """Copy the changes in `v2_form` into a v1 object. A v2 object is its own v2 form."""
+    if v2_form is not autoscaler:
+        autoscaler.update(convert.from_storage(v2_form, convert.OLD_AUTOSCALERS))
 
 
-def _target_type(autoscaler: Json) -> tuple[str, str]:
+def _scale_target_type(autoscaler: Json) -> tuple[str, str]:
     target = trees.members(autoscaler, "spec.scaleTargetRef")
     return trees.text(target, "apiVersion"), trees.text(target, "kind")
 
 
-def _validate_target_group(autoscaler: Json) -> Causes:
-    version, kind = _target_type(autoscaler)
-    group, _, _ = version.rpartition("/")
+def _validate_scale_target_group(autoscaler: Json) -> Causes:
+    api_version, kind = _scale_target_type(autoscaler)
+    group, _, _ = api_version.rpartition("/")
     if not group and kind != "ReplicationController":
-        text = "apiVersion must specify API group"
-        yield checks.invalid("spec.scaleTargetRef.apiVersion", version, text)
+        detail = "apiVersion must specify API group"
+        yield checks.invalid("spec.scaleTargetRef.apiVersion", api_version, detail)
 
 
 def _validate_reference(reference: Json, field: str) -> Causes:
     for key in ("kind", "name"):
         yield from checks.required_name(f"{field}.{key}", reference.get(key), names.path_segment)
-    version = reference.get("apiVersion") or ""
-    if version.count("/") > 1:
-        text = f"unexpected GroupVersion string: {version}"
-        yield checks.invalid(f"{field}.apiVersion", version, text)
+    api_version = reference.get("apiVersion") or ""
+    if api_version.count("/") > 1:
+        detail = f"unexpected GroupVersion string: {api_version}"
+        yield checks.invalid(f"{field}.apiVersion", api_version, detail)
 
 
 def _validate_metric(metric: Json, field: str) -> Causes:
     """Validate a metric, which must have exactly one source: the one that its type names."""
-    kind = metric.get("type") or ""
-    if not kind:
+    metric_type = metric.get("type") or ""
+    if not metric_type:
         yield checks.required(f"{field}.type", "must specify a metric source type")
-    if kind not in TYPES:
-        yield checks.not_supported(f"{field}.type", kind, TYPES)
-    sources = [key for key in _SOURCES if metric.get(key) is not None]
-    if sources:
-        yield from _validate_source(sources[0], metric[sources[0]], f"{field}.{sources[0]}")
+    if metric_type not in METRIC_TYPES:
+        yield checks.not_supported(f"{field}.type", metric_type, METRIC_TYPES)
+    set_source_keys = [key for key in _SOURCE_KEYS if metric.get(key) is not None]
+    if set_source_keys:
+        first_key = set_source_keys[0]
+        yield from _validate_source(first_key, metric[first_key], f"{field}.{first_key}")
     # For example, the type `ContainerResource` expects the field `containerResource`.
-    expected = kind[:1].lower() + kind[1:] if kind in TYPES else ""
-    if expected and expected not in sources:
-        text = "must populate information for the given metric source"
-        yield checks.required(f"{field}.{expected}", text)
-    if len(sources) <= 1:
+    expected_key = metric_type[:1].lower() + metric_type[1:] if metric_type in METRIC_TYPES else ""
+    if expected_key and expected_key not in set_source_keys:
+        detail = "must populate information for the given metric source"
+        yield checks.required(f"{field}.{expected_key}", detail)
+    if len(set_source_keys) <= 1:
         return
-    for key in sources:
-        if key != expected:
-            text = "must populate the given metric source only"
-            yield checks.forbidden(f"{field}.{key}", text)
+    for key in set_source_keys:
+        if key != expected_key:
+            detail = "must populate the given metric source only"
+            yield checks.forbidden(f"{field}.{key}", detail)
 
 
-def _validate_source(kind: str, source: Json, field: str) -> Causes:
-    """Validate the source of a metric. `kind` is the name of its field, such as `pods`."""
-    if kind == "object":
+def _validate_source(source_key: str, source: Json, field: str) -> Causes:
+    if source_key == "object":
         described_object = trees.members(source, "describedObject")
         yield from _validate_reference(described_object, f"{field}.describedObject")
-    if kind in ("object", "external", "pods"):
+    if source_key in ("object", "external", "pods"):
         name = trees.text(source, "metric.name")
         name_field = f"{field}.metric.name"
         if not name:
@@ -189,43 +192,43 @@ def _validate_source(kind: str, source: Json, field: str) -> Causes:
         else:
             yield from checks.named(name_field, name, names.path_segment)
     else:
-        yield from _validate_resource_source(kind, source, field)
+        yield from _validate_resource_source(source_key, source, field)
     target = trees.members(source, "target")
-    yield from _validate_target(target, f"{field}.target")
-    yield from _validate_target_amounts(kind, target, f"{field}.target")
+    yield from _validate_metric_target(target, f"{field}.target")
+    yield from _validate_target_amounts(source_key, target, f"{field}.target")
 
 
-def _validate_target_amounts(kind: str, target: Json, path: str) -> Causes:
+def _validate_target_amounts(source_key: str, target: Json, field: str) -> Causes:
     """Require a target to set the amounts that this kind of source needs."""
     has_value = target.get("value") is not None
     has_average = target.get("averageValue") is not None
     has_utilization = target.get("averageUtilization") is not None
-    if kind == "object":
+    if source_key == "object":
         if not has_value and not has_average:
             detail = "must set either a target value or averageValue"
-            yield checks.required(f"{path}.averageValue", detail)
-    elif kind == "external":
+            yield checks.required(f"{field}.averageValue", detail)
+    elif source_key == "external":
         if has_value and has_average:
             detail = "may not set both a target value for metric and a per-pod target"
-            yield checks.forbidden(f"{path}.value", detail)
+            yield checks.forbidden(f"{field}.value", detail)
         elif not has_value and not has_average:
             detail = "must set either a target value for metric or a per-pod target"
-            yield checks.required(f"{path}.averageValue", detail)
-    elif kind == "pods":
+            yield checks.required(f"{field}.averageValue", detail)
+    elif source_key == "pods":
         if not has_average:
             detail = "must specify a positive target averageValue"
-            yield checks.required(f"{path}.averageValue", detail)
-    elif kind in ("resource", "containerResource"):
+            yield checks.required(f"{field}.averageValue", detail)
+    elif source_key in ("resource", "containerResource"):
         if has_utilization and has_average:
             detail = "may not set both a target raw value and a target utilization"
-            yield checks.forbidden(f"{path}.averageValue", detail)
+            yield checks.forbidden(f"{field}.averageValue", detail)
         elif not has_utilization and not has_average:
             detail = "must set either a target raw value or a target utilization"
-            yield checks.required(f"{path}.averageUtilization", detail)
+            yield checks.required(f"{field}.averageUtilization", detail)
 
 
-def _validate_resource_source(kind: str, source: Json, field: str) -> Causes:
-    is_container_metric = kind == "containerResource"
+def _validate_resource_source(source_key: str, source: Json, field: str) -> Causes:
+    is_container_metric = source_key == "containerResource"
     if not source.get("name"):
         yield checks.required(f"{field}.name", "must specify a resource name")
     elif is_container_metric:
@@ -236,14 +239,14 @@ def _validate_resource_source(kind: str, source: Json, field: str) -> Causes:
         yield from checks.named(f"{field}.container", source["container"], names.dns1123_label)
 
 
-def _validate_target(target: Json, field: str) -> Causes:
-    kind = target.get("type") or ""
+def _validate_metric_target(target: Json, field: str) -> Causes:
+    target_type = target.get("type") or ""
     utilization = target.get("averageUtilization")
-    if not kind:
+    if not target_type:
         yield checks.required(f"{field}.type", "must specify a metric target type")
-    if kind not in _TARGETS:
-        text = "must be either Utilization, Value, or AverageValue"
-        yield checks.invalid(f"{field}.type", kind, text)
+    if target_type not in _TARGET_TYPES:
+        detail = "must be either Utilization, Value, or AverageValue"
+        yield checks.invalid(f"{field}.type", target_type, detail)
     for key in ("value", "averageValue"):
         amount = target.get(key)
         if amount is not None and quantity.parse(amount) <= 0:
@@ -253,29 +256,29 @@ def _validate_target(target: Json, field: str) -> Causes:
 
 
 def _validate_scaling(scaling: Json, field: str) -> Causes:
-    window = scaling.get("stabilizationWindowSeconds")
-    selection = scaling.get("selectPolicy")
-    if window is not None and window < 0:
-        text = "must be greater than or equal to zero"
-        yield checks.invalid(f"{field}.stabilizationWindowSeconds", window, text)
-    if window is not None and window > _WINDOW_MAX_S:
-        text = f"must be less than or equal to {_WINDOW_MAX_S}"
-        yield checks.invalid(f"{field}.stabilizationWindowSeconds", window, text)
-    if selection is not None and selection not in _SELECT_POLICIES:
-        yield checks.not_supported(f"{field}.selectPolicy", selection, _SELECT_POLICIES)
+    window_s = scaling.get("stabilizationWindowSeconds")
+    select_policy = scaling.get("selectPolicy")
+    if window_s is not None and window_s < 0:
+        detail = "must be greater than or equal to zero"
+        yield checks.invalid(f"{field}.stabilizationWindowSeconds", window_s, detail)
+    if window_s is not None and window_s > _WINDOW_MAX_S:
+        detail = f"must be less than or equal to {_WINDOW_MAX_S}"
+        yield checks.invalid(f"{field}.stabilizationWindowSeconds", window_s, detail)
+    if select_policy is not None and select_policy not in _SELECT_POLICIES:
+        yield checks.not_supported(f"{field}.selectPolicy", select_policy, _SELECT_POLICIES)
     if not scaling.get("policies"):
         yield checks.required(f"{field}.policies", "must specify at least one Policy")
-    for path, policy in trees.indexed(scaling, "policies", f"{field}."):
-        kind = policy.get("type") or ""
-        period = policy.get("periodSeconds") or 0
-        if kind not in _POLICY_TYPES:
-            yield checks.not_supported(f"{path}.type", kind, _POLICY_TYPES)
-        yield from checks.positive(f"{path}.value", policy.get("value") or 0)
-        yield from checks.positive(f"{path}.periodSeconds", period)
-        if period > _PERIOD_MAX_S:
-            text = f"must be less than or equal to {_PERIOD_MAX_S}"
-            yield checks.invalid(f"{path}.periodSeconds", period, text)
+    for policy_field, policy in trees.indexed(scaling, "policies", base=f"{field}."):
+        policy_type = policy.get("type") or ""
+        period_s = policy.get("periodSeconds") or 0
+        if policy_type not in _POLICY_TYPES:
+            yield checks.not_supported(f"{policy_field}.type", policy_type, _POLICY_TYPES)
+        yield from checks.positive(f"{policy_field}.value", policy.get("value") or 0)
+        yield from checks.positive(f"{policy_field}.periodSeconds", period_s)
+        if period_s > _PERIOD_MAX_S:
+            detail = f"must be less than or equal to {_PERIOD_MAX_S}"
+            yield checks.invalid(f"{policy_field}.periodSeconds", period_s, detail)
     tolerance = scaling.get("tolerance")
     if tolerance is not None and quantity.parse(tolerance) < 0:
-        text = "must be greater than or equal to 0"
-        yield checks.invalid(f"{field}.tolerance", str(tolerance), text)
+        detail = "must be greater than or equal to 0"
+        yield checks.invalid(f"{field}.tolerance", str(tolerance), detail)

@@ -22,8 +22,8 @@ from ..rules.condition_rules import STATUSES
 
 EXPIRATION_S_MIN: Final = 600
 
-_DECISIONS: Final = ("Approved", "Denied")
-_IRREVERSIBLE: Final = (*_DECISIONS, "Failed")
+_DECISION_CONDITIONS: Final = ("Approved", "Denied")
+_IRREVERSIBLE_CONDITIONS: Final = (*_DECISION_CONDITIONS, "Failed")
 _REQUESTER_FIELDS: Final = ("username", "uid", "groups", "extra")
 _USAGES: Final = (
     "any",
@@ -52,6 +52,22 @@ _USAGES: Final = (
 )
 
 
+def _duration_cell(obj: Json) -> str:
+    seconds = trees.at(obj, "spec.expirationSeconds")
+    return cols.human_duration(seconds) if seconds is not None else cols.NONE
+
+
+def _condition_cell(obj: Json) -> str:
+    types = {condition.get("type") for condition in trees.items(obj, "status.conditions")}
+    state = next(
+        (condition_type for condition_type in ("Denied", "Approved") if condition_type in types),
+        "Pending",
+    )
+    if "Failed" in types:
+        state += ",Failed"
+    return state + ",Issued" if trees.at(obj, "status.certificate") else state
+
+
 class CertificateSigningRequests(Strategy):
     """certificates.k8s.io/v1 CertificateSigningRequest."""
 
@@ -68,12 +84,12 @@ class CertificateSigningRequests(Strategy):
         cols.at("Requestor", "spec.username"),
         cols.computed(
             "RequestedDuration",
-            lambda obj: _duration_cell(obj),
+            _duration_cell,
             "Requested lifetime of the certificate.",
         ),
         cols.computed(
             "Condition",
-            lambda obj: _condition_cell(obj),
+            _condition_cell,
             "Whether the CSR is pending, approved, denied, failed or issued.",
         ),
     )
@@ -121,8 +137,8 @@ class CertificateSigningRequests(Strategy):
         """Validate the PEM request, usages, signerName, expiration and conditions."""
         spec = trees.members(obj, "spec")
         request = spec.get("request") or ""
-        if fault := certificate_rules.request_fault(base64.b64decode(request)):
-            yield checks.invalid("spec.request", request, fault)
+        if request_error := certificate_rules.request_fault(base64.b64decode(request)):
+            yield checks.invalid("spec.request", request, request_error)
         usages = trees.items(spec, "usages")
         if not usages:
             yield checks.required("spec.usages")
@@ -146,51 +162,58 @@ class CertificateSigningRequests(Strategy):
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Forbid removing Approved, Denied or Failed, and changing an issued certificate."""
-        after = trees.members(new, "status")
-        before = trees.members(old, "status")
+        new_status = trees.members(new, "status")
+        old_status = trees.members(old, "status")
         if subresource == "status":  # `validate` is not called for this subresource
-            yield from _validate_status(after)
-        for kind in _IRREVERSIBLE:
-            if len(_conditions_of_type(after, kind)) < len(_conditions_of_type(before, kind)):
-                detail = f'updates may not remove a condition of type "{kind}"'
+            yield from _validate_status(new_status)
+        for condition_type in _IRREVERSIBLE_CONDITIONS:
+            if len(_conditions_of_type(new_status, condition_type)) < len(
+                _conditions_of_type(old_status, condition_type)
+            ):
+                detail = f'updates may not remove a condition of type "{condition_type}"'
                 yield checks.forbidden("status.conditions", detail)
         if subresource != "approval":
-            for kind in _DECISIONS:
-                if len(_conditions_of_type(after, kind)) > len(_conditions_of_type(before, kind)):
-                    detail = f'updates may not add a condition of type "{kind}"'
+            for condition_type in _DECISION_CONDITIONS:
+                if len(_conditions_of_type(new_status, condition_type)) > len(
+                    _conditions_of_type(old_status, condition_type)
+                ):
+                    detail = f'updates may not add a condition of type "{condition_type}"'
                     yield checks.forbidden("status.conditions", detail)
-        if before.get("certificate") and after.get("certificate") != before["certificate"]:
+        if (
+            old_status.get("certificate")
+            and new_status.get("certificate") != old_status["certificate"]
+        ):
             detail = "updates may not modify existing certificate content"
             yield checks.forbidden("status.certificate", detail)
 
 
 def _validate_status(status: Json) -> Causes:
-    seen: set[str] = set()
+    seen_types: set[str] = set()
     field = "status.conditions"
-    for path, condition in trees.indexed(status, "conditions", "status."):
-        kind = condition.get("type") or ""
-        value = condition.get("status") or ""
-        if not kind:
+    for path, condition in trees.indexed(status, "conditions", base="status."):
+        condition_type = condition.get("type") or ""
+        condition_status = condition.get("status") or ""
+        if not condition_type:
             yield checks.required(f"{path}.type")
-        allowed = ("True",) if kind in _IRREVERSIBLE else STATUSES
-        yield from checks.required_one_of(f"{path}.status", value, allowed)
-        other_decisions = set(_DECISIONS) - {kind}
-        if kind in _DECISIONS and seen & other_decisions:
+        allowed_statuses = ("True",) if condition_type in _IRREVERSIBLE_CONDITIONS else STATUSES
+        yield from checks.required_one_of(f"{path}.status", condition_status, allowed_statuses)
+        other_decisions = set(_DECISION_CONDITIONS) - {condition_type}
+        if condition_type in _DECISION_CONDITIONS and seen_types & other_decisions:
             detail = "Approved and Denied conditions are mutually exclusive"
-            yield checks.invalid(field, kind, detail)
-        if kind in seen:
-            yield checks.duplicate(f"{path}.type", kind)
-        seen.add(kind)
+            yield checks.invalid(field, condition_type, detail)
+        if condition_type in seen_types:
+            yield checks.duplicate(f"{path}.type", condition_type)
+        seen_types.add(condition_type)
     chain = base64.b64decode(status.get("certificate") or "")
-    if fault := certificate_rules.chain_fault(chain):
-        yield checks.invalid("status.certificate", "<certificate data>", fault)
+    if chain_error := certificate_rules.chain_fault(chain):
+        yield checks.invalid("status.certificate", "<certificate data>", chain_error)
 
 
-def _conditions_of_type(status: Json, kind: str) -> list[Json]:
+def _conditions_of_type(status: Json, condition_type: str) -> list[Json]:
     return [
         condition
         for condition in trees.items(status, "conditions")
-        if condition.get("type") == kind
+        if condition.get("type") == condition_type
     ]
 
 
@@ -199,34 +222,23 @@ def _with_old_decisions(conditions: list[Any], old_conditions: list[Any]) -> lis
     old_decisions = {
         condition.get("type"): condition
         for condition in old_conditions
-        if condition.get("type") in _DECISIONS
+        if condition.get("type") in _DECISION_CONDITIONS
     }
     return [old_decisions.get(condition.get("type"), condition) for condition in conditions]
 
 
 def _with_timestamps(conditions: list[Any], old_conditions: list[Any], now: datetime) -> list[Any]:
     """Return the conditions with missing times set; an unchanged one keeps its transition time."""
-    old_by_key = {
+    old_by_type_and_status = {
         (condition.get("type"), condition.get("status")): condition for condition in old_conditions
     }
     timestamp = timestamps.format(now)
-    result = []
+    stamped = []
     for condition in conditions:
-        old = old_by_key.get((condition.get("type"), condition.get("status"))) or {}
-        since = old.get("lastTransitionTime") or timestamp
+        old = old_by_type_and_status.get((condition.get("type"), condition.get("status"))) or {}
+        transition_time = old.get("lastTransitionTime") or timestamp
         set_fields = {key: value for key, value in condition.items() if value is not None}
-        result.append({"lastUpdateTime": timestamp, "lastTransitionTime": since} | set_fields)
-    return result
-
-
-def _duration_cell(obj: Json) -> str:
-    seconds = trees.at(obj, "spec.expirationSeconds")
-    return cols.human_duration(seconds) if seconds is not None else cols.NONE
-
-
-def _condition_cell(obj: Json) -> str:
-    kinds = {condition.get("type") for condition in trees.items(obj, "status.conditions")}
-    state = next((kind for kind in ("Denied", "Approved") if kind in kinds), "Pending")
-    if "Failed" in kinds:
-        state += ",Failed"
-    return state + ",Issued" if trees.at(obj, "status.certificate") else state
+        stamped.append(
+            {"lastUpdateTime": timestamp, "lastTransitionTime": transition_time} | set_fields
+        )
+    return stamped

@@ -24,20 +24,20 @@ from ..rules.checks import Causes
 BYTES_MAX = 1024 * 1024
 """Limit on the total size of an object's values, as in Kubernetes."""
 
-_FROZEN = "field is immutable when `immutable` is set"
-_SSH = "kubernetes.io/ssh-auth"
-_REQUIRED_KEYS: dict[str, tuple[str, ...]] = {
+_IMMUTABLE_DETAIL = "field is immutable when `immutable` is set"
+_SSH_AUTH_TYPE = "kubernetes.io/ssh-auth"
+_REQUIRED_KEYS_BY_TYPE: dict[str, tuple[str, ...]] = {
     well_known.TLS_SECRET: ("tls.crt", "tls.key"),
     "kubernetes.io/dockerconfigjson": (".dockerconfigjson",),
     "kubernetes.io/dockercfg": (".dockercfg",),
-    _SSH: ("ssh-privatekey",),
+    _SSH_AUTH_TYPE: ("ssh-privatekey",),
 }
-_JSON_KEYS = {
-    type_: _REQUIRED_KEYS[type_]
+_JSON_KEYS_BY_TYPE = {
+    type_: _REQUIRED_KEYS_BY_TYPE[type_]
     for type_ in ("kubernetes.io/dockercfg", "kubernetes.io/dockerconfigjson")
 }
 """For each type of Secret, the keys whose values must be JSON."""
-_BASIC_AUTH = ("username", "password")
+_BASIC_AUTH_KEYS = ("username", "password")
 
 
 class ConfigMaps(Strategy):
@@ -108,13 +108,13 @@ class Secrets(Strategy):
         if sum(_decoded_length(value) for value in data.values()) > BYTES_MAX:
             yield checks.too_long("data", BYTES_MAX)
         type_ = trees.text(obj, "type")
-        for key in _REQUIRED_KEYS.get(type_, ()):
-            if key not in data or (type_ == _SSH and not data[key]):
+        for key in _REQUIRED_KEYS_BY_TYPE.get(type_, ()):
+            if key not in data or (type_ == _SSH_AUTH_TYPE and not data[key]):
                 yield checks.required(f"data[{key}]")
-        if type_ == "kubernetes.io/basic-auth" and not set(_BASIC_AUTH) & set(data):
-            for key in _BASIC_AUTH:
+        if type_ == "kubernetes.io/basic-auth" and not set(_BASIC_AUTH_KEYS) & set(data):
+            for key in _BASIC_AUTH_KEYS:
                 yield checks.required(f"data[{key}]")
-        for key in _JSON_KEYS.get(type_, ()):
+        for key in _JSON_KEYS_BY_TYPE.get(type_, ()):
             if key in data:
                 yield from _validate_json(f"data[{key}]", data[key])
         if type_ == well_known.SERVICE_ACCOUNT_SECRET:
@@ -138,10 +138,10 @@ def _validate_immutable(new: Json, old: Json, keys: tuple[str, ...]) -> Causes:
     if not old.get("immutable"):
         return
     if not new.get("immutable"):
-        yield checks.forbidden("immutable", _FROZEN)
+        yield checks.forbidden("immutable", _IMMUTABLE_DETAIL)
     for key in keys:
         if (new.get(key) or {}) != (old.get(key) or {}):
-            yield checks.forbidden(key, _FROZEN)
+            yield checks.forbidden(key, _IMMUTABLE_DETAIL)
 
 
 def _validate_json(field: str, encoded: str) -> Causes:

@@ -26,4 +26,4 @@ def containers_with_paths(spec: Json, field: str) -> Iterator[tuple[str, Json]]:
     `field` is the path of the spec itself. With "spec", a field path is `spec.containers[0]`.
     """
     for list_name in CONTAINER_LISTS:
-        yield from trees.indexed(spec, list_name, f"{field}.")
+        yield from trees.indexed(spec, list_name, base=f"{field}.")

@@ -22,7 +22,7 @@ from .environment import validate_environment, validate_file_volumes
 from .mounts import validate_mounts
 from .probes import PROBES, validate_lifecycle, validate_probe
 from .requirements import validate_resize_policy, validate_resources
-from .security import has_host_users, validate_security
+from .security import has_host_users, validate_container_security
 
 _TERMINATION_MESSAGE_POLICIES = ("File", "FallbackToLogsOnError")
 _PULL_POLICIES = ("Always", "IfNotPresent", "Never")
@@ -32,7 +32,7 @@ _RESTART_ACTIONS = ("Restart", "RestartAllContainers")
 _EXIT_CODE_OPERATORS = ("In", "NotIn")
 _RESTART_RULES_MAX = 20
 _EXIT_CODES_MAX = 255
-_FORBIDDEN_IN_INIT = ("lifecycle", *PROBES)
+_FORBIDDEN_IN_NON_SIDECAR_INIT = ("lifecycle", *PROBES)
 _FORBIDDEN_IN_EPHEMERAL = (
     "ports",
     "resources",
@@ -44,8 +44,8 @@ _FORBIDDEN_IN_EPHEMERAL = (
 )
 _POINTER_FIELDS = frozenset({"restartPolicy", *PROBES, "lifecycle"})
 """Fields that are pointers in Kubernetes' Go types, so that an empty value counts as set."""
-_NO_RESTART_POLICY = "must specify restartPolicy when restart rules are used"
-_NO_EPHEMERAL = "cannot be set for an Ephemeral Container"
+_RULES_NEED_POLICY_DETAIL = "must specify restartPolicy when restart rules are used"
+_NOT_FOR_EPHEMERAL_DETAIL = "cannot be set for an Ephemeral Container"
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,8 +53,8 @@ class _PodContext:
     """The pod-level settings that container validation depends on."""
 
     volumes: Mapping[str, Json]
-    claims: frozenset[str]
-    grace_s: int | None
+    claim_names: frozenset[str]
+    grace_period_s: int | None
     restart_policy: str
     host_users: bool
     operating_system: str | None
@@ -64,8 +64,8 @@ class _PodContext:
         claim_names = (claim.get("name") or "" for claim in trees.items(spec, "resourceClaims"))
         return cls(
             volumes=volumes,
-            claims=frozenset(name for name in claim_names if name),
-            grace_s=spec.get("terminationGracePeriodSeconds"),
+            claim_names=frozenset(name for name in claim_names if name),
+            grace_period_s=spec.get("terminationGracePeriodSeconds"),
             restart_policy=trees.text(spec, "restartPolicy"),
             host_users=has_host_users(spec),
             operating_system=trees.text(spec, "os.name") if "os" in spec else None,
@@ -85,28 +85,28 @@ def validate_containers(spec: Json, field: str, volumes: Mapping[str, Json]) -> 
         yield from _validate_ephemeral(spec, field, pod)
 
 
-def validate_files(spec: Json, field: str) -> Causes:
+def validate_env_file_volumes(spec: Json, field: str) -> Causes:
     """Check that each env fileKeyRef refers to an emptyDir volume."""
     volumes = {volume.get("name") or "": volume for volume in trees.items(spec, "volumes")}
     for list_name in filter(spec.get, CONTAINER_LISTS):
-        for path, container in trees.indexed(spec, list_name, f"{field}."):
-            yield from validate_file_volumes(container, path, volumes)
+        for container_field, container in trees.indexed(spec, list_name, base=f"{field}."):
+            yield from validate_file_volumes(container, container_field, volumes)
 
 
 def validate_images(spec: Json, field: str) -> Causes:
     """Validate container images; this applies to pods but not to pod templates."""
     for list_name in ("containers", "initContainers"):
-        for path, container in trees.indexed(spec, list_name, f"{field}."):
-            yield from _validate_image(container, path)
+        for container_field, container in trees.indexed(spec, list_name, base=f"{field}."):
+            yield from _validate_image(container, container_field)
 
 
 def _validate_regular(spec: Json, field: str, pod: _PodContext) -> Causes:
-    regular = trees.indexed(spec, "containers", f"{field}.")
-    if not regular:
+    regular_containers = trees.indexed(spec, "containers", base=f"{field}.")
+    if not regular_containers:
         yield checks.required(f"{field}.containers")
     seen_names: set[str] = set()
-    ports: set[str] = set()
-    for path, container in regular:
+    used_host_ports: set[str] = set()
+    for path, container in regular_containers:
         yield from _validate_common(container, path, pod)
         name = container.get("name") or ""
         if name in seen_names:
@@ -115,64 +115,73 @@ def _validate_regular(spec: Json, field: str, pod: _PodContext) -> Causes:
         yield from _validate_lifecycle_and_probes(container, path, pod)
         if "restartPolicy" in container or "restartPolicyRules" in container:
             yield from _validate_restarts(container, path)
-    for path, container in regular:
-        yield from _validate_host_ports(container, path, ports)
+    for path, container in regular_containers:
+        yield from _validate_and_record_host_ports(container, path, used_host_ports)
 
 
 def _validate_init(spec: Json, field: str, pod: _PodContext) -> Causes:
-    seen_names = _names_of(spec, "containers")
-    for path, container in trees.indexed(spec, "initContainers", f"{field}."):
-        yield from _validate_common(container, path, pod)
+    seen_names = _container_names(spec, "containers")
+    for container_field, container in trees.indexed(spec, "initContainers", base=f"{field}."):
+        yield from _validate_common(container, container_field, pod)
         if container.get("restartPolicy") is not None:
-            yield from _validate_restarts(container, path)
+            yield from _validate_restarts(container, container_field)
         elif container.get("restartPolicyRules"):
-            yield checks.required(f"{path}.restartPolicy", _NO_RESTART_POLICY)
+            yield checks.required(f"{container_field}.restartPolicy", _RULES_NEED_POLICY_DETAIL)
         name = container.get("name") or ""
         if name in seen_names:
-            yield checks.duplicate(f"{path}.name", name)
+            yield checks.duplicate(f"{container_field}.name", name)
         elif name:
             seen_names.add(name)
         # Init containers run one at a time, so they may share host ports. For a conflict within one
         # of them, Kubernetes' error always names index 0.
-        yield from _validate_host_ports(container, f"{field}.initContainers[0]", used_ports=set())
-        if container.get("restartPolicy") == "Always":
-            yield from _validate_lifecycle_and_probes(container, path, pod)
+        yield from _validate_and_record_host_ports(
+            container, f"{field}.initContainers[0]", used_ports=set()
+        )
+        is_sidecar = container.get("restartPolicy") == "Always"
+        if is_sidecar:
+            yield from _validate_lifecycle_and_probes(container, container_field, pod)
             continue
-        for key in _FORBIDDEN_IN_INIT:
+        for key in _FORBIDDEN_IN_NON_SIDECAR_INIT:
             if container.get(key) is not None:
-                text = "may not be set for init containers without restartPolicy=Always"
-                yield checks.forbidden(f"{path}.{key}", text)
-        for item_path, policy in trees.indexed(container, "resizePolicy", f"{path}."):
+                detail = "may not be set for init containers without restartPolicy=Always"
+                yield checks.forbidden(f"{container_field}.{key}", detail)
+        for policy_field, policy in trees.indexed(
+            container, "resizePolicy", base=f"{container_field}."
+        ):
             if policy.get("restartPolicy") == "RestartContainer":
-                text = "must not be set to 'RestartContainer' for non-sidecar initContainers"
-                yield checks.invalid(f"{item_path}.restartPolicy", "RestartContainer", text)
+                detail = "must not be set to 'RestartContainer' for non-sidecar initContainers"
+                yield checks.invalid(f"{policy_field}.restartPolicy", "RestartContainer", detail)
 
 
 def _validate_ephemeral(spec: Json, field: str, pod: _PodContext) -> Causes:
-    possible_targets = _names_of(spec, "containers") | _names_of(spec, "initContainers")
+    possible_targets = _container_names(spec, "containers") | _container_names(
+        spec, "initContainers"
+    )
     seen_names = set(possible_targets)
-    for path, container in trees.indexed(spec, "ephemeralContainers", f"{field}."):
-        yield from _validate_common(container, path, pod)
-        yield from _validate_image(container, path)
+    for container_field, container in trees.indexed(spec, "ephemeralContainers", base=f"{field}."):
+        yield from _validate_common(container, container_field, pod)
+        yield from _validate_image(container, container_field)
         name = container.get("name") or ""
         target = container.get("targetContainerName")
         if name in seen_names:
-            yield checks.duplicate(f"{path}.name", name)
+            yield checks.duplicate(f"{container_field}.name", name)
         seen_names.add(name)
         if target and target not in possible_targets:
-            yield checks.not_found(f"{path}.targetContainerName", target)
+            yield checks.not_found(f"{container_field}.targetContainerName", target)
         for key in _FORBIDDEN_IN_EPHEMERAL:
             value = container.get(key)
             is_set = value is not None if key in _POINTER_FIELDS else bool(value)
             if is_set:
-                yield checks.forbidden(f"{path}.{key}", _NO_EPHEMERAL)
-        for item_path, mount in trees.indexed(container, "volumeMounts", f"{path}."):
+                yield checks.forbidden(f"{container_field}.{key}", _NOT_FOR_EPHEMERAL_DETAIL)
+        for mount_field, mount in trees.indexed(
+            container, "volumeMounts", base=f"{container_field}."
+        ):
             for key in ("subPath", "subPathExpr"):
                 if mount.get(key):
-                    yield checks.forbidden(f"{item_path}.{key}", _NO_EPHEMERAL)
+                    yield checks.forbidden(f"{mount_field}.{key}", _NOT_FOR_EPHEMERAL_DETAIL)
 
 
-def _names_of(spec: Json, list_name: str) -> set[str]:
+def _container_names(spec: Json, list_name: str) -> set[str]:
     return {container.get("name") or "" for container in trees.items(spec, list_name)}
 
 
@@ -180,19 +189,24 @@ def _validate_common(container: Json, field: str, pod: _PodContext) -> Causes:
     yield from checks.required_name(f"{field}.name", container.get("name"), names.dns1123_label)
     if not container.get("image"):
         yield checks.required(f"{field}.image")
-    key = "terminationMessagePolicy"
-    yield from checks.one_of(f"{field}.{key}", container.get(key), _TERMINATION_MESSAGE_POLICIES)
+    yield from checks.one_of(
+        f"{field}.terminationMessagePolicy",
+        container.get("terminationMessagePolicy"),
+        _TERMINATION_MESSAGE_POLICIES,
+    )
     yield from _validate_ports(container, field)
     yield from validate_environment(container, field)
     yield from validate_mounts(container, field, pod.volumes)
     yield from checks.one_of(
         f"{field}.imagePullPolicy", container.get("imagePullPolicy"), _PULL_POLICIES
     )
-    yield from validate_resources(container.get("resources"), f"{field}.resources", pod.claims)
+    yield from validate_resources(container.get("resources"), f"{field}.resources", pod.claim_names)
     if "resizePolicy" in container:
         yield from validate_resize_policy(container, field, pod.restart_policy)
     if context := container.get("securityContext"):
-        yield from validate_security(context, f"{field}.securityContext", host_users=pod.host_users)
+        yield from validate_container_security(
+            context, f"{field}.securityContext", host_users=pod.host_users
+        )
 
 
 def _validate_image(container: Json, field: str) -> Causes:
@@ -204,47 +218,47 @@ def _validate_image(container: Json, field: str) -> Causes:
 
 
 def _validate_lifecycle_and_probes(container: Json, field: str, pod: _PodContext) -> Causes:
-    if hooks := container.get("lifecycle"):
+    if lifecycle := container.get("lifecycle"):
         yield from validate_lifecycle(
-            hooks, f"{field}.lifecycle", pod.grace_s, pod.operating_system
+            lifecycle, f"{field}.lifecycle", pod.grace_period_s, pod.operating_system
         )
-    for kind in PROBES:
-        if kind in container:
-            yield from validate_probe(container[kind], f"{field}.{kind}", kind)
+    for probe_key in PROBES:
+        if probe_key in container:
+            yield from validate_probe(container[probe_key], f"{field}.{probe_key}", probe_key)
 
 
 def _validate_ports(container: Json, field: str) -> Causes:
     seen_names: set[str] = set()
-    for path, port in trees.indexed(container, "ports", f"{field}."):
+    for port_field, port in trees.indexed(container, "ports", base=f"{field}."):
         name = port.get("name") or ""
         if name:
             if problems := names.port_name(name):
                 for problem in problems:
-                    yield checks.invalid(f"{path}.name", name, problem)
+                    yield checks.invalid(f"{port_field}.name", name, problem)
             elif name in seen_names:
-                yield checks.duplicate(f"{path}.name", name)
+                yield checks.duplicate(f"{port_field}.name", name)
             else:
                 seen_names.add(name)
         number = port.get("containerPort") or 0
         if not number:
-            yield checks.required(f"{path}.containerPort")
+            yield checks.required(f"{port_field}.containerPort")
         else:
-            yield from checks.port(f"{path}.containerPort", number)
+            yield from checks.port(f"{port_field}.containerPort", number)
         if port.get("hostPort"):
-            yield from checks.port(f"{path}.hostPort", port["hostPort"])
-        yield from checks.one_of(f"{path}.protocol", port.get("protocol"), PROTOCOLS)
+            yield from checks.port(f"{port_field}.hostPort", port["hostPort"])
+        yield from checks.one_of(f"{port_field}.protocol", port.get("protocol"), PROTOCOLS)
 
 
-def _validate_host_ports(container: Json, field: str, used_ports: set[str]) -> Causes:
+def _validate_and_record_host_ports(container: Json, field: str, used_ports: set[str]) -> Causes:
     """Forbid host ports that are in `used_ports`, and add the container's to that set."""
     for index, port in enumerate(container.get("ports") or ()):
         number = port.get("hostPort")
         if not number:
             continue
-        key = f"{port.get('protocol') or 'TCP'}/{port.get('hostIP') or ''}/{number}"
-        if key in used_ports:
-            yield checks.duplicate(f"{field}.ports[{index}].hostPort", key)
-        used_ports.add(key)
+        binding = f"{port.get('protocol') or 'TCP'}/{port.get('hostIP') or ''}/{number}"
+        if binding in used_ports:
+            yield checks.duplicate(f"{field}.ports[{index}].hostPort", binding)
+        used_ports.add(binding)
 
 
 def _validate_restarts(container: Json, field: str) -> Causes:
@@ -254,11 +268,11 @@ def _validate_restarts(container: Json, field: str) -> Causes:
         if policy not in _RESTART_POLICIES:
             yield checks.not_supported(f"{field}.restartPolicy", policy, _RESTART_POLICIES)
     elif rules:
-        yield checks.required(f"{field}.restartPolicy", _NO_RESTART_POLICY)
+        yield checks.required(f"{field}.restartPolicy", _RULES_NEED_POLICY_DETAIL)
     if len(rules) > _RESTART_RULES_MAX:
         yield checks.too_many(f"{field}.restartPolicyRules", len(rules), _RESTART_RULES_MAX)
-    for path, rule in trees.indexed(container, "restartPolicyRules", f"{field}."):
-        yield from _validate_restart_rule(rule, path)
+    for rule_field, rule in trees.indexed(container, "restartPolicyRules", base=f"{field}."):
+        yield from _validate_restart_rule(rule, rule_field)
 
 
 def _validate_restart_rule(rule: Json, field: str) -> Causes:

@@ -26,9 +26,9 @@ MESSAGE_BYTES_MAX: Final = 1024
 UPDATE_PERIOD_S_MIN: Final = 10
 ERROR_CODE_MAX: Final = (1 << 31) - 1
 
-_GROUP_POLICIES: Final = ("File", "None", "ReadWriteOnceWithFSType")
-_LIFECYCLES: Final = ("Persistent", "Ephemeral")
-_ONE_SOURCE: Final = "must specify exactly one of inlineVolumeSpec and persistentVolumeName"
+_FS_GROUP_POLICIES: Final = ("File", "None", "ReadWriteOnceWithFSType")
+_LIFECYCLE_MODES: Final = ("Persistent", "Ephemeral")
+_ONE_SOURCE_DETAIL: Final = "must specify exactly one of inlineVolumeSpec and persistentVolumeName"
 
 
 class VolumeAttachments(Strategy):
@@ -57,22 +57,22 @@ class VolumeAttachments(Strategy):
         spec = trees.members(obj, "spec")
         yield from checks.driver("spec.attacher", spec.get("attacher") or "")
         source = trees.members(spec, "source")
-        inline = source.get("inlineVolumeSpec")
-        name = source.get("persistentVolumeName")
-        if inline is None and name is None:
-            yield checks.required("spec.source", _ONE_SOURCE)
-        elif inline is not None and name is not None:
-            yield checks.forbidden("spec.source", _ONE_SOURCE)
-        elif name == "":
+        inline_spec = source.get("inlineVolumeSpec")
+        pv_name = source.get("persistentVolumeName")
+        if inline_spec is None and pv_name is None:
+            yield checks.required("spec.source", _ONE_SOURCE_DETAIL)
+        elif inline_spec is not None and pv_name is not None:
+            yield checks.forbidden("spec.source", _ONE_SOURCE_DETAIL)
+        elif pv_name == "":
             yield checks.required(
                 "spec.source.persistentVolumeName", "must specify non empty persistentVolumeName"
             )
-        elif inline is not None:
-            yield from validate_inline_spec(inline, "spec.source.inlineVolumeSpec")
+        elif inline_spec is not None:
+            yield from validate_inline_spec(inline_spec, "spec.source.inlineVolumeSpec")
         yield from checks.named("spec.nodeName", spec.get("nodeName"), names.dns1123_subdomain)
-        if name is not None:
+        if pv_name is not None:
             field = "spec.source.persistentVolumeName"
-            yield from checks.named(field, name, names.dns1123_subdomain)
+            yield from checks.named(field, pv_name, names.dns1123_subdomain)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The spec is immutable; status metadata and error messages are limited in size."""
@@ -82,7 +82,7 @@ class VolumeAttachments(Strategy):
         if spec != old.get("spec"):
             source = trees.members(spec, "source")
             # Kubernetes' message shows the spec with the field names of its Go type.
-            value = {
+            spec_in_go_form = {
                 "Attacher": spec.get("attacher") or "",
                 "Source": {
                     "PersistentVolumeName": source.get("persistentVolumeName"),
@@ -90,7 +90,7 @@ class VolumeAttachments(Strategy):
                 },
                 "NodeName": spec.get("nodeName") or "",
             }
-            yield checks.invalid("spec", value, checks.IMMUTABLE)
+            yield checks.invalid("spec", spec_in_go_form, checks.IMMUTABLE)
 
 
 def _validate_attachment_status(status: Json) -> Causes:
@@ -104,6 +104,13 @@ def _validate_attachment_status(status: Json) -> Causes:
         yield from checks.at_most_bytes(f"{field}.message", message, MESSAGE_BYTES_MAX)
         if code is not None:
             yield from checks.within(f"{field}.errorCode", code, 0, ERROR_CODE_MAX)
+
+
+def _audiences_cell(driver: Json) -> str:
+    requests = trees.items(driver, "spec.tokenRequests")
+    if not requests:
+        return cols.UNSET
+    return ",".join(request.get("audience") or "" for request in requests)
 
 
 class CsiDrivers(Strategy):
@@ -124,7 +131,7 @@ class CsiDrivers(Strategy):
         cols.at("StorageCapacity", "spec.storageCapacity", default=False, type="boolean"),
         cols.computed(
             "TokenRequests",
-            lambda obj: _audiences_cell(obj),
+            _audiences_cell,
             "Audiences of the tokens passed to the driver.",
         ),
         cols.at("RequiresRepublish", "spec.requiresRepublish", default=False, type="boolean"),
@@ -143,55 +150,48 @@ class CsiDrivers(Strategy):
         """Validate fsGroupPolicy, token requests, lifecycle modes and the update period."""
         spec = trees.members(obj, "spec")
         yield from checks.unset_or_one_of(
-            "spec.fsGroupPolicy", spec.get("fsGroupPolicy"), _GROUP_POLICIES
+            "spec.fsGroupPolicy", spec.get("fsGroupPolicy"), _FS_GROUP_POLICIES
         )
-        requests = trees.items(spec, "tokenRequests")
-        yield from _validate_token_requests(requests)
+        token_requests = trees.items(spec, "tokenRequests")
+        yield from _validate_token_requests(token_requests)
         for mode in trees.items(spec, "volumeLifecycleModes"):
-            yield from checks.unset_or_one_of("spec.volumeLifecycleModes", mode, _LIFECYCLES)
-        period = spec.get("nodeAllocatableUpdatePeriodSeconds")
-        if period is not None and period < UPDATE_PERIOD_S_MIN:
+            yield from checks.unset_or_one_of("spec.volumeLifecycleModes", mode, _LIFECYCLE_MODES)
+        period_s = spec.get("nodeAllocatableUpdatePeriodSeconds")
+        if period_s is not None and period_s < UPDATE_PERIOD_S_MIN:
             yield checks.invalid(
                 "spec.nodeAllocatableUpdatePeriodSeconds",
-                period,
+                period_s,
                 f"must be greater than or equal to {UPDATE_PERIOD_S_MIN} seconds",
             )
-        in_secrets = spec.get("serviceAccountTokenInSecrets")
-        if in_secrets is not None and not requests:
+        token_in_secrets = spec.get("serviceAccountTokenInSecrets")
+        if token_in_secrets is not None and not token_requests:
             yield checks.invalid(
                 "spec.serviceAccountTokenInSecrets",
-                in_secrets,
+                token_in_secrets,
                 "serviceAccountTokenInSecrets is set but no tokenRequests are specified",
             )
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Forbid changing attachRequired and volumeLifecycleModes."""
-        after = trees.members(new, "spec")
-        before = trees.members(old, "spec")
+        new_spec = trees.members(new, "spec")
+        old_spec = trees.members(old, "spec")
         # The misspelled field path matches Kubernetes.
         yield from checks.immutable(
-            "spec.attachedRequired", after.get("attachRequired"), before.get("attachRequired")
+            "spec.attachedRequired", new_spec.get("attachRequired"), old_spec.get("attachRequired")
         )
         key = "volumeLifecycleModes"
-        yield from checks.immutable(f"spec.{key}", after.get(key), before.get(key))
-
-
-def _audiences_cell(driver: Json) -> str:
-    requests = trees.items(driver, "spec.tokenRequests")
-    if not requests:
-        return cols.UNSET
-    return ",".join(request.get("audience") or "" for request in requests)
+        yield from checks.immutable(f"spec.{key}", new_spec.get(key), old_spec.get(key))
 
 
 def _validate_token_requests(requests: list[Any]) -> Causes:
-    seen: set[str] = set()
+    seen_audiences: set[str] = set()
     for index, request in enumerate(requests):
         path = f"spec.tokenRequests[{index}]"
         audience = request.get("audience") or ""
-        if audience in seen:
+        if audience in seen_audiences:
             yield checks.duplicate(f"{path}.audience", audience)
             continue
-        seen.add(audience)
+        seen_audiences.add(audience)
         if (seconds := request.get("expirationSeconds")) is not None:
             yield from checks.token_lifetime(f"{path}.expirationSeconds", seconds)
 
@@ -209,7 +209,7 @@ class CsiNodes(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Require unique drivers, each with a nodeID and valid topology keys."""
-        seen: set[str] = set()
+        seen_names: set[str] = set()
         for path, driver in trees.indexed(obj, "spec.drivers"):
             name = driver.get("name") or ""
             node_id = driver.get("nodeID") or ""
@@ -221,26 +221,26 @@ class CsiNodes(Strategy):
                 yield checks.invalid(f"{path}.nodeID", node_id, detail)
             count = trees.at(driver, "allocatable.count")
             yield from checks.at_least(f"{path}.allocatable.count", count, 0)
-            if name in seen:
+            if name in seen_names:
                 yield checks.duplicate(f"{path}.name", name)
-            seen.add(name)
-            keys = trees.items(driver, "topologyKeys")
-            for index, key in enumerate(keys):
+            seen_names.add(name)
+            topology_keys = trees.items(driver, "topologyKeys")
+            for index, key in enumerate(topology_keys):
                 if not key:
                     yield checks.required(path)
-                if key in keys[:index]:
+                if key in topology_keys[:index]:
                     yield checks.duplicate(path, key)
                 yield from checks.named(path, key, names.qualified_name)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Existing driver entries are immutable, except for `allocatable`."""
-        before = {driver.get("name"): driver for driver in trees.items(old, "spec.drivers")}
+        old_drivers = {driver.get("name"): driver for driver in trees.items(old, "spec.drivers")}
         for driver in trees.items(new, "spec.drivers"):
             # A newly added driver is compared with itself, and so passes.
-            old_driver = before.get(driver.get("name"), driver)
-            value = _immutable_fields(driver)
-            if value != _immutable_fields(old_driver):
-                yield checks.invalid("spec.drivers", value, checks.IMMUTABLE)
+            old_driver = old_drivers.get(driver.get("name"), driver)
+            new_fields = _immutable_fields(driver)
+            if new_fields != _immutable_fields(old_driver):
+                yield checks.invalid("spec.drivers", new_fields, checks.IMMUTABLE)
 
 
 def _immutable_fields(driver: Json) -> Json:

@@ -24,7 +24,7 @@ class Deployments(Workloads):
     status_preserves = ("labels",)  # the metadata that a status update cannot change
     columns = (
         cols.NAME,
-        cols.computed("Ready", workloads.ready, "Ready replicas out of desired replicas."),
+        cols.computed("Ready", workloads.ready_cell, "Ready replicas out of desired replicas."),
         cols.number("Up-to-date", "status.updatedReplicas", type="string"),
         cols.number("Available", "status.availableReplicas", type="string"),
         cols.AGE,
@@ -49,11 +49,11 @@ class Deployments(Workloads):
             new["metadata"]["generation"] = generation + 1
 
     def validate(self, obj: Json) -> Causes:
-        yield from workloads.validate_counts(obj, "replicas")
-        yield from workloads.validate_selector(obj, "deployment")
-        yield from workloads.validate_pods(obj, "ReplicaSet")
+        yield from workloads.require_non_negative(obj, "replicas")
+        yield from workloads.validate_selector(obj, kind_in_error="deployment")
+        yield from workloads.validate_selected_template(obj, kind_in_error="ReplicaSet")
         yield from _validate_strategy(trees.members(obj, "spec.strategy"), "spec.strategy")
-        yield from workloads.validate_counts(
+        yield from workloads.require_non_negative(
             obj, "minReadySeconds", "revisionHistoryLimit", "progressDeadlineSeconds"
         )
         deadline = trees.at(obj, "spec.progressDeadlineSeconds")
@@ -65,10 +65,10 @@ class Deployments(Workloads):
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The selector is immutable; a status update must have consistent replica counts."""
         if subresource == "status":
-            numbers = ("updatedReplicas", "readyReplicas", "availableReplicas")
+            counts = ("updatedReplicas", "readyReplicas", "availableReplicas")
             status = trees.members(new, "status")
             yield from workloads.validate_status_counts(
-                status, *numbers, ready_field="readyReplicas"
+                status, *counts, ready_name_in_error="readyReplicas"
             )
             yield from workloads.validate_collision_count(new, old)
             return
@@ -78,21 +78,23 @@ class Deployments(Workloads):
 
 
 def _validate_strategy(strategy: Json, field: str) -> Causes:
-    kind = strategy.get("type")
+    strategy_type = strategy.get("type")
     rolling = strategy.get("rollingUpdate")
-    if kind not in _STRATEGY_TYPES:
-        value = {"Type": kind or "", "RollingUpdate": rolling}
-        yield checks.not_supported(field, value, _STRATEGY_TYPES)
-    elif kind == "Recreate":
+    if strategy_type not in _STRATEGY_TYPES:
+        strategy_in_go_form = {"Type": strategy_type or "", "RollingUpdate": rolling}
+        yield checks.not_supported(field, strategy_in_go_form, _STRATEGY_TYPES)
+    elif strategy_type == "Recreate":
         if rolling is not None:
-            text = "may not be specified when strategy `type` is 'Recreate'"
-            yield checks.forbidden(f"{field}.rollingUpdate", text)
+            detail = "may not be specified when strategy `type` is 'Recreate'"
+            yield checks.forbidden(f"{field}.rollingUpdate", detail)
     else:
         unavailable = trees.at(rolling, "maxUnavailable") or 0
         surge = trees.at(rolling, "maxSurge") or 0
-        path = f"{field}.rollingUpdate.maxUnavailable"
-        yield from workloads.validate_int_or_percent(path, unavailable)
+        unavailable_field = f"{field}.rollingUpdate.maxUnavailable"
+        yield from workloads.validate_int_or_percent(unavailable_field, unavailable)
         yield from workloads.validate_int_or_percent(f"{field}.rollingUpdate.maxSurge", surge)
-        if workloads.is_zero(unavailable) and workloads.is_zero(surge):
-            yield checks.invalid(path, unavailable, "may not be 0 when `maxSurge` is 0")
-        yield from workloads.at_most_100_percent(path, unavailable)
+        if workloads.is_zero_or_malformed(unavailable) and workloads.is_zero_or_malformed(surge):
+            yield checks.invalid(
+                unavailable_field, unavailable, "may not be 0 when `maxSurge` is 0"
+            )
+        yield from workloads.at_most_100_percent(unavailable_field, unavailable)

@@ -27,7 +27,7 @@ CONSUMERS_MAX: Final = 256
 CONDITIONS_MAX: Final = 8
 IPS_MAX: Final = 16
 DATA_BYTES_MAX: Final = 10 << 10
-_NETWORK_BYTES_MAX: Final = {"interfaceName": 256, "hardwareAddress": 128}
+_BYTES_MAX_BY_NETWORK_FIELD: Final = {"interfaceName": 256, "hardwareAddress": 128}
 _CONFIG_SOURCES: Final = ("FromClaim", "FromClass")
 
 
@@ -43,10 +43,23 @@ class DeviceClasses(Strategy):
         spec = trees.members(obj, "spec")
         yield from device_rules.validate_selectors("spec.selectors", trees.items(spec, "selectors"))
         yield from device_rules.validate_configurations("spec.config", trees.items(spec, "config"))
-        extended = spec.get("extendedResourceName")
-        if extended is not None and not is_extended(extended):
+        resource_name = spec.get("extendedResourceName")
+        if resource_name is not None and not is_extended(resource_name):
             detail = "must be a valid extended resource name"
-            yield checks.invalid("spec.extendedResourceName", extended, detail)
+            yield checks.invalid("spec.extendedResourceName", resource_name, detail)
+
+
+def _state_cell(obj: Json) -> str:
+    is_deleted = bool(trees.text(obj, "metadata.deletionTimestamp"))
+    states = ["deleted"] if is_deleted else []
+    if trees.at(obj, "status.allocation") is None:
+        if not is_deleted:
+            states.append("pending")
+    else:
+        states.append("allocated")
+        if trees.items(obj, "status.reservedFor"):
+            states.append("reserved")
+    return ",".join(states)
 
 
 class ResourceClaims(Strategy):
@@ -57,9 +70,7 @@ class ResourceClaims(Strategy):
     status_preserves = OBJECT_METADATA  # a status update cannot change labels, finalizers and so on
     columns = (
         cols.NAME,
-        cols.computed(
-            "State", lambda obj: _state_cell(obj), "Allocation state of the ResourceClaim."
-        ),
+        cols.computed("State", _state_cell, "Allocation state of the ResourceClaim."),
         cols.AGE,
     )
 
@@ -76,7 +87,7 @@ class ResourceClaims(Strategy):
             status["devices"] = [
                 device_status
                 for device_status in status["devices"]
-                if _identity(device_status) not in deallocated
+                if _device_identity(device_status) not in deallocated
             ]
             if not status["devices"]:
                 del status["devices"]
@@ -118,8 +129,8 @@ class ResourceClaimTemplates(Strategy):
             "spec.metadata.annotations", trees.annotations_of(template)
         )
         for key in trees.without(trees.members(template, "metadata"), "labels", "annotations"):
-            name = "uID" if key == "uid" else key  # as Kubernetes spells it
-            yield checks.forbidden(f"spec.metadata.{name}", "cannot be set")
+            key_in_error = "uID" if key == "uid" else key  # as Kubernetes spells it
+            yield checks.forbidden(f"spec.metadata.{key_in_error}", "cannot be set")
         yield from device_rules.validate_claim_spec("spec.spec", trees.members(template, "spec"))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
@@ -139,57 +150,57 @@ def _validate_reserved_for(new: Json, old: Json) -> Causes:
 
     Only an allocated claim may have consumers. A claim that is being deleted may not gain any.
     """
-    field = "status.reservedFor"
-    consumers = trees.items(new, field)
+    path = "status.reservedFor"
+    consumers = trees.items(new, path)
     yield from device_rules.validate_list(
-        field, consumers, _validate_consumer, key="uid", items_max=CONSUMERS_MAX
+        path, consumers, _validate_consumer, key="uid", items_max=CONSUMERS_MAX
     )
     if consumers and trees.at(new, "status.allocation") is None:
-        yield checks.forbidden(field, "may not be specified when `allocated` is not set")
+        yield checks.forbidden(path, "may not be specified when `allocated` is not set")
     elif trees.text(new, "metadata.deletionTimestamp"):
-        old_consumers = trees.items(old, field)
+        old_consumers = trees.items(old, path)
         if any(consumer not in old_consumers for consumer in consumers):
             yield checks.forbidden(
-                field,
+                path,
                 "new entries may not be added while `deallocationRequested` or "
                 "`deletionTimestamp` are set",
             )
 
 
 def _validate_allocation(claim: Json) -> Causes:
-    requests = device_rules.names_of(trees.items(claim, "spec.devices.requests"))
-    field = "status.allocation.devices.results"
+    request_names = device_rules.names_of(trees.items(claim, "spec.devices.requests"))
+    results_path = "status.allocation.devices.results"
     yield from device_rules.validate_list(
-        field,
-        trees.items(claim, field),
-        lambda path, result: device_rules.validate_allocation_result(path, result, requests),
+        results_path,
+        trees.items(claim, results_path),
+        lambda path, result: device_rules.validate_allocation_result(path, result, request_names),
     )
-    field = "status.allocation.devices.config"
-    for path, config in trees.indexed(claim, field):
+    configs_path = "status.allocation.devices.config"
+    for path, config in trees.indexed(claim, configs_path):
         yield from checks.required_one_of(f"{path}.source", config.get("source"), _CONFIG_SOURCES)
     configs_max = len(_CONFIG_SOURCES) * device_rules.REQUESTS_MAX
     yield from device_rules.validate_configurations(
-        field, trees.items(claim, field), requests, configs_max
+        configs_path, trees.items(claim, configs_path), request_names, configs_max
     )
-    field = "status.allocation.nodeSelector"
-    if (selector := trees.at(claim, field)) is not None:
-        yield from validate_node_selector(selector, field)
+    selector_path = "status.allocation.nodeSelector"
+    if (selector := trees.at(claim, selector_path)) is not None:
+        yield from validate_node_selector(selector, selector_path)
 
 
 def _validate_device_statuses(claim: Json) -> Causes:
     """Validate status.devices, which may have one entry for each allocated device."""
     allocated = _allocated_devices(claim)
-    seen = set()
+    seen_identities = set()
     for path, device_status in trees.indexed(claim, "status.devices"):
-        identity = _identity(device_status)
+        identity = _device_identity(device_status)
         device_id = "/".join(filter(None, identity))
         yield from device_rules.validate_device_identity(path, device_status)
         if identity not in allocated:
             yield checks.invalid(path, device_id, "must be an allocated device in the claim")
         yield from _validate_device_status(path, device_status)
-        if identity in seen:
+        if identity in seen_identities:
             yield checks.duplicate(path, device_id)
-        seen.add(identity)
+        seen_identities.add(identity)
 
 
 def _validate_device_status(path: str, status: Json) -> Causes:
@@ -202,23 +213,27 @@ def _validate_device_status(path: str, status: Json) -> Causes:
         yield checks.too_long(f"{path}.data", DATA_BYTES_MAX)
     elif not isinstance(data, dict | None):
         yield checks.invalid(f"{path}.data", "<value omitted>", "must be a valid JSON object")
-    path = f"{path}.networkData"
-    network = trees.members(status, "networkData")
-    for key, bytes_max in _NETWORK_BYTES_MAX.items():
+    yield from _validate_network_data(f"{path}.networkData", trees.members(status, "networkData"))
+
+
+def _validate_network_data(path: str, network: Json) -> Causes:
+    for key, bytes_max in _BYTES_MAX_BY_NETWORK_FIELD.items():
         yield from checks.at_most_bytes(f"{path}.{key}", network.get(key) or "", bytes_max)
-    path = f"{path}.ips"
+    ips_path = f"{path}.ips"
     addresses = trees.items(network, "ips")
-    yield from device_rules.validate_list(path, addresses, ips.interface_address, items_max=IPS_MAX)
+    yield from device_rules.validate_list(
+        ips_path, addresses, ips.interface_address, items_max=IPS_MAX
+    )
     for index, address in enumerate(addresses[:IPS_MAX]):
         if address in addresses[:index]:
-            yield checks.duplicate(f"{path}[{index}]", address)
+            yield checks.duplicate(f"{ips_path}[{index}]", address)
 
 
 def _allocated_devices(claim: Json) -> set[tuple[str, ...]]:
-    return set(map(_identity, trees.items(claim, "status.allocation.devices.results")))
+    return set(map(_device_identity, trees.items(claim, "status.allocation.devices.results")))
 
 
-def _identity(device: Json) -> tuple[str, ...]:
+def _device_identity(device: Json) -> tuple[str, ...]:
     """Return what identifies an allocated device: its driver, pool, name and share."""
     return tuple(device.get(key) or "" for key in ("driver", "pool", "device", "shareID"))
 
@@ -227,16 +242,3 @@ def _validate_consumer(path: str, consumer: Json) -> Causes:
     for key in ("resource", "name", "uid"):
         if not consumer.get(key):
             yield checks.required(f"{path}.{key}")
-
-
-def _state_cell(obj: Json) -> str:
-    is_deleted = bool(trees.text(obj, "metadata.deletionTimestamp"))
-    states = ["deleted"] if is_deleted else []
-    if trees.at(obj, "status.allocation") is None:
-        if not is_deleted:
-            states.append("pending")
-    else:
-        states.append("allocated")
-        if trees.items(obj, "status.reservedFor"):
-            states.append("reserved")
-    return ",".join(states)

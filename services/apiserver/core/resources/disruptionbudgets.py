@@ -60,12 +60,11 @@ class PodDisruptionBudgets(Strategy):
             yield checks.invalid(
                 "spec", value, "minAvailable and maxUnavailable cannot be both set"
             )
-        # `at_most_all` limits a percentage to 100%.
         yield from workloads.validate_int_or_percent(
-            "spec.minAvailable", min_available, at_most_all=True
+            "spec.minAvailable", min_available, limit_to_100_percent=True
         )
         yield from workloads.validate_int_or_percent(
-            "spec.maxUnavailable", max_unavailable, at_most_all=True
+            "spec.maxUnavailable", max_unavailable, limit_to_100_percent=True
         )
         yield from checks.label_selector("spec.selector", spec.get("selector"))
         policy = spec.get("unhealthyPodEvictionPolicy")

@@ -31,30 +31,30 @@ def validate_dns(spec: Json, field: str) -> Causes:
             yield checks.required(field, "must provide `dnsConfig` when `dnsPolicy` is None")
             return
         if not config.get("nameservers"):
-            text = "must provide at least one DNS nameserver when `dnsPolicy` is None"
-            yield checks.required(f"{field}.nameservers", text)
+            detail = "must provide at least one DNS nameserver when `dnsPolicy` is None"
+            yield checks.required(f"{field}.nameservers", detail)
             return
     if config is None:
         return
     servers = trees.items(config, "nameservers")
     searches = trees.items(config, "searches")
     if len(servers) > _SERVERS_MAX:
-        text = f"must not have more than {_SERVERS_MAX} nameservers"
-        yield checks.invalid(f"{field}.nameservers", servers, text)
-    for path, server in trees.indexed(config, "nameservers", f"{field}."):
-        yield from ips.address(path, server)
+        detail = f"must not have more than {_SERVERS_MAX} nameservers"
+        yield checks.invalid(f"{field}.nameservers", servers, detail)
+    for server_field, server in trees.indexed(config, "nameservers", base=f"{field}."):
+        yield from ips.address(server_field, server)
     if len(searches) > _SEARCHES_MAX:
-        text = f"must not have more than {_SEARCHES_MAX} search paths"
-        yield checks.invalid(f"{field}.searches", searches, text)
+        detail = f"must not have more than {_SEARCHES_MAX} search paths"
+        yield checks.invalid(f"{field}.searches", searches, detail)
     if len(" ".join(searches)) > _SEARCHES_LENGTH_MAX:
-        text = f"must not have more than {_SEARCHES_LENGTH_MAX} characters (including spaces) in "
-        yield checks.invalid(f"{field}.searches", searches, text + "the search list")
-    for path, search in trees.indexed(config, "searches", f"{field}."):
+        detail = f"must not have more than {_SEARCHES_LENGTH_MAX} characters (including spaces) in "
+        yield checks.invalid(f"{field}.searches", searches, detail + "the search list")
+    for search_field, search in trees.indexed(config, "searches", base=f"{field}."):
         if search != ".":
-            yield from checks.named(path, search.removesuffix("."), names.search_domain)
-    for path, option in trees.indexed(config, "options", f"{field}."):
+            yield from checks.named(search_field, search.removesuffix("."), names.search_domain)
+    for option_field, option in trees.indexed(config, "options", base=f"{field}."):
         if not option.get("name"):
-            yield checks.required(path, "must not be empty")
+            yield checks.required(option_field, "must not be empty")
 
 
 def validate_hostname_override(spec: Json, field: str) -> Causes:
@@ -73,7 +73,7 @@ def validate_hostname_override(spec: Json, field: str) -> Causes:
 
 def validate_aliases(spec: Json, field: str) -> Causes:
     """Validate a pod's hostAliases."""
-    for path, alias in trees.indexed(spec, "hostAliases", f"{field}."):
-        yield from ips.address(f"{path}.ip", alias.get("ip") or "")
-        for item_path, name in trees.indexed(alias, "hostnames", f"{path}."):
-            yield from checks.named(item_path, name, names.dns1123_subdomain)
+    for alias_field, alias in trees.indexed(spec, "hostAliases", base=f"{field}."):
+        yield from ips.address(f"{alias_field}.ip", alias.get("ip") or "")
+        for name_field, name in trees.indexed(alias, "hostnames", base=f"{alias_field}."):
+            yield from checks.named(name_field, name, names.dns1123_subdomain)

@@ -30,7 +30,7 @@ HINTS_MAX: Final = 8
 """Maximum number of zone hints, and of node hints, per endpoint."""
 
 _ADDRESS_TYPES: Final = ("FQDN", "IPv4", "IPv6")
-_TOPOLOGY: Final = "deprecatedTopology"
+_DEPRECATED_TOPOLOGY: Final = "deprecatedTopology"
 
 
 def _ports_cell(endpoint_slice: Json) -> str:
@@ -38,7 +38,7 @@ def _ports_cell(endpoint_slice: Json) -> str:
         str(port.get("port", port.get("name", "*")))
         for port in trees.items(endpoint_slice, "ports")
     ]
-    return cols.first_few(texts, "") or cols.UNSET
+    return cols.first_few(texts, default="") or cols.UNSET
 
 
 def _addresses_cell(endpoint_slice: Json) -> str:
@@ -47,7 +47,7 @@ def _addresses_cell(endpoint_slice: Json) -> str:
         for endpoint in trees.items(endpoint_slice, "endpoints")
         for address in endpoint.get("addresses") or ()
     ]
-    return cols.first_few(texts, cols.UNSET)
+    return cols.first_few(texts, default=cols.UNSET)
 
 
 class EndpointSlices(Strategy):
@@ -73,13 +73,13 @@ class EndpointSlices(Strategy):
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Drop deprecatedTopology, which nodeName and zone replace."""
         super().prepare_for_create(obj, ctx)
-        _drop_topology(obj)
+        _drop_deprecated_topology(obj)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Drop deprecatedTopology if the endpoints change."""
         super().prepare_for_update(new, old, ctx)
         if new.get("endpoints") != old.get("endpoints"):
-            _drop_topology(new)
+            _drop_deprecated_topology(new)
 
     def desired_state(self, obj: Json) -> Json:
         """Count label changes towards the generation too."""
@@ -91,13 +91,13 @@ class EndpointSlices(Strategy):
         yield from _validate_slice_ports(obj)
 
     def validate_create(self, obj: Json) -> Causes:
-        """Validate the endpoints."""
+        """Validate the endpoints. `validate_update` uses this too."""
         count = len(trees.items(obj, "endpoints"))
         if count > ENDPOINTS_MAX:
             yield checks.too_many("endpoints", count, ENDPOINTS_MAX)
             return
         for path, endpoint in trees.indexed(obj, "endpoints"):
-            yield from _validate_endpoint(path, endpoint, trees.text(obj, "addressType"))
+            yield from _validate_slice_endpoint(path, endpoint, trees.text(obj, "addressType"))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Validate the endpoints if they change. The addressType is immutable."""
@@ -107,9 +107,9 @@ class EndpointSlices(Strategy):
         yield from checks.immutable("addressType", new.get("addressType"), old.get("addressType"))
 
 
-def _drop_topology(endpoint_slice: Json) -> None:
+def _drop_deprecated_topology(endpoint_slice: Json) -> None:
     for endpoint in trees.items(endpoint_slice, "endpoints"):
-        endpoint.pop(_TOPOLOGY, None)
+        endpoint.pop(_DEPRECATED_TOPOLOGY, None)
 
 
 def _validate_slice_ports(endpoint_slice: Json) -> Causes:
@@ -117,14 +117,14 @@ def _validate_slice_ports(endpoint_slice: Json) -> Causes:
     if count > PORTS_MAX:
         yield checks.too_many("ports", count, PORTS_MAX)
         return
-    seen: set[str] = set()
+    seen_names: set[str] = set()
     for path, port in trees.indexed(endpoint_slice, "ports"):
         name = port.get("name") or ""
         if name:
             yield from checks.named(f"{path}.name", name, names.dns1123_label)
-        if name in seen:
+        if name in seen_names:
             yield checks.duplicate(f"{path}.name", name)
-        seen.add(name)
+        seen_names.add(name)
         yield from checks.unset_or_one_of(f"{path}.protocol", port.get("protocol"), PROTOCOLS)
         yield from _validate_app_protocol(path, port)
 
@@ -134,73 +134,75 @@ def _validate_app_protocol(path: str, port: Json) -> Causes:
         yield from checks.named(f"{path}.appProtocol", port["appProtocol"], names.qualified_name)
 
 
-def _validate_endpoint(path: str, endpoint: Json, address_type: str) -> Causes:
+def _validate_slice_endpoint(path: str, endpoint: Json, address_type: str) -> Causes:
     addresses = trees.items(endpoint, "addresses")
-    field = f"{path}.addresses"
+    addresses_path = f"{path}.addresses"
     if not addresses:
-        yield checks.required(field, "must contain at least 1 address")
+        yield checks.required(addresses_path, "must contain at least 1 address")
     elif len(addresses) > ADDRESSES_MAX:
-        yield checks.too_many(field, len(addresses), ADDRESSES_MAX)
+        yield checks.too_many(addresses_path, len(addresses), ADDRESSES_MAX)
     for index, address in enumerate(addresses):
-        yield from _validate_address(field, index, address, address_type)
+        yield from _validate_slice_address(addresses_path, index, address, address_type)
     if endpoint.get("nodeName") is not None:
         yield from checks.named(f"{path}.nodeName", endpoint["nodeName"], names.dns1123_subdomain)
-    yield from checks.labels(f"{path}.{_TOPOLOGY}", trees.members(endpoint, _TOPOLOGY))
+    yield from checks.labels(
+        f"{path}.{_DEPRECATED_TOPOLOGY}", trees.members(endpoint, _DEPRECATED_TOPOLOGY)
+    )
     if endpoint.get("hostname") is not None:
         yield from checks.named(f"{path}.hostname", endpoint["hostname"], names.dns1123_label)
     hints = trees.members(endpoint, "hints")
-    for key, rule in (("forZones", names.label_value), ("forNodes", names.dns1123_subdomain)):
+    for key, name_rule in (("forZones", names.label_value), ("forNodes", names.dns1123_subdomain)):
         entries = trees.items(hints, key)
         if len(entries) > HINTS_MAX:
             yield checks.too_many(f"{path}.hints.{key}", len(entries), HINTS_MAX)
             return
-        yield from _validate_hints(f"{path}.hints.{key}", entries, rule)
+        yield from _validate_hints(f"{path}.hints.{key}", entries, name_rule)
 
 
 def _validate_hints(
-    field: str, entries: list[Any], rule: Callable[[str], names.Messages]
+    path: str, hints: list[Any], name_rule: Callable[[str], names.Messages]
 ) -> Causes:
-    seen: set[str] = set()
-    for index, hint in enumerate(entries):
+    seen_names: set[str] = set()
+    for index, hint in enumerate(hints):
         name = hint.get("name") or ""
-        if name in seen:
-            yield checks.duplicate(f"{field}[{index}].name", name)
-        seen.add(name)
-        yield from checks.named(f"{field}[{index}].name", name, rule)
+        if name in seen_names:
+            yield checks.duplicate(f"{path}[{index}].name", name)
+        seen_names.add(name)
+        yield from checks.named(f"{path}[{index}].name", name, name_rule)
 
 
-def _validate_address(field: str, index: int, address: str, address_type: str) -> Causes:
-    path = f"{field}[{index}]"
+def _validate_slice_address(list_path: str, index: int, address: str, address_type: str) -> Causes:
+    path = f"{list_path}[{index}]"
     if address_type == "FQDN":
         yield from _validate_fqdn(path, address)
     elif address_type in ("IPv4", "IPv6"):
-        faults = list(ips.address(path, address, canonical=address_type == "IPv6"))
-        yield from faults
-        if not faults:
+        syntax_errors = list(ips.address(path, address, canonical=address_type == "IPv6"))
+        yield from syntax_errors
+        if not syntax_errors:
             if ips.family(address) != address_type:
-                yield checks.invalid(field, address, f"must be an {address_type} address")
+                yield checks.invalid(list_path, address, f"must be an {address_type} address")
             yield from ips.reachable(path, address, loopback=True)
 
 
-def _validate_fqdn(field: str, name: str) -> Causes:
+def _validate_fqdn(path: str, name: str) -> Causes:
     """Require an FQDN of at least two labels; report only the first error."""
     if not name:
-        yield checks.required(field)
+        yield checks.required(path)
         return
     name = name.removesuffix(".")
     if messages := names.dns1123_subdomain(name):
-        yield checks.invalid(field, name, ",".join(messages))
+        yield checks.invalid(path, name, ",".join(messages))
     elif "." not in name:
         detail = "should be a domain with at least two segments separated by dots"
-        yield checks.invalid(field, name, detail)
+        yield checks.invalid(path, name, detail)
     else:
         for label in name.split("."):
             if messages := names.dns1123_label(label):
-                yield checks.invalid(field, label, ",".join(messages))
+                yield checks.invalid(path, label, ",".join(messages))
                 return
 
 
-def _endpoints_cell(endpoints: Json) -> str:
+def _subsets_cell(endpoints: Json) -> str:
     texts: list[str] = []
     for subset in trees.items(endpoints, "subsets"):
         hosts = [address.get("ip") or "" for address in subset.get("addresses") or ()]
@@ -209,7 +211,7 @@ def _endpoints_cell(endpoints: Json) -> str:
             texts += hosts
         for port in ports:
             texts += [f"[{host}]:{port}" if ":" in host else f"{host}:{port}" for host in hosts]
-    return cols.first_few(texts, "" if endpoints.get("subsets") else cols.NONE)
+    return cols.first_few(texts, default="" if endpoints.get("subsets") else cols.NONE)
 
 
 class Endpoints(Strategy):
@@ -219,7 +221,7 @@ class Endpoints(Strategy):
     creates_on_update = True
     columns = (
         cols.NAME,
-        cols.computed("Endpoints", _endpoints_cell, "Addresses and ports that are ready."),
+        cols.computed("Endpoints", _subsets_cell, "Addresses and ports that are ready."),
         cols.AGE,
     )
 
@@ -231,24 +233,28 @@ class Endpoints(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Validate the subsets."""
-        for path, subset in trees.indexed(obj, "subsets"):
+        for subset_path, subset in trees.indexed(obj, "subsets"):
             if not subset.get("addresses") and not subset.get("notReadyAddresses"):
-                yield checks.required(path, "must specify `addresses` or `notReadyAddresses`")
+                yield checks.required(
+                    subset_path, "must specify `addresses` or `notReadyAddresses`"
+                )
             for list_name in ("addresses", "notReadyAddresses"):
-                for item_path, address in trees.indexed(subset, list_name, f"{path}."):
-                    yield from _validate_endpoints_address(item_path, address)
+                for address_path, address in trees.indexed(
+                    subset, list_name, base=f"{subset_path}."
+                ):
+                    yield from _validate_subset_address(address_path, address)
             is_single_port = len(trees.items(subset, "ports")) == 1
-            for item_path, port in trees.indexed(subset, "ports", f"{path}."):
+            for port_path, port in trees.indexed(subset, "ports", base=f"{subset_path}."):
                 if port.get("name") or not is_single_port:
                     name = port.get("name")
-                    yield from checks.required_name(f"{item_path}.name", name, names.dns1123_label)
-                yield from checks.port(f"{item_path}.port", port.get("port") or 0)
-                field = f"{item_path}.protocol"
-                yield from checks.required_one_of(field, port.get("protocol"), PROTOCOLS)
-                yield from _validate_app_protocol(item_path, port)
+                    yield from checks.required_name(f"{port_path}.name", name, names.dns1123_label)
+                yield from checks.port(f"{port_path}.port", port.get("port") or 0)
+                protocol_path = f"{port_path}.protocol"
+                yield from checks.required_one_of(protocol_path, port.get("protocol"), PROTOCOLS)
+                yield from _validate_app_protocol(port_path, port)
 
 
-def _validate_endpoints_address(path: str, address: Json) -> Causes:
+def _validate_subset_address(path: str, address: Json) -> Causes:
     ip = address.get("ip") or ""
     yield from ips.address(f"{path}.ip", ip)
     if address.get("hostname"):

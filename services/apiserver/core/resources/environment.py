@@ -27,7 +27,7 @@ RESOURCES = (
 )
 """The container resources that the downward API can expose, apart from hugepages."""
 
-_ENV_FIELDS = (
+_POD_FIELDS_FOR_ENV = (
     "metadata.name",
     "metadata.namespace",
     "metadata.uid",
@@ -39,7 +39,7 @@ _ENV_FIELDS = (
     "status.podIPs",
 )
 """The pod fields that a variable's fieldRef can name."""
-_KNOWN_FIELDS = frozenset(_ENV_FIELDS) | {
+_KNOWN_POD_FIELDS = frozenset(_POD_FIELDS_FOR_ENV) | {
     "metadata.annotations",
     "metadata.labels",
     "spec.restartPolicy",
@@ -47,22 +47,25 @@ _KNOWN_FIELDS = frozenset(_ENV_FIELDS) | {
     "status.phase",
 }
 """All pod fields that the downward API knows; any other gives "error converting fieldPath"."""
-_SUBSCRIPTED = ("metadata.annotations", "metadata.labels")
-_HUGEPAGES = ("requests.hugepages-", "limits.hugepages-")
-_SOURCES = ("fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef", "fileKeyRef")
-_NO_SOURCE = (
+_SUBSCRIPTABLE_POD_FIELDS = ("metadata.annotations", "metadata.labels")
+_HUGEPAGES_PREFIXES = ("requests.hugepages-", "limits.hugepages-")
+_VALUE_FROM_KEYS = ("fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef", "fileKeyRef")
+_NO_SOURCE_DETAIL = (
     "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef`, `secretKeyRef` or "
     "`fileKeyRef`"
 )
-_TOO_MANY = "may not have more than one field specified at a time"
-_SUFFIXES = ("", "k", "M", "G", "T", "P", "E", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei")
-_BYTE_DIVISORS = tuple(f"1{suffix}" for suffix in _SUFFIXES)
-_BYTES_TEXT = f"only divisor's values {', '.join(_BYTE_DIVISORS)} are supported with the "
-_DIVISORS: dict[str, tuple[Collection[str], str]] = {
+_SEVERAL_SOURCES_DETAIL = "may not have more than one field specified at a time"
+_BYTE_SUFFIXES = ("", "k", "M", "G", "T", "P", "E", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei")
+_BYTE_DIVISORS = tuple(f"1{suffix}" for suffix in _BYTE_SUFFIXES)
+_BYTE_DIVISORS_DETAIL = f"only divisor's values {', '.join(_BYTE_DIVISORS)} are supported with the "
+_DIVISOR_RULES: dict[str, tuple[Collection[str], str]] = {
     "cpu": (("1m", "1"), "only divisor's values 1m and 1 are supported with the cpu resource"),
-    "memory": (_BYTE_DIVISORS, f"{_BYTES_TEXT}memory resource"),
-    "ephemeral-storage": (_BYTE_DIVISORS, f"{_BYTES_TEXT}local ephemeral storage resource"),
-    "hugepages": (_BYTE_DIVISORS, f"{_BYTES_TEXT}hugepages resource"),
+    "memory": (_BYTE_DIVISORS, f"{_BYTE_DIVISORS_DETAIL}memory resource"),
+    "ephemeral-storage": (
+        _BYTE_DIVISORS,
+        f"{_BYTE_DIVISORS_DETAIL}local ephemeral storage resource",
+    ),
+    "hugepages": (_BYTE_DIVISORS, f"{_BYTE_DIVISORS_DETAIL}hugepages resource"),
 }
 """For each resource, the allowed divisors and the error message for any other."""
 
@@ -76,52 +79,60 @@ def validate_environment(container: Json, field: str) -> Causes:
         if name_errors:  # checked first, to save building the field path for a valid name
             yield from checks.required_name(f"{field}.env[{index}].name", name, names.env_var_name)
         if source is not None:
-            path = f"{field}.env[{index}].valueFrom"
-            yield from _validate_source(source, path)
-            yield from _require_one_source(variable, source, path)
-    for path, source in trees.indexed(container, "envFrom", f"{field}."):
-        yield from _validate_env_from(source, path, f"{field}.envFrom")
+            value_from_field = f"{field}.env[{index}].valueFrom"
+            yield from _validate_value_from(source, value_from_field)
+            yield from _require_one_source(variable, source, value_from_field)
+    for source_field, source in trees.indexed(container, "envFrom", base=f"{field}."):
+        yield from _validate_env_from(
+            source, item_field=source_field, list_field=f"{field}.envFrom"
+        )
 
 
 def validate_file_volumes(container: Json, field: str, volumes: Mapping[str, Json]) -> Causes:
     """Check that each of a container's fileKeyRefs refers to an emptyDir volume."""
     for index, variable in enumerate(trees.items(container, "env")):
-        source = trees.at(variable, "valueFrom.fileKeyRef") if "valueFrom" in variable else None
-        if not isinstance(source, dict):
+        file_key_ref = (
+            trees.at(variable, "valueFrom.fileKeyRef") if "valueFrom" in variable else None
+        )
+        if not isinstance(file_key_ref, dict):
             continue
-        name = source.get("volumeName") or ""
-        path = f"{field}.env[{index}].valueFrom.fileKeyRef.volumeName"
-        if name not in volumes:
-            yield checks.not_found(path, name)
-        elif volumes[name].get("emptyDir") is None:
-            yield checks.invalid(path, name, "referenced volume must be of type emptyDir")
+        volume_name = file_key_ref.get("volumeName") or ""
+        volume_name_field = f"{field}.env[{index}].valueFrom.fileKeyRef.volumeName"
+        if volume_name not in volumes:
+            yield checks.not_found(volume_name_field, volume_name)
+        elif volumes[volume_name].get("emptyDir") is None:
+            yield checks.invalid(
+                volume_name_field, volume_name, "referenced volume must be of type emptyDir"
+            )
 
 
 def validate_field_reference(
-    reference: Json, field: str, supported: Collection[str] = _ENV_FIELDS
+    reference: Json, field: str, supported: Collection[str] = _POD_FIELDS_FOR_ENV
 ) -> Causes:
     """Validate a fieldRef against the supported pod fields."""
-    version = reference.get("apiVersion", "v1")
-    path = reference.get("fieldPath") or ""
-    if not version:
+    api_version = reference.get("apiVersion", "v1")
+    pod_field = reference.get("fieldPath") or ""
+    if not api_version:
         yield checks.required(f"{field}.apiVersion")
         return
-    if not path:
+    if not pod_field:
         yield checks.required(f"{field}.fieldPath")
         return
-    base, subscript = _split_subscript(path)
-    problem = _conversion_problem(version, path, base, is_subscripted=subscript is not None)
+    map_name, subscript = _split_subscript(pod_field)
+    problem = _conversion_problem(
+        api_version, pod_field, map_name, is_subscripted=subscript is not None
+    )
     if problem:
-        text = f"error converting fieldPath: {problem}"
-        yield checks.invalid(f"{field}.fieldPath", path, text)
+        detail = f"error converting fieldPath: {problem}"
+        yield checks.invalid(f"{field}.fieldPath", pod_field, detail)
     elif subscript is not None:
-        key = subscript.lower() if base == "metadata.annotations" else subscript
+        key = subscript.lower() if map_name == "metadata.annotations" else subscript
         yield from checks.named(field, key, names.qualified_name)
     else:
-        if path == "spec.host":  # an old alias
-            path = "spec.nodeName"
-        if path not in supported:
-            yield checks.not_supported(f"{field}.fieldPath", path, sorted(supported))
+        if pod_field == "spec.host":  # an old alias
+            pod_field = "spec.nodeName"
+        if pod_field not in supported:
+            yield checks.not_supported(f"{field}.fieldPath", pod_field, sorted(supported))
 
 
 def validate_resource_reference(reference: Json, field: str, *, is_file: bool = False) -> Causes:
@@ -131,76 +142,78 @@ def validate_resource_reference(reference: Json, field: str, *, is_file: bool = 
         yield checks.required(f"{field}.containerName")
     elif not resource:
         yield checks.required(f"{field}.resource")
-    elif resource not in RESOURCES and not resource.startswith(_HUGEPAGES):
+    elif resource not in RESOURCES and not resource.startswith(_HUGEPAGES_PREFIXES):
         yield checks.not_supported(f"{field}.resource", resource, RESOURCES)
     divisor = str(reference.get("divisor") or "0")
     _, _, resource_name = resource.partition(".")
-    if resource.startswith(_HUGEPAGES):
+    if resource.startswith(_HUGEPAGES_PREFIXES):
         resource_name = "hugepages"
     # A divisor of zero counts as unset.
-    if resource_name in _DIVISORS and quantity.parse(divisor):
-        allowed, text = _DIVISORS[resource_name]
-        if quantity.canonical(divisor) not in allowed:
-            yield checks.invalid(f"{field}.divisor", resource, text)
+    if resource_name in _DIVISOR_RULES and quantity.parse(divisor) != 0:
+        allowed_divisors, detail = _DIVISOR_RULES[resource_name]
+        if quantity.canonical(divisor) not in allowed_divisors:
+            yield checks.invalid(f"{field}.divisor", resource, detail)
 
 
-def _split_subscript(path: str) -> tuple[str, str | None]:
-    """Split `metadata.labels['a']` into field and key; the key is None without a subscript."""
-    base, opened, subscript = path.removesuffix("']").partition("['")
-    if path.endswith("']") and opened and base:
-        return base, subscript
-    return path, None
+def _split_subscript(pod_field: str) -> tuple[str, str | None]:
+    """Split `metadata.labels['a']` into name and subscript. A missing subscript is None."""
+    map_name, opening_bracket, subscript = pod_field.removesuffix("']").partition("['")
+    if pod_field.endswith("']") and opening_bracket and map_name:
+        return map_name, subscript
+    return pod_field, None
 
 
-def _conversion_problem(version: str, path: str, base: str, *, is_subscripted: bool) -> str:
+def _conversion_problem(
+    api_version: str, pod_field: str, map_name: str, *, is_subscripted: bool
+) -> str:
     """Return why the downward API does not know a field path, or "" if it does.
 
     Kubernetes: `ConvertDownwardAPIFieldLabel`.
     """
-    if version != "v1":
-        return f"unsupported pod version: {version}"
+    if api_version != "v1":
+        return f"unsupported pod version: {api_version}"
     if is_subscripted:
-        is_supported = base in _SUBSCRIPTED
-        return "" if is_supported else f"field label does not support subscript: {path}"
-    is_supported = path in _KNOWN_FIELDS or path == "spec.host"
-    return "" if is_supported else f"field label not supported: {path}"
+        is_supported = map_name in _SUBSCRIPTABLE_POD_FIELDS
+        return "" if is_supported else f"field label does not support subscript: {pod_field}"
+    is_supported = pod_field in _KNOWN_POD_FIELDS or pod_field == "spec.host"
+    return "" if is_supported else f"field label not supported: {pod_field}"
 
 
-def _validate_source(source: Json, field: str) -> Causes:
-    if (source_ref := source.get("fieldRef")) is not None:
+def _validate_value_from(value_from: Json, field: str) -> Causes:
+    if (source_ref := value_from.get("fieldRef")) is not None:
         yield from validate_field_reference(source_ref, f"{field}.fieldRef")
-    if (source_ref := source.get("resourceFieldRef")) is not None:
+    if (source_ref := value_from.get("resourceFieldRef")) is not None:
         yield from validate_resource_reference(source_ref, f"{field}.resourceFieldRef")
     for kind in ("configMapKeyRef", "secretKeyRef"):
-        if (source_ref := source.get(kind)) is not None:
+        if (source_ref := value_from.get(kind)) is not None:
             name = source_ref.get("name") or ""
             yield from checks.named(f"{field}.{kind}.name", name, names.dns1123_subdomain)
             yield from checks.required_name(
                 f"{field}.{kind}.key", source_ref.get("key"), names.config_key
             )
-    if (source_ref := source.get("fileKeyRef")) is not None:
+    if (source_ref := value_from.get("fileKeyRef")) is not None:
         yield from _validate_file_key_ref(source_ref, f"{field}.fileKeyRef")
 
 
-def _validate_file_key_ref(source: Json, field: str) -> Causes:
-    yield from checks.required_name(f"{field}.key", source.get("key"), names.env_var_name)
-    volume_name = source.get("volumeName")
+def _validate_file_key_ref(file_key_ref: Json, field: str) -> Causes:
+    yield from checks.required_name(f"{field}.key", file_key_ref.get("key"), names.env_var_name)
+    volume_name = file_key_ref.get("volumeName")
     yield from checks.required_name(f"{field}.volumeName", volume_name, names.dns1123_label)
-    path = source.get("path") or ""
-    if not path:
+    file_path = file_key_ref.get("path") or ""
+    if not file_path:
         yield checks.required(f"{field}.path")
     else:
-        yield from checks.no_backsteps(f"{field}.path", path)
+        yield from checks.no_backsteps(f"{field}.path", file_path)
 
 
-def _require_one_source(variable: Json, source: Json, field: str) -> Causes:
-    source_count = sum(source.get(kind) is not None for kind in _SOURCES)
+def _require_one_source(variable: Json, value_from: Json, field: str) -> Causes:
+    source_count = sum(value_from.get(kind) is not None for kind in _VALUE_FROM_KEYS)
     if not source_count:
-        yield checks.invalid(field, "", _NO_SOURCE)
+        yield checks.invalid(field, "", _NO_SOURCE_DETAIL)
     elif variable.get("value"):
         yield checks.invalid(field, "", "may not be specified when `value` is not empty")
     elif source_count > 1:
-        yield checks.invalid(field, "", _TOO_MANY)
+        yield checks.invalid(field, "", _SEVERAL_SOURCES_DETAIL)
 
 
 def _validate_env_from(source: Json, item_field: str, list_field: str) -> Causes:
@@ -221,7 +234,7 @@ def _validate_env_from(source: Json, item_field: str, list_field: str) -> Causes
     if not source_count:
         yield checks.invalid(list_field, "", "must specify one of: `configMapRef` or `secretRef`")
     elif source_count > 1:
-        yield checks.invalid(list_field, "", _TOO_MANY)
+        yield checks.invalid(list_field, "", _SEVERAL_SOURCES_DETAIL)
 
 
 def _mask_trailing_hyphen(name: str) -> str:

@@ -23,13 +23,13 @@ from ..rules import checks
 from ..rules.checks import Causes
 from ..writing import convert
 
-WORD_BYTES_MAX: Final = 128
-NOTE_BYTES_MAX: Final = 1024
-SERIES_MIN: Final = 2
+REPORTING_FIELD_BYTES_MAX: Final = 128
+MESSAGE_BYTES_MAX: Final = 1024
+SERIES_COUNT_MIN: Final = 2
 """A series needs at least two occurrences."""
 
 _TYPES: Final = ("Normal", "Warning")
-_IMMUTABLE_FIELDS: Final = {
+_ERROR_PATH_BY_IMMUTABLE_FIELD: Final = {
     key: "reportingController" if key == "reportingComponent" else key
     for key in (
         "involvedObject",
@@ -47,7 +47,6 @@ _IMMUTABLE_FIELDS: Final = {
         "reportingInstance",
     )
 }
-"""The immutable fields of the v1 form, each with its name in error messages."""
 _REFERENCE_FIELDS: Final = (
     "apiVersion",
     "fieldPath",
@@ -96,8 +95,7 @@ class Events(Strategy):
     skips_schema_validation = True
     creates_on_update = True
     name_rule = staticmethod(names.path_segment)
-    controller_field: ClassVar[str] = "reportingComponent"
-    """The name of the reporting component's field in error messages."""
+    controller_error_path: ClassVar[str] = "reportingComponent"
     field_paths = selectable(
         *(f"involvedObject.{key}" for key in _REFERENCE_FIELDS),
         "reason",
@@ -126,22 +124,24 @@ class Events(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Check involvedObject's namespace, and the reporting fields if eventTime is set."""
-        involved_ns = trees.text(obj, "involvedObject.namespace")
-        event_ns = trees.namespace_of(obj)
+        involved_namespace = trees.text(obj, "involvedObject.namespace")
+        event_namespace = trees.namespace_of(obj)
         has_event_time = bool(obj.get("eventTime"))
         # An event about a namespaced object must be in that object's namespace, unless the event
         # has an eventTime. An event about a cluster-scoped object must be in "default"; with an
         # eventTime, "kube-system" is allowed too.
-        if involved_ns:
-            is_valid = has_event_time or involved_ns == event_ns
+        if involved_namespace:
+            is_valid = has_event_time or involved_namespace == event_namespace
         else:
-            is_valid = event_ns == "default" or (has_event_time and event_ns == "kube-system")
+            is_valid = event_namespace == "default" or (
+                has_event_time and event_namespace == "kube-system"
+            )
         if not is_valid:
             yield checks.invalid(
-                "involvedObject.namespace", involved_ns, "does not match event.namespace"
+                "involvedObject.namespace", involved_namespace, "does not match event.namespace"
             )
         if has_event_time:
-            yield from _validate_reporting(obj, self.controller_field)
+            yield from _validate_reporting(obj, self.controller_error_path)
 
     def selectable_fields(self, obj: Json) -> Mapping[str, str]:
         """Add the `source` field selector."""
@@ -149,17 +149,17 @@ class Events(Strategy):
         return {**super().selectable_fields(obj), "source": source}
 
 
-def _validate_reporting(event: Json, controller_field: str) -> Causes:
+def _validate_reporting(event: Json, controller_error_path: str) -> Causes:
     """Validate the fields that are required on events with an eventTime."""
     controller = event.get("reportingComponent")
     if not controller:
-        yield checks.required(controller_field)
-    yield from checks.named(controller_field, controller, names.qualified_name)
+        yield checks.required(controller_error_path)
+    yield from checks.named(controller_error_path, controller, names.qualified_name)
     for key in ("reportingInstance", "action", "reason"):
         if not event.get(key):
             yield checks.required(key)
-        yield from _validate_length(key, event, WORD_BYTES_MAX)
-    yield from _validate_length("message", event, NOTE_BYTES_MAX)
+        yield from _validate_length(key, event, REPORTING_FIELD_BYTES_MAX)
+    yield from _validate_length("message", event, MESSAGE_BYTES_MAX)
 
 
 def _validate_length(key: str, event: Json, bytes_max: int) -> Causes:
@@ -167,13 +167,13 @@ def _validate_length(key: str, event: Json, bytes_max: int) -> Causes:
         yield checks.invalid(key, "", f"can have at most {bytes_max} characters")
 
 
-def _as_stored(event: Json) -> Json:
+def _as_v1(event: Json) -> Json:
     return convert.to_storage(event, convert.NEW_EVENTS)
 
 
-def _adapt_column(column: Column) -> Column:
+def _with_conversion_to_v1(column: Column) -> Column:
     """Adapt a column of v1 Events to events.k8s.io/v1."""
-    return replace(column, value=lambda event, now: column.value(_as_stored(event), now))
+    return replace(column, value=lambda event, now: column.value(_as_v1(event), now))
 
 
 class NewEvents(Events):
@@ -184,8 +184,8 @@ class NewEvents(Events):
 
     allows_unqualified_finalizers = False
     name_rule = staticmethod(names.dns1123_subdomain)
-    controller_field = "reportingController"
-    columns = tuple(_adapt_column(column) for column in Events.columns)
+    controller_error_path = "reportingController"
+    columns = tuple(_with_conversion_to_v1(column) for column in Events.columns)
     # Each keyword maps a field selector to its path in the v1 form. An underscore stands for a dot:
     # `regarding_kind` is the selector `regarding.kind`.
     field_paths = selectable(
@@ -197,11 +197,11 @@ class NewEvents(Events):
 
     def validate(self, obj: Json) -> Causes:
         """Validate the event in its v1 form."""
-        yield from super().validate(_as_stored(obj))
+        yield from super().validate(_as_v1(obj))
 
     def validate_create(self, obj: Json) -> Causes:
         """Require eventTime and a valid type, and forbid the deprecated fields."""
-        event = _as_stored(obj)
+        event = _as_v1(obj)
         yield from _validate_series(event)
         if not event.get("eventTime"):
             yield checks.required("eventTime")
@@ -213,32 +213,32 @@ class NewEvents(Events):
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Only the series may change; the other fields are immutable."""
-        after = _as_stored(new)
-        before = _as_stored(old)
-        if after.get("series") != before.get("series"):
-            yield from _validate_series(after)
-        for key, field_name in _IMMUTABLE_FIELDS.items():
-            unset: Json | None = {} if key in ("involvedObject", "source") else None
-            if after.get(key, unset) != before.get(key, unset):
+        new_v1 = _as_v1(new)
+        old_v1 = _as_v1(old)
+        if new_v1.get("series") != old_v1.get("series"):
+            yield from _validate_series(new_v1)
+        for key, error_path in _ERROR_PATH_BY_IMMUTABLE_FIELD.items():
+            value_if_unset: Json | None = {} if key in ("involvedObject", "source") else None
+            if new_v1.get(key, value_if_unset) != old_v1.get(key, value_if_unset):
                 yield checks.invalid(
-                    field_name, _internal_form(key, after.get(key)), checks.IMMUTABLE
+                    error_path, _in_go_form(key, new_v1.get(key)), checks.IMMUTABLE
                 )
 
     def selectable_fields(self, obj: Json) -> Mapping[str, str]:
         """Read the selectable fields from the v1 form, without the `source` that `Events` adds."""
-        return Strategy.selectable_fields(self, _as_stored(obj))
+        return Strategy.selectable_fields(self, _as_v1(obj))
 
 
 def _validate_series(event: Json) -> Causes:
     series = event.get("series")
     if series is not None:
-        if (series.get("count") or 0) < SERIES_MIN:
-            yield checks.invalid("series.count", "", f"should be at least {SERIES_MIN}")
+        if (series.get("count") or 0) < SERIES_COUNT_MIN:
+            yield checks.invalid("series.count", "", f"should be at least {SERIES_COUNT_MIN}")
         if not series.get("lastObservedTime"):
             yield checks.required("series.lastObservedTime")
 
 
-def _internal_form(key: str, value: Any) -> Any:
+def _in_go_form(key: str, value: Any) -> Any:
     """Return a field's value as Kubernetes prints it in an error: with Go's field names."""
     if key in ("involvedObject", "related") and value is not None:
         return checks.with_go_names(

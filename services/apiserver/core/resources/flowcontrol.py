@@ -26,9 +26,10 @@ QUEUES_MAX: Final = 10_000_000
 HASH_BITS_MAX: Final = 60
 """The hash bits available for shuffle sharding. Each queue of a hand uses log2(queues) bits."""
 
-_EXEMPT: Final = "exempt"
-_QUEUING: Final = "spec.limited.limitResponse.queuing"
-_SUBJECT_FIELDS: Final = {"Group": "group", "ServiceAccount": "serviceAccount", "User": "user"}
+_EXEMPT_NAME: Final = "exempt"
+_QUEUING_PATH: Final = "spec.limited.limitResponse.queuing"
+_KEY_BY_SUBJECT_KIND: Final = {"Group": "group", "ServiceAccount": "serviceAccount", "User": "user"}
+_DISTINGUISHERS: Final = ("ByNamespace", "ByUser")
 _VERBS: Final = (
     "create",
     "delete",
@@ -42,7 +43,7 @@ _VERBS: Final = (
 )
 
 
-class _Configuration(Strategy):
+class _FlowControlStrategy(Strategy):
     """What FlowSchemas and priority levels have in common."""
 
     skips_schema_validation = True
@@ -60,7 +61,14 @@ class _Configuration(Strategy):
         yield from _validate_conditions(new)
 
 
-class FlowSchemas(_Configuration):
+def _missing_level_cell(obj: Json) -> str:
+    for condition in trees.items(obj, "status.conditions"):
+        if condition.get("type") == "Dangling":
+            return condition.get("status") or "?"
+    return "?"
+
+
+class FlowSchemas(_FlowControlStrategy):
     """flowcontrol.apiserver.k8s.io/v1 FlowSchema."""
 
     columns = (
@@ -75,7 +83,7 @@ class FlowSchemas(_Configuration):
         cols.AGE,
         cols.computed(
             "MissingPL",
-            lambda obj: _missing_level_cell(obj),
+            _missing_level_cell,
             "Whether the priority level is missing.",
         ),
     )
@@ -88,33 +96,33 @@ class FlowSchemas(_Configuration):
     def validate(self, obj: Json) -> Causes:
         """Validate the precedence, distinguisher, priority level reference and rules."""
         spec = trees.members(obj, "spec")
-        field = "spec.matchingPrecedence"
+        precedence_path = "spec.matchingPrecedence"
         precedence = spec.get("matchingPrecedence") or 0
         if precedence <= 0:
-            yield checks.invalid(field, precedence, "must be a positive value")
+            yield checks.invalid(precedence_path, precedence, "must be a positive value")
         if precedence > PRECEDENCE_MAX:
-            yield checks.invalid(field, precedence, f"must not be greater than {PRECEDENCE_MAX}")
-        if precedence == 1 and trees.name_of(obj) != _EXEMPT:
-            detail = f"only the schema named '{_EXEMPT}' may have matchingPrecedence 1"
-            yield checks.invalid(field, precedence, detail)
+            detail = f"must not be greater than {PRECEDENCE_MAX}"
+            yield checks.invalid(precedence_path, precedence, detail)
+        if precedence == 1 and trees.name_of(obj) != _EXEMPT_NAME:
+            detail = f"only the schema named '{_EXEMPT_NAME}' may have matchingPrecedence 1"
+            yield checks.invalid(precedence_path, precedence, detail)
         method = spec.get("distinguisherMethod")
-        if method is not None and method.get("type") not in ("ByNamespace", "ByUser"):
+        if method is not None and method.get("type") not in _DISTINGUISHERS:
             # Kubernetes' message shows the whole Go struct, whose field is named `Type`.
             value = checks.with_go_names(method, Type="type")
-            supported = ("ByNamespace", "ByUser")
-            yield checks.not_supported("spec.distinguisherMethod.type", value, supported)
-        field = "spec.priorityLevelConfiguration.name"
-        level = trees.text(spec, "priorityLevelConfiguration.name")
-        if level:
-            yield from checks.named(field, level, names.dns1123_subdomain)
+            yield checks.not_supported("spec.distinguisherMethod.type", value, _DISTINGUISHERS)
+        level_path = "spec.priorityLevelConfiguration.name"
+        level_name = trees.text(spec, "priorityLevelConfiguration.name")
+        if level_name:
+            yield from checks.named(level_path, level_name, names.dns1123_subdomain)
         else:
-            yield checks.required(field, "must reference a priority level")
-        for path, rule in trees.indexed(spec, "rules", "spec."):
+            yield checks.required(level_path, "must reference a priority level")
+        for path, rule in trees.indexed(spec, "rules", base="spec."):
             yield from _validate_rule(path, rule)
-        yield from _require_fixed_spec(obj, SCHEMAS)
+        yield from _require_default_spec_if_mandatory(obj, SCHEMAS)
 
 
-class PriorityLevels(_Configuration):
+class PriorityLevels(_FlowControlStrategy):
     """flowcontrol.apiserver.k8s.io/v1 PriorityLevelConfiguration."""
 
     columns = (
@@ -126,16 +134,16 @@ class PriorityLevels(_Configuration):
             "Share of the API server's concurrency limit.",
         ),
         cols.computed(
-            "Queues", lambda obj: _number_cell(obj, f"{_QUEUING}.queues"), "Number of queues."
+            "Queues", lambda obj: _number_cell(obj, f"{_QUEUING_PATH}.queues"), "Number of queues."
         ),
         cols.computed(
             "HandSize",
-            lambda obj: _number_cell(obj, f"{_QUEUING}.handSize"),
+            lambda obj: _number_cell(obj, f"{_QUEUING_PATH}.handSize"),
             "Number of queues assigned to each flow.",
         ),
         cols.computed(
             "QueueLengthLimit",
-            lambda obj: _number_cell(obj, f"{_QUEUING}.queueLengthLimit"),
+            lambda obj: _number_cell(obj, f"{_QUEUING_PATH}.queueLengthLimit"),
             "Maximum number of waiting requests per queue.",
         ),
         cols.AGE,
@@ -145,42 +153,44 @@ class PriorityLevels(_Configuration):
         """Require `spec.limited` for the type Limited, and forbid it for Exempt."""
         spec = trees.members(obj, "spec")
         type_ = spec.get("type")
-        limited = spec.get("limited")
-        exempt = spec.get("exempt")
-        if (trees.name_of(obj) == _EXEMPT) != (type_ == "Exempt"):
+        limited_spec = spec.get("limited")
+        exempt_spec = spec.get("exempt")
+        has_exempt_name = trees.name_of(obj) == _EXEMPT_NAME
+        has_exempt_type = type_ == "Exempt"
+        if has_exempt_name != has_exempt_type:
             detail = "must be 'Exempt' if and only if `name` is 'exempt'"
             yield checks.invalid("spec.type", type_ or "", detail)
-        if type_ == "Exempt":
-            if limited is not None:
+        if has_exempt_type:
+            if limited_spec is not None:
                 yield checks.forbidden("spec.limited", "must be nil if the type is not Limited")
-            shares = trees.at(exempt, "nominalConcurrencyShares")
+            shares = trees.at(exempt_spec, "nominalConcurrencyShares")
             yield from _require_non_negative("spec.exempt.nominalConcurrencyShares", shares)
-            lendable = trees.at(exempt, "lendablePercent")
+            lendable = trees.at(exempt_spec, "lendablePercent")
             yield from checks.within("spec.exempt.lendablePercent", lendable, 0, 100)
         elif type_ == "Limited":
-            if exempt is not None:
+            if exempt_spec is not None:
                 yield checks.forbidden("spec.exempt", "must be nil if the type is Limited")
-            if limited is None:
+            if limited_spec is None:
                 yield checks.required("spec.limited", "must not be empty when type is Limited")
             else:
-                yield from _validate_limited(limited)
+                yield from _validate_limited(limited_spec)
         else:
             yield checks.not_supported("spec.type", type_ or "", ("Exempt", "Limited"))
-        yield from _require_fixed_spec(obj, LEVELS)
+        yield from _require_default_spec_if_mandatory(obj, LEVELS)
 
 
-def _require_fixed_spec(obj: Json, defaults: Iterable[Json]) -> Causes:
+def _require_default_spec_if_mandatory(obj: Json, built_in_objects: Iterable[Json]) -> Causes:
     """Require that the mandatory objects, `exempt` and `catch-all`, keep their default spec.
 
-    `defaults` are the built-in objects of the same kind. Only `spec.exempt` may differ.
+    Only `spec.exempt` may differ.
     """
     name = trees.name_of(obj)
     if name not in MANDATORY:
         return
     spec = trees.members(obj, "spec")
-    for default in defaults:
-        is_fixed = trees.without(spec, "exempt") == trees.without(default["spec"], "exempt")
-        if trees.name_of(default) == name and not is_fixed:
+    for built_in in built_in_objects:
+        has_same_spec = trees.without(spec, "exempt") == trees.without(built_in["spec"], "exempt")
+        if trees.name_of(built_in) == name and not has_same_spec:
             yield checks.invalid("spec", spec, f"spec of '{name}' must equal the fixed value")
 
 
@@ -198,55 +208,58 @@ def _validate_conditions(obj: Json) -> Causes:
 def _validate_rule(path: str, rule: Json) -> Causes:
     if not rule.get("subjects"):
         yield checks.required(f"{path}.subjects", "subjects must contain at least one value")
-    for item_path, subject in trees.indexed(rule, "subjects", f"{path}."):
-        yield from _validate_subject(item_path, subject)
+    for subject_path, subject in trees.indexed(rule, "subjects", base=f"{path}."):
+        yield from _validate_subject(subject_path, subject)
     if not trees.items(rule, "resourceRules") and not trees.items(rule, "nonResourceRules"):
         yield checks.required(
             path, "at least one of resourceRules and nonResourceRules has to be non-empty"
         )
-    for item_path, resource_rule in trees.indexed(rule, "resourceRules", f"{path}."):
-        yield from _validate_resource_rule(item_path, resource_rule)
-    for item_path, url_rule in trees.indexed(rule, "nonResourceRules", f"{path}."):
-        yield from _validate_verbs(item_path, url_rule)
-        detail = "nonResourceURLs must contain at least one value"
-        urls = trees.items(url_rule, "nonResourceURLs")
-        yield from checks.all_or_some(
-            f"{item_path}.nonResourceURLs", urls, "non-resource URLs", detail
-        )
-        if "*" in urls:
-            continue
-        for index, url in enumerate(urls):
-            if fault := _url_error(url):
-                yield checks.invalid(f"{item_path}.nonResourceURLs[{index}]", url, fault)
+    for resource_rule_path, resource_rule in trees.indexed(rule, "resourceRules", base=f"{path}."):
+        yield from _validate_resource_rule(resource_rule_path, resource_rule)
+    for url_rule_path, url_rule in trees.indexed(rule, "nonResourceRules", base=f"{path}."):
+        yield from _validate_non_resource_rule(url_rule_path, url_rule)
+
+
+def _validate_non_resource_rule(path: str, rule: Json) -> Causes:
+    yield from _validate_verbs(path, rule)
+    urls_path = f"{path}.nonResourceURLs"
+    urls = trees.items(rule, "nonResourceURLs")
+    detail = "nonResourceURLs must contain at least one value"
+    yield from checks.all_or_some(urls_path, urls, "non-resource URLs", detail)
+    if "*" in urls:
+        return
+    for index, url in enumerate(urls):
+        if url_error := _url_error(url):
+            yield checks.invalid(f"{urls_path}[{index}]", url, url_error)
 
 
 def _validate_subject(path: str, subject: Json) -> Causes:
     kind = subject.get("kind") or ""
-    if kind not in _SUBJECT_FIELDS:
-        yield checks.not_supported(f"{path}.kind", kind, _SUBJECT_FIELDS)
+    if kind not in _KEY_BY_SUBJECT_KIND:
+        yield checks.not_supported(f"{path}.kind", kind, _KEY_BY_SUBJECT_KIND)
         return
-    member = _SUBJECT_FIELDS[kind]
-    subject_spec = subject.get(member)
-    field = f"{path}.{member}"
+    spec_key = _KEY_BY_SUBJECT_KIND[kind]
+    subject_spec = subject.get(spec_key)
+    spec_path = f"{path}.{spec_key}"
     if subject_spec is None:
-        yield checks.required(field, f"{member} is required when subject kind is '{kind}'")
+        yield checks.required(spec_path, f"{spec_key} is required when subject kind is '{kind}'")
     elif not subject_spec.get("name"):
-        yield checks.required(f"{field}.name")
+        yield checks.required(f"{spec_path}.name")
     elif kind == "ServiceAccount" and subject_spec["name"] != "*":
-        yield from checks.named(f"{field}.name", subject_spec["name"], names.dns1123_subdomain)
+        yield from checks.named(f"{spec_path}.name", subject_spec["name"], names.dns1123_subdomain)
     if kind == "ServiceAccount" and subject_spec is not None:
         if subject_spec.get("namespace"):
             yield from checks.named(
-                f"{field}.namespace", subject_spec["namespace"], names.dns1123_label
+                f"{spec_path}.namespace", subject_spec["namespace"], names.dns1123_label
             )
         else:
             detail = "must specify namespace for service account"
-            yield checks.required(f"{field}.namespace", detail)
-    for other in ("ServiceAccount", "User", "Group"):
-        key = _SUBJECT_FIELDS[other]
-        if other != kind and subject.get(key) is not None:
-            detail = f"{key} is forbidden when subject kind is not '{other}'"
-            yield checks.forbidden(f"{path}.{key}", detail)
+            yield checks.required(f"{spec_path}.namespace", detail)
+    for other_kind in ("ServiceAccount", "User", "Group"):
+        other_key = _KEY_BY_SUBJECT_KIND[other_kind]
+        if other_kind != kind and subject.get(other_key) is not None:
+            detail = f"{other_key} is forbidden when subject kind is not '{other_kind}'"
+            yield checks.forbidden(f"{path}.{other_key}", detail)
 
 
 def _validate_resource_rule(path: str, rule: Json) -> Causes:
@@ -257,25 +270,27 @@ def _validate_resource_rule(path: str, rule: Json) -> Causes:
     ):
         detail = f"resource rules must supply at least one {singular}"
         yield from checks.all_or_some(f"{path}.{key}", trees.items(rule, key), plural, detail)
-    field = f"{path}.namespaces"
+    namespaces_path = f"{path}.namespaces"
     namespaces = trees.items(rule, "namespaces")
     if namespaces or not rule.get("clusterScope"):
         detail = "resource rules that are not cluster scoped must supply at least one namespace"
-        yield from checks.all_or_some(field, namespaces, "namespaces", detail)
+        yield from checks.all_or_some(namespaces_path, namespaces, "namespaces", detail)
     if "*" in namespaces:
         return
     for index, name in enumerate(namespaces):
         for message in names.dns1123_label(name):
             detail = f"each member of this list must be '*' or a DNS-1123 label; {message}"
-            yield checks.invalid(f"{field}[{index}]", name, detail)
+            yield checks.invalid(f"{namespaces_path}[{index}]", name, detail)
 
 
 def _validate_verbs(path: str, rule: Json) -> Causes:
-    field = f"{path}.verbs"
+    verbs_path = f"{path}.verbs"
     verbs = trees.items(rule, "verbs")
-    yield from checks.all_or_some(field, verbs, "verbs", "verbs must contain at least one value")
+    yield from checks.all_or_some(
+        verbs_path, verbs, "verbs", "verbs must contain at least one value"
+    )
     if "*" not in verbs and not set(verbs) <= set(_VERBS):
-        yield checks.not_supported(field, verbs, _VERBS)
+        yield checks.not_supported(verbs_path, verbs, _VERBS)
 
 
 def _url_error(url: str) -> str:
@@ -293,9 +308,9 @@ def _url_error(url: str) -> str:
     return ""
 
 
-def _require_non_negative(field: str, value: Any) -> Causes:
+def _require_non_negative(path: str, value: Any) -> Causes:
     if value is not None and value < 0:
-        yield checks.invalid(field, value, "must be a non-negative integer")
+        yield checks.invalid(path, value, "must be a non-negative integer")
 
 
 def _validate_limited(limited: Json) -> Causes:
@@ -304,56 +319,55 @@ def _validate_limited(limited: Json) -> Causes:
     yield from _require_non_negative(f"{path}.nominalConcurrencyShares", shares)
     response = trees.members(limited, "limitResponse")
     queuing = response.get("queuing")
-    type_ = response.get("type")
-    if type_ not in ("Queue", "Reject"):
-        yield checks.not_supported(f"{path}.limitResponse.type", type_ or "", ("Queue", "Reject"))
+    response_type = response.get("type")
+    if response_type not in ("Queue", "Reject"):
+        yield checks.not_supported(
+            f"{path}.limitResponse.type", response_type or "", ("Queue", "Reject")
+        )
     # These two messages say "Limited" where they mean "Queue", as Kubernetes' messages do.
-    if type_ == "Reject" and queuing is not None:
+    if response_type == "Reject" and queuing is not None:
         detail = "must be nil if limited.limitResponse.type is not Limited"
-        yield checks.forbidden(_QUEUING, detail)
-    if type_ == "Queue" and queuing is None:
+        yield checks.forbidden(_QUEUING_PATH, detail)
+    if response_type == "Queue" and queuing is None:
         detail = "must not be empty if limited.limitResponse.type is Limited"
-        yield checks.required(_QUEUING, detail)
-    elif type_ == "Queue":
+        yield checks.required(_QUEUING_PATH, detail)
+    elif response_type == "Queue":
         yield from _validate_queuing(trees.members(response, "queuing"))
     yield from checks.within(f"{path}.lendablePercent", limited.get("lendablePercent"), 0, 100)
-    borrowed = limited.get("borrowingLimitPercent")
-    if borrowed is not None and borrowed < 0:
+    borrowing_limit = limited.get("borrowingLimitPercent")
+    if borrowing_limit is not None and borrowing_limit < 0:
         detail = "if specified, must be a non-negative integer"
-        yield checks.invalid(f"{path}.borrowingLimitPercent", borrowed, detail)
+        yield checks.invalid(f"{path}.borrowingLimitPercent", borrowing_limit, detail)
 
 
 def _validate_queuing(queuing: Json) -> Causes:
-    length = queuing.get("queueLengthLimit") or 0
-    queues = queuing.get("queues") or 0
+    length_limit = queuing.get("queueLengthLimit") or 0
+    queue_count = queuing.get("queues") or 0
     hand_size = queuing.get("handSize") or 0
-    if length <= 0:
-        yield checks.invalid(f"{_QUEUING}.queueLengthLimit", length, "must be positive")
-    if queues <= 0:
-        yield checks.invalid(f"{_QUEUING}.queues", queues, "must be positive")
-    elif queues > QUEUES_MAX:
-        yield checks.invalid(f"{_QUEUING}.queues", queues, f"must not be greater than {QUEUES_MAX}")
-    field = f"{_QUEUING}.handSize"
-    if hand_size <= 0:
-        yield checks.invalid(field, hand_size, "must be positive")
-    elif hand_size > queues:
-        yield checks.invalid(field, hand_size, f"should not be greater than queues ({queues})")
-    elif math.ceil(math.log2(queues) * hand_size) > HASH_BITS_MAX:
+    if length_limit <= 0:
+        yield checks.invalid(f"{_QUEUING_PATH}.queueLengthLimit", length_limit, "must be positive")
+    if queue_count <= 0:
+        yield checks.invalid(f"{_QUEUING_PATH}.queues", queue_count, "must be positive")
+    elif queue_count > QUEUES_MAX:
         yield checks.invalid(
-            field,
+            f"{_QUEUING_PATH}.queues", queue_count, f"must not be greater than {QUEUES_MAX}"
+        )
+    hand_size_path = f"{_QUEUING_PATH}.handSize"
+    if hand_size <= 0:
+        yield checks.invalid(hand_size_path, hand_size, "must be positive")
+    elif hand_size > queue_count:
+        yield checks.invalid(
+            hand_size_path, hand_size, f"should not be greater than queues ({queue_count})"
+        )
+    elif math.ceil(math.log2(queue_count) * hand_size) > HASH_BITS_MAX:
+        yield checks.invalid(
+            hand_size_path,
             hand_size,
-            f"required entropy bits of deckSize {queues} and handSize {hand_size} should not be "
-            f"greater than {HASH_BITS_MAX}",
+            f"required entropy bits of deckSize {queue_count} and handSize {hand_size} should not "
+            f"be greater than {HASH_BITS_MAX}",
         )
 
 
 def _number_cell(obj: Json, path: str) -> Any:
     value = trees.at(obj, path)
     return value if value is not None else cols.NONE
-
-
-def _missing_level_cell(obj: Json) -> str:
-    for condition in trees.items(obj, "status.conditions"):
-        if condition.get("type") == "Dangling":
-            return condition.get("status") or "?"
-    return "?"

@@ -75,19 +75,21 @@ class Ingresses(Strategy):
             yield checks.invalid("spec", spec.get("rules"), detail)
         if spec.get("defaultBackend") is not None:
             yield from _validate_backend("spec.defaultBackend", spec["defaultBackend"])
-        for path, rule in trees.indexed(spec, "rules", "spec."):
+        for rule_field, rule in trees.indexed(spec, "rules", base="spec."):
             if host := rule.get("host"):
-                yield from ips.not_an_address(f"{path}.host", host)
-                yield from _validate_host(f"{path}.host", host)
+                yield from ips.not_an_address(f"{rule_field}.host", host)
+                yield from _validate_host(f"{rule_field}.host", host)
             if rule.get("http") is not None and not trees.items(rule, "http.paths"):
-                yield checks.required(f"{path}.http.paths")
-            for item_path, entry in trees.indexed(rule, "http.paths", f"{path}."):
-                yield from _validate_path(item_path, entry)
-        for path, tls in trees.indexed(spec, "tls", "spec."):
-            for item_path, host in trees.indexed(tls, "hosts", f"{path}."):
-                yield from _validate_host(item_path, host)
+                yield checks.required(f"{rule_field}.http.paths")
+            for http_path_field, http_path in trees.indexed(
+                rule, "http.paths", base=f"{rule_field}."
+            ):
+                yield from _validate_http_path(http_path_field, http_path)
+        for tls_field, tls in trees.indexed(spec, "tls", base="spec."):
+            for host_field, host in trees.indexed(tls, "hosts", base=f"{tls_field}."):
+                yield from _validate_host(host_field, host)
             if secret := tls.get("secretName"):
-                yield from checks.named(f"{path}.secretName", secret, names.dns1123_subdomain)
+                yield from checks.named(f"{tls_field}.secretName", secret, names.dns1123_subdomain)
         if spec.get("ingressClassName") is not None:
             name = spec["ingressClassName"]
             yield from checks.named("spec.ingressClassName", name, names.dns1123_subdomain)
@@ -97,41 +99,43 @@ class Ingresses(Strategy):
         if subresource != "status":
             return
         old_ips = {entry.get("ip") for entry in trees.items(old, "status.loadBalancer.ingress")}
-        for path, entry in trees.indexed(new, "status.loadBalancer.ingress"):
+        for entry_field, entry in trees.indexed(new, "status.loadBalancer.ingress"):
             ip = entry.get("ip")
             hostname = entry.get("hostname")
             if ip and ip not in old_ips:
-                yield from ips.address(f"{path}.ip", ip)
+                yield from ips.address(f"{entry_field}.ip", ip)
             if hostname:
-                yield from checks.named(f"{path}.hostname", hostname, names.dns1123_subdomain)
-                yield from ips.not_an_address(f"{path}.hostname", hostname)
+                yield from checks.named(
+                    f"{entry_field}.hostname", hostname, names.dns1123_subdomain
+                )
+                yield from ips.not_an_address(f"{entry_field}.hostname", hostname)
 
 
 def _validate_host(field: str, host: str) -> Causes:
     is_wildcard = "*" in host
-    check = names.wildcard_dns1123_subdomain if is_wildcard else names.dns1123_subdomain
-    yield from checks.named(field, host, check)
+    name_rule = names.wildcard_dns1123_subdomain if is_wildcard else names.dns1123_subdomain
+    yield from checks.named(field, host, name_rule)
 
 
-def _validate_path(field: str, entry: Json) -> Causes:
-    type_ = entry.get("pathType")
-    path = entry.get("path") or ""
-    if type_ is None:
+def _validate_http_path(field: str, http_path: Json) -> Causes:
+    path_type = http_path.get("pathType")
+    url_path = http_path.get("path") or ""
+    if path_type is None:
         yield checks.required(f"{field}.pathType", "pathType must be specified")
         return
-    if type_ not in _PATH_TYPES:
-        yield checks.not_supported(f"{field}.pathType", type_, _PATH_TYPES)
-    # Only an ImplementationSpecific path may be empty.
-    elif not path.startswith("/") and (path or type_ != "ImplementationSpecific"):
-        yield checks.invalid(f"{field}.path", path, "must be an absolute path")
-    if type_ in ("Exact", "Prefix"):
-        for part in _INVALID_PATH_SEQUENCES:
-            if part in path:
-                yield checks.invalid(f"{field}.path", path, f"must not contain '{part}'")
-        for end in _INVALID_PATH_SUFFIXES:
-            if path.endswith(end):
-                yield checks.invalid(f"{field}.path", path, f"cannot end with '{end}'")
-    yield from _validate_backend(f"{field}.backend", trees.members(entry, "backend"))
+    is_allowed_empty_path = not url_path and path_type == "ImplementationSpecific"
+    if path_type not in _PATH_TYPES:
+        yield checks.not_supported(f"{field}.pathType", path_type, _PATH_TYPES)
+    elif not url_path.startswith("/") and not is_allowed_empty_path:
+        yield checks.invalid(f"{field}.path", url_path, "must be an absolute path")
+    if path_type in ("Exact", "Prefix"):
+        for sequence in _INVALID_PATH_SEQUENCES:
+            if sequence in url_path:
+                yield checks.invalid(f"{field}.path", url_path, f"must not contain '{sequence}'")
+        for suffix in _INVALID_PATH_SUFFIXES:
+            if url_path.endswith(suffix):
+                yield checks.invalid(f"{field}.path", url_path, f"cannot end with '{suffix}'")
+    yield from _validate_backend(f"{field}.backend", trees.members(http_path, "backend"))
 
 
 def _validate_backend(field: str, backend: Json) -> Causes:
@@ -140,7 +144,7 @@ def _validate_backend(field: str, backend: Json) -> Causes:
     if service is not None and resource is not None:
         yield checks.invalid(field, "", "cannot set both resource and service backends")
     elif resource is not None:
-        yield from _validate_reference(f"{field}.resource", resource)
+        yield from _validate_object_reference(f"{field}.resource", resource)
     elif service is not None:
         yield from _validate_service_backend(field, service)
     else:
@@ -151,24 +155,32 @@ def _validate_service_backend(field: str, service: Json) -> Causes:
     yield from checks.required_name(
         f"{field}.service.name", service.get("name"), names.dns1123_label
     )
-    name = trees.text(service, "port.name")
-    number = trees.count(service, "port.number")
-    if name and number:
+    port_name = trees.text(service, "port.name")
+    port_number = trees.count(service, "port.number")
+    if port_name and port_number:
         yield checks.invalid(field, "", "cannot set both port name & port number")
-    elif name:
-        yield from checks.named(f"{field}.service.port.name", name, names.port_name)
-    elif number:
-        yield from checks.port(f"{field}.service.port.number", number)
+    elif port_name:
+        yield from checks.named(f"{field}.service.port.name", port_name, names.port_name)
+    elif port_number:
+        yield from checks.port(f"{field}.service.port.number", port_number)
     else:
         yield checks.required(field, "port name or number is required")
 
 
-def _validate_reference(field: str, reference: Mapping[str, Any]) -> Causes:
+def _validate_object_reference(field: str, reference: Mapping[str, Any]) -> Causes:
     group = reference.get("apiGroup")
     if group is not None:
         yield from checks.named(f"{field}.apiGroup", group, names.dns1123_subdomain)
     for key in ("kind", "name"):
         yield from checks.required_name(f"{field}.{key}", reference.get(key), names.path_segment)
+
+
+def _parameters_cell(ingress_class: Json) -> str:
+    parameters = trees.at(ingress_class, "spec.parameters")
+    if parameters is None:
+        return cols.NONE
+    group = f".{parameters['apiGroup']}" if parameters.get("apiGroup") else ""
+    return f"{parameters.get('kind', '')}{group}/{parameters.get('name', '')}"
 
 
 class IngressClasses(Strategy):
@@ -185,9 +197,7 @@ class IngressClasses(Strategy):
             description="Name, and whether this is the default IngressClass.",
         ),
         cols.at("Controller", "spec.controller"),
-        cols.computed(
-            "Parameters", lambda obj: _parameters_cell(obj), "The object that holds the parameters."
-        ),
+        cols.computed("Parameters", _parameters_cell, "The object that holds the parameters."),
         cols.AGE,
     )
 
@@ -205,7 +215,7 @@ class IngressClasses(Strategy):
         parameters = trees.at(obj, "spec.parameters")
         if parameters is None:
             return
-        yield from _validate_reference("spec.parameters", parameters)
+        yield from _validate_object_reference("spec.parameters", parameters)
         field = "spec.parameters.namespace"
         namespace = parameters.get("namespace")
         match parameters.get("scope"):
@@ -232,11 +242,3 @@ def _class_name_cell(ingress_class: Json) -> str:
     name = trees.name_of(ingress_class)
     is_default = trees.annotations_of(ingress_class).get(well_known.DEFAULT_INGRESS_CLASS) == "true"
     return f"{name} (default)" if is_default else name
-
-
-def _parameters_cell(ingress_class: Json) -> str:
-    parameters = trees.at(ingress_class, "spec.parameters")
-    if parameters is None:
-        return cols.NONE
-    group = f".{parameters['apiGroup']}" if parameters.get("apiGroup") else ""
-    return f"{parameters.get('kind', '')}{group}/{parameters.get('name', '')}"

@@ -16,15 +16,15 @@ from ..rules import checks
 from ..rules.checks import Causes
 from .job_specs import INDEXED, count_indexes
 
-_SUCCESS_MET = "SuccessCriteriaMet"
+_SUCCESS_CRITERIA_MET = "SuccessCriteriaMet"
 _FAILURE_TARGET = "FailureTarget"
-_FINAL = {"Complete": _SUCCESS_MET, "Failed": _FAILURE_TARGET}
+_INTERIM_BY_FINAL_CONDITION = {"Complete": _SUCCESS_CRITERIA_MET, "Failed": _FAILURE_TARGET}
 """The conditions of a finished Job, each with the one that must precede it."""
-_EXCLUSIVE = (
+_EXCLUSIVE_CONDITIONS = (
     ("Complete", "Failed"),
     ("Complete", _FAILURE_TARGET),
-    (_SUCCESS_MET, "Failed"),
-    (_SUCCESS_MET, _FAILURE_TARGET),
+    (_SUCCESS_CRITERIA_MET, "Failed"),
+    (_SUCCESS_CRITERIA_MET, _FAILURE_TARGET),
 )
 """Pairs of conditions that cannot both be true."""
 
@@ -33,36 +33,38 @@ def validate_job_status(new: Json, old: Json) -> Causes:
     """Require a consistent status, and forbid undoing a Job's progress."""
     # Errors that the stored Job already has are not reported, so that it stays writable.
     yield from checks.newly_invalid(_validate_consistency, new, old)
-    after = trees.members(new, "status")
-    before = trees.members(old, "status")
-    true_types = _true_conditions(after)
-    old_true_types = _true_conditions(before)
-    enabled = true_types - old_true_types
-    disabled = old_true_types - true_types
-    for type_ in ("Failed", "Complete", _FAILURE_TARGET, _SUCCESS_MET):
-        if type_ in disabled:
-            name = type_ if type_ == _SUCCESS_MET else f"terminal {type_}"
-            yield _invalid_conditions(f"cannot disable the {name}=True condition")
-    if "Complete" in old_true_types and _SUCCESS_MET in enabled:
-        text = f"cannot set {_SUCCESS_MET}=True for Job already has Complete=true conditions"
-        yield _invalid_conditions(text)
+    new_status = trees.members(new, "status")
+    old_status = trees.members(old, "status")
+    true_types = _true_condition_types(new_status)
+    old_true_types = _true_condition_types(old_status)
+    became_true = true_types - old_true_types
+    no_longer_true = old_true_types - true_types
+    for type_ in ("Failed", "Complete", _FAILURE_TARGET, _SUCCESS_CRITERIA_MET):
+        if type_ in no_longer_true:
+            name_in_error = type_ if type_ == _SUCCESS_CRITERIA_MET else f"terminal {type_}"
+            yield _invalid_conditions(f"cannot disable the {name_in_error}=True condition")
+    if "Complete" in old_true_types and _SUCCESS_CRITERIA_MET in became_true:
+        detail = (
+            f"cannot set {_SUCCESS_CRITERIA_MET}=True for Job already has Complete=true conditions"
+        )
+        yield _invalid_conditions(detail)
 
     growing_counters = ("failed",) if _is_indexed(new) else ("failed", "succeeded")
     for key in growing_counters:
-        count = trees.count(after, key)
-        if count < trees.count(before, key):
+        count = trees.count(new_status, key)
+        if count < trees.count(old_status, key):
             yield checks.invalid(f"status.{key}", count, f"cannot decrease the {key} counter")
 
-    if after.get("completionTime") and before.get("completionTime"):
+    if new_status.get("completionTime") and old_status.get("completionTime"):
         yield from checks.immutable(
-            "status.completionTime", after["completionTime"], before["completionTime"]
+            "status.completionTime", new_status["completionTime"], old_status["completionTime"]
         )
-    start_time = after.get("startTime")
-    changes_start_time = before.get("startTime") not in (None, start_time)
-    may_restart = trees.at(new, "spec.suspend") or "Suspended" in disabled
+    start_time = new_status.get("startTime")
+    changes_start_time = old_status.get("startTime") not in (None, start_time)
+    may_restart = trees.at(new, "spec.suspend") or "Suspended" in no_longer_true
     if changes_start_time and not may_restart:
-        text = f"{checks.IMMUTABLE} for unsuspended job once set"
-        yield checks.invalid("status.startTime", start_time, text)
+        detail = f"{checks.IMMUTABLE} for unsuspended job once set"
+        yield checks.invalid("status.startTime", start_time, detail)
 
 
 def _validate_consistency(job: Json) -> Causes:
@@ -77,9 +79,9 @@ def _validate_consistency(job: Json) -> Causes:
             elif uid in uncounted_uids:
                 yield checks.duplicate(path, uid)
             uncounted_uids.add(uid)
-    true_types = _true_conditions(status)
+    true_types = _true_condition_types(status)
     yield from _validate_conditions(true_types, status)
-    is_finished = not true_types.isdisjoint(_FINAL)
+    is_finished = not true_types.isdisjoint(_INTERIM_BY_FINAL_CONDITION)
     if is_finished:
         for key in ("active", "terminating"):
             if (count := trees.count(status, key)) > 0:
@@ -95,23 +97,23 @@ def _validate_consistency(job: Json) -> Causes:
 
 
 def _validate_conditions(true_types: set[str], status: Json) -> Causes:
-    for first, second in _EXCLUSIVE:
+    for first, second in _EXCLUSIVE_CONDITIONS:
         if first in true_types and second in true_types:
             yield _invalid_conditions(f"cannot set {first}=True and {second}=true conditions")
     field = "status.completionTime"
     completion_time = status.get("completionTime")
     if completion_time and "Complete" not in true_types:
-        text = "cannot set completionTime when there is no Complete=True condition"
-        yield checks.invalid(field, completion_time, text)
+        detail = "cannot set completionTime when there is no Complete=True condition"
+        yield checks.invalid(field, completion_time, detail)
     elif not completion_time and "Complete" in true_types:
         yield checks.required(field, "completionTime is required for Complete jobs")
     # The texts can be compared, because both times are normalised to UTC.
     if completion_time and completion_time < trees.text(status, "startTime"):
         yield checks.invalid(field, completion_time, "must be equal to or after `startTime`")
-    for final, interim in _FINAL.items():
+    for final, interim in _INTERIM_BY_FINAL_CONDITION.items():
         if final in true_types and interim not in true_types:
-            text = f"cannot set {final}=True condition without the {interim}=true condition"
-            yield _invalid_conditions(text)
+            detail = f"cannot set {final}=True condition without the {interim}=true condition"
+            yield _invalid_conditions(detail)
 
 
 def _validate_indexes(job: Json, status: Json) -> Causes:
@@ -123,18 +125,18 @@ def _validate_indexes(job: Json, status: Json) -> Causes:
             except ValueError as error:
                 yield checks.invalid(f"status.{key}", status[key], f"error parsing {key}: {error}")
     elif completed := status.get("completedIndexes"):
-        text = "cannot set non-empty completedIndexes when non-indexed completion mode"
-        yield checks.invalid("status.completedIndexes", completed, text)
+        detail = "cannot set non-empty completedIndexes when non-indexed completion mode"
+        yield checks.invalid("status.completedIndexes", completed, detail)
     if "failedIndexes" in status and trees.at(job, "spec.backoffLimitPerIndex") is None:
-        text = "cannot set non-null failedIndexes when backoffLimitPerIndex is null"
-        yield checks.invalid("status.failedIndexes", status["failedIndexes"], text)
+        detail = "cannot set non-null failedIndexes when backoffLimitPerIndex is null"
+        yield checks.invalid("status.failedIndexes", status["failedIndexes"], detail)
 
 
 def _is_indexed(job: Json) -> bool:
     return trees.text(job, "spec.completionMode") == INDEXED
 
 
-def _true_conditions(status: Json) -> set[str]:
+def _true_condition_types(status: Json) -> set[str]:
     """Return the types of the conditions whose status is True."""
     conditions = trees.items(status, "conditions")
     return {
@@ -144,5 +146,5 @@ def _true_conditions(status: Json) -> set[str]:
     }
 
 
-def _invalid_conditions(text: str) -> Cause:
-    return checks.invalid_unshown("status.conditions", text)
+def _invalid_conditions(detail: str) -> Cause:
+    return checks.invalid_unshown("status.conditions", detail)

@@ -27,10 +27,10 @@ from .podspec import default_template
 
 UID_LABEL = "batch.kubernetes.io/controller-uid"
 NAME_LABEL = "batch.kubernetes.io/job-name"
-_OLD_UID_LABEL = "controller-uid"
-_OLD_NAME_LABEL = "job-name"
-_CONCURRENCY = ("Allow", "Forbid", "Replace")
-_ZONE_PART = re.compile(r"(?!-)[A-Za-z._0-9+-]{1,14}")
+_LEGACY_UID_LABEL = "controller-uid"
+_LEGACY_NAME_LABEL = "job-name"
+_CONCURRENCY_POLICIES = ("Allow", "Forbid", "Replace")
+_TIME_ZONE_PART = re.compile(r"(?!-)[A-Za-z._0-9+-]{1,14}")
 """One part of a time zone's name, such as `Europe` or `Berlin`. It cannot start with "-"."""
 _IMMUTABLE_FIELDS = (
     "completionMode",
@@ -39,8 +39,8 @@ _IMMUTABLE_FIELDS = (
     "managedBy",
     "successPolicy",
 )
-_BACKOFF_LIMIT = 6
-_NO_LIMIT = 2**31 - 1
+_DEFAULT_BACKOFF_LIMIT = 6
+_UNLIMITED_BACKOFFS = 2**31 - 1
 _CRON_NAME_LENGTH_MAX = 52  # the jobs' names add 11 characters
 
 
@@ -67,12 +67,12 @@ def _completions_cell(job: Json) -> str:
 
 
 def _duration_cell(job: Json, now: datetime) -> str:
-    start = trees.text(job, "status.startTime")
-    end = trees.text(job, "status.completionTime")
-    if not start:
+    start_time = trees.text(job, "status.startTime")
+    completion_time = trees.text(job, "status.completionTime")
+    if not start_time:
         return ""
-    finish = timestamps.parse(end) if end else now
-    return cols.human_duration((finish - timestamps.parse(start)).total_seconds())
+    end = timestamps.parse(completion_time) if completion_time else now
+    return cols.human_duration((end - timestamps.parse(start_time)).total_seconds())
 
 
 class Jobs(Strategy):
@@ -104,7 +104,9 @@ class Jobs(Strategy):
             spec["completions"] = spec["parallelism"] = 1
         spec.setdefault("parallelism", 1)
         has_limit_per_index = "backoffLimitPerIndex" in spec
-        spec.setdefault("backoffLimit", _NO_LIMIT if has_limit_per_index else _BACKOFF_LIMIT)
+        spec.setdefault(
+            "backoffLimit", _UNLIMITED_BACKOFFS if has_limit_per_index else _DEFAULT_BACKOFF_LIMIT
+        )
         spec.setdefault("completionMode", "NonIndexed")
         spec.setdefault("suspend", False)
         spec.setdefault("manualSelector", False)
@@ -118,17 +120,17 @@ class Jobs(Strategy):
         spec = trees.ensure(obj, "spec")
         if spec.get("manualSelector"):
             return
-        metadata = trees.ensure(trees.ensure(spec, "template"), "metadata")
-        label_map = trees.ensure(metadata, "labels")
+        pod_metadata = trees.ensure(trees.ensure(spec, "template"), "metadata")
+        pod_labels = trees.ensure(pod_metadata, "labels")
         for key, value in _generated_labels(obj).items():
-            label_map.setdefault(key, value)
+            pod_labels.setdefault(key, value)
         workloads.default_labels(obj)  # a Job without labels gets those of its pod template
-        selector = trees.ensure(trees.ensure(spec, "selector"), "matchLabels")
-        selector.setdefault(UID_LABEL, trees.text(obj, "metadata.uid"))
+        match_labels = trees.ensure(trees.ensure(spec, "selector"), "matchLabels")
+        match_labels.setdefault(UID_LABEL, trees.text(obj, "metadata.uid"))
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         super().prepare_for_update(new, old, ctx)
-        workloads.restore_labels(new)  # defaults the labels again, from the pod template
+        workloads.default_labels_again(new)
 
     def validate(self, obj: Json) -> Causes:
         """Validate the spec, the selector and the generated labels."""
@@ -141,34 +143,38 @@ class Jobs(Strategy):
         if selector is None:
             yield checks.required("spec.selector")
         yield from checks.label_selector("spec.selector", selector)
-        if workloads.matches(selector, pod_labels) is False:  # None is for an invalid selector
+        if workloads.selector_matches(selector, pod_labels) is False:  # None: it is invalid
             yield workloads.selector_mismatch(obj)
         completions = spec.get("completions") or 0
         if spec.get("completionMode") == INDEXED and completions > 0:
             last_hostname = f"{trees.name_of(obj)}-{completions - 1}"
             hostname_problems = names.dns1123_label(last_hostname)
             if hostname_problems:
-                text = f"will not able to create pod with invalid DNS label: {last_hostname}"
-                yield checks.invalid("metadata.name", trees.name_of(obj), text)
+                detail = f"will not able to create pod with invalid DNS label: {last_hostname}"
+                yield checks.invalid("metadata.name", trees.name_of(obj), detail)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Forbid changing the selector, template and policies; parallelism may change."""
         if subresource:  # a Job's only subresource is its status
             yield from validate_job_status(new, old)
             return
-        after = trees.members(new, "spec")
-        before = trees.members(old, "spec")
-        completions = after.get("completions")
-        if after.get("completionMode") != INDEXED:
-            yield from checks.immutable("spec.completions", completions, before.get("completions"))
-        elif completions not in (None, before.get("completions"), after.get("parallelism")):
-            # An Indexed Job's completions have changed, to a value other than its parallelism.
-            text = "can only be modified in tandem with spec.parallelism"
-            yield checks.invalid("spec.completions", completions, text)
-        yield from checks.immutable("spec.selector", after.get("selector"), before.get("selector"))
-        yield from _validate_template_update(after, old)
+        new_spec = trees.members(new, "spec")
+        old_spec = trees.members(old, "spec")
+        completions = new_spec.get("completions")
+        changes_completions = completions not in (None, old_spec.get("completions"))
+        if new_spec.get("completionMode") != INDEXED:
+            yield from checks.immutable(
+                "spec.completions", completions, old_spec.get("completions")
+            )
+        elif changes_completions and completions != new_spec.get("parallelism"):
+            detail = "can only be modified in tandem with spec.parallelism"
+            yield checks.invalid("spec.completions", completions, detail)
+        yield from checks.immutable(
+            "spec.selector", new_spec.get("selector"), old_spec.get("selector")
+        )
+        yield from _validate_template_update(new_spec, old)
         for key in _IMMUTABLE_FIELDS:
-            yield from checks.immutable(f"spec.{key}", after.get(key), before.get(key))
+            yield from checks.immutable(f"spec.{key}", new_spec.get(key), old_spec.get(key))
 
     def selectable_fields(self, obj: Json) -> dict[str, str]:
         """Add the `status.successful` field selector."""
@@ -179,19 +185,19 @@ class Jobs(Strategy):
 def _generated_labels(job: Json) -> dict[str, str]:
     uid = trees.text(job, "metadata.uid")
     name = trees.name_of(job)
-    return {_OLD_UID_LABEL: uid, _OLD_NAME_LABEL: name, UID_LABEL: uid, NAME_LABEL: name}
+    return {_LEGACY_UID_LABEL: uid, _LEGACY_NAME_LABEL: name, UID_LABEL: uid, NAME_LABEL: name}
 
 
 def _validate_generated_labels(job: Json, selector: Json, pod_labels: Json) -> Causes:
     generated = _generated_labels(job)
     for key, value in generated.items():
-        path = f"spec.template.metadata.labels[{key}]"
-        text = f"must be '{value}'"
+        field = f"spec.template.metadata.labels[{key}]"
+        detail = f"must be '{value}'"
         if key not in pod_labels:
-            yield checks.required(path, text)
+            yield checks.required(field, detail)
         elif pod_labels[key] != value:
-            yield checks.invalid(path, pod_labels, text)
-    if workloads.matches(selector, generated) is False:
+            yield checks.invalid(field, pod_labels, detail)
+    if workloads.selector_matches(selector, generated) is False:
         yield checks.invalid("spec.selector", selector, "`selector` not auto-generated")
 
 
@@ -209,9 +215,9 @@ def _validate_template_update(new_spec: Json, old_job: Json) -> Causes:
     )
     if not is_mutable:
         yield from checks.immutable("spec.template", template, old_template)
-    elif _immutable_part(template) != _immutable_part(old_template):
-        path = "spec.template.spec"
-        yield checks.invalid(path, trees.members(template, "spec"), checks.IMMUTABLE)
+    elif _immutable_while_suspended(template) != _immutable_while_suspended(old_template):
+        field = "spec.template.spec"
+        yield checks.invalid(field, trees.members(template, "spec"), checks.IMMUTABLE)
 
 
 def without_scheduling(template: Json) -> Json:
@@ -225,7 +231,7 @@ def without_scheduling(template: Json) -> Json:
     }
 
 
-def _immutable_part(template: Json) -> Json:
+def _immutable_while_suspended(template: Json) -> Json:
     """Return the part of a pod template that is immutable even while a Job is suspended."""
     immutable: Json = without_scheduling(template)["spec"]
     for list_name in ("containers", "initContainers"):
@@ -273,17 +279,19 @@ class CronJobs(Strategy):
         else:
             for problem in schedule_problems(schedule):
                 yield checks.invalid("spec.schedule", schedule, problem)
-        yield from workloads.validate_counts(obj, "startingDeadlineSeconds")
+        yield from workloads.require_non_negative(obj, "startingDeadlineSeconds")
         yield from _validate_time_zone(trees.at(obj, "spec.timeZone"), "spec.timeZone")
-        yield from checks.required_one_of("spec.concurrencyPolicy", policy, _CONCURRENCY)
-        spec = trees.members(obj, "spec.jobTemplate.spec")
-        field = "spec.jobTemplate.spec"
-        yield from validate_job_spec(spec, field)
-        if (selector := spec.get("selector")) is not None:
-            yield checks.invalid(f"{field}.selector", selector, "`selector` will be auto-generated")
-        if spec.get("manualSelector"):
-            yield checks.not_supported(f"{field}.manualSelector", True, ("nil", "false"))
-        yield from workloads.validate_counts(
+        yield from checks.required_one_of("spec.concurrencyPolicy", policy, _CONCURRENCY_POLICIES)
+        job_spec = trees.members(obj, "spec.jobTemplate.spec")
+        job_spec_field = "spec.jobTemplate.spec"
+        yield from validate_job_spec(job_spec, job_spec_field)
+        if (selector := job_spec.get("selector")) is not None:
+            yield checks.invalid(
+                f"{job_spec_field}.selector", selector, "`selector` will be auto-generated"
+            )
+        if job_spec.get("manualSelector"):
+            yield checks.not_supported(f"{job_spec_field}.manualSelector", True, ("nil", "false"))
+        yield from workloads.require_non_negative(
             obj, "successfulJobsHistoryLimit", "failedJobsHistoryLimit"
         )
 
@@ -291,15 +299,16 @@ class CronJobs(Strategy):
         """Limit the name's length, to leave room for the suffix of its Jobs' names."""
         name = trees.name_of(obj)
         if len(name) > _CRON_NAME_LENGTH_MAX:
-            text = f"must be no more than {_CRON_NAME_LENGTH_MAX} characters"
-            yield checks.invalid("metadata.name", name, text)
+            detail = f"must be no more than {_CRON_NAME_LENGTH_MAX} characters"
+            yield checks.invalid("metadata.name", name, detail)
 
 
 def schedule_problems(schedule: str) -> Iterator[str]:
-    """Validate a cron schedule."""
-    zone, _, times = schedule.partition(" ")
+    """Yield a message for each problem of a cron schedule."""
+    first_word, _, rest = schedule.partition(" ")
+    has_zone_prefix = first_word.startswith(("TZ=", "CRON_TZ="))
     try:
-        cron.parse(times.strip() if zone.startswith(("TZ=", "CRON_TZ=")) else schedule)
+        cron.parse(rest.strip() if has_zone_prefix else schedule)
     except ValueError as error:
         yield str(error)
     if "TZ" in schedule:
@@ -312,15 +321,15 @@ def _validate_time_zone(zone: str | None, field: str) -> Causes:
     if not zone:
         yield checks.invalid(field, zone, "timeZone must be nil or non-empty string")
         return
-    if any(part in (".", "..") or not _ZONE_PART.fullmatch(part) for part in zone.split("/")):
+    if any(part in (".", "..") or not _TIME_ZONE_PART.fullmatch(part) for part in zone.split("/")):
         yield checks.invalid(field, zone, f"unknown time zone {zone}")
         return
     if zone.lower() == "local":
-        text = (
+        detail = (
             "timeZone must be an explicit time zone as defined in https://www.iana.org/time-zones"
         )
-        yield checks.invalid(field, zone, text)
-    import zoneinfo
+        yield checks.invalid(field, zone, detail)
+    import zoneinfo  # lazy: only CronJobs with a time zone need it
 
     try:
         zoneinfo.ZoneInfo(zone)

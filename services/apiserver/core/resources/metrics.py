@@ -75,7 +75,7 @@ def of_pod(pod: Json, window: Window, usage: Mapping[str, ResourceUsage]) -> Jso
 
 def _common_fields(kind: str, obj: Json, window: Window) -> Json:
     """Return the fields that NodeMetrics and PodMetrics share, for the node or pod `obj`."""
-    now = timestamps.format(window.end)
+    end_time = timestamps.format(window.end)
     metadata = {
         key: obj["metadata"][key]
         for key in ("name", "namespace", "labels")
@@ -83,8 +83,8 @@ def _common_fields(kind: str, obj: Json, window: Window) -> Json:
     }
     return {
         "kind": kind,
-        "metadata": {**metadata, "creationTimestamp": now},
-        "timestamp": now,
+        "metadata": {**metadata, "creationTimestamp": end_time},
+        "timestamp": end_time,
         "window": durations.format(round(window.length_s * _NS_PER_S)),
     }
 
@@ -100,5 +100,5 @@ def _total_usage(obj: Json, resource: str) -> str:
     """Return the usage of a resource by all containers of a pod, as a quantity."""
     amounts = [container["usage"][resource] for container in trees.items(obj, "containers")]
     total = sum(map(quantity.parse, amounts), Decimal(0))
-    # The second argument is a sample of the notation: binary or decimal suffixes.
-    return quantity.format_like(total, "1Ki" if resource == "memory" else "1")
+    notation_sample = "1Ki" if resource == "memory" else "1"
+    return quantity.format_like(total, notation_sample)

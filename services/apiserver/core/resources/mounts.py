@@ -12,8 +12,8 @@ from .. import trees
 from ..rules import checks
 from ..rules.checks import Causes
 
-_PROPAGATIONS = ("Bidirectional", "HostToContainer", "None")
-_RECURSIVE = ("Disabled", "Enabled", "IfPossible")
+_PROPAGATION_MODES = ("Bidirectional", "HostToContainer", "None")
+_RECURSIVE_READ_ONLY_MODES = ("Disabled", "Enabled", "IfPossible")
 _BLOCK_SOURCES = ("persistentVolumeClaim", "ephemeral")
 
 
@@ -23,46 +23,47 @@ def validate_mounts(container: Json, field: str, volumes: Mapping[str, Json]) ->
     `field` is the container's field path, such as `spec.containers[0]`. `volumes` holds the pod's
     volumes by name.
     """
-    devices = _paths_by_name(container, "volumeDevices", "devicePath")
+    device_paths = _paths_by_name(container, "volumeDevices", "devicePath")
     seen_paths: set[str] = set()
-    for mount_field, mount in trees.indexed(container, "volumeMounts", f"{field}."):
+    for mount_field, mount in trees.indexed(container, "volumeMounts", base=f"{field}."):
         name = mount.get("name") or ""
         container_path = mount.get("mountPath") or ""
-        yield from _validate_name(name, f"{mount_field}.name", volumes)
-        yield from _validate_path(container_path, f"{mount_field}.mountPath", seen_paths)
+        yield from _validate_volume_name(name, f"{mount_field}.name", volumes)
+        yield from _validate_container_path(container_path, f"{mount_field}.mountPath", seen_paths)
         seen_paths.add(container_path)
-        if name in devices:
+        if name in device_paths:
             yield checks.invalid(
                 f"{mount_field}.name", name, "must not already exist in volumeDevices"
             )
-        if container_path in devices.values():
-            text = "must not already exist as a path in volumeDevices"
-            yield checks.invalid(f"{mount_field}.mountPath", container_path, text)
+        if container_path in device_paths.values():
+            detail = "must not already exist as a path in volumeDevices"
+            yield checks.invalid(f"{mount_field}.mountPath", container_path, detail)
         if "subPath" in mount or "subPathExpr" in mount:
             yield from _validate_sub_path(mount, mount_field, f"{field}.volumeMounts")
         if "mountPropagation" in mount or "recursiveReadOnly" in mount:
             is_privileged = bool(trees.at(container, "securityContext.privileged"))
             yield from _validate_modes(mount, f"{field}.volumeMounts", is_privileged=is_privileged)
-    if devices:
-        mounts = _paths_by_name(container, "volumeMounts", "mountPath")
-        yield from _validate_devices(container, field, volumes, mounts)
+    if device_paths:
+        mount_paths = _paths_by_name(container, "volumeMounts", "mountPath")
+        yield from _validate_devices(container, field, volumes, mount_paths)
 
 
-def _paths_by_name(container: Json, list_name: str, key: str) -> dict[str, str]:
+def _paths_by_name(container: Json, list_name: str, path_key: str) -> dict[str, str]:
     """Map the volume names in one of a container's lists to their paths in the container."""
     return {
-        item.get("name") or "": item.get(key) or "" for item in trees.items(container, list_name)
+        item.get("name") or "": item.get(path_key) or ""
+        for item in trees.items(container, list_name)
     }
 
 
-def _validate_name(name: str, field: str, volumes: Mapping[str, Json]) -> Causes:
+def _validate_volume_name(name: str, field: str, volumes: Mapping[str, Json]) -> Causes:
     if not name:
         yield checks.required(field)
     if name not in volumes:
         yield checks.not_found(field, name)
 
 
-def _validate_path(container_path: str, field: str, seen_paths: set[str]) -> Causes:
+def _validate_container_path(container_path: str, field: str, seen_paths: set[str]) -> Causes:
     if not container_path:
         yield checks.required(field)
     if container_path in seen_paths:
@@ -80,63 +81,68 @@ def _validate_sub_path(mount: Json, mount_field: str, list_field: str) -> Causes
         yield from checks.descending_path(f"{list_field}.subPath", sub_path)
     if expression:
         if sub_path:
-            text = "subPathExpr and subPath are mutually exclusive"
-            yield checks.invalid(f"{mount_field}.subPathExpr", expression, text)
+            detail = "subPathExpr and subPath are mutually exclusive"
+            yield checks.invalid(f"{mount_field}.subPathExpr", expression, detail)
         yield from checks.descending_path(f"{list_field}.subPathExpr", expression)
 
 
 def _validate_modes(mount: Json, field: str, *, is_privileged: bool) -> Causes:
     propagation = mount.get("mountPropagation")
-    recursive = mount.get("recursiveReadOnly")
+    recursive_read_only = mount.get("recursiveReadOnly")
     if propagation is not None:
         mode_field = f"{field}.mountPropagation"
-        if propagation not in _PROPAGATIONS:
-            yield checks.not_supported(mode_field, propagation, _PROPAGATIONS)
+        if propagation not in _PROPAGATION_MODES:
+            yield checks.not_supported(mode_field, propagation, _PROPAGATION_MODES)
         if propagation == "Bidirectional" and not is_privileged:
-            text = "Bidirectional mount propagation is available only to privileged containers"
-            yield checks.forbidden(mode_field, text)
-    if recursive is None or recursive == "Disabled":
+            detail = "Bidirectional mount propagation is available only to privileged containers"
+            yield checks.forbidden(mode_field, detail)
+    if recursive_read_only is None or recursive_read_only == "Disabled":
         return
     mode_field = f"{field}.recursiveReadOnly"
-    if recursive not in _RECURSIVE:
-        yield checks.not_supported(mode_field, recursive, _RECURSIVE)
+    if recursive_read_only not in _RECURSIVE_READ_ONLY_MODES:
+        yield checks.not_supported(mode_field, recursive_read_only, _RECURSIVE_READ_ONLY_MODES)
         return
     if not mount.get("readOnly"):
         yield checks.forbidden(mode_field, "may only be specified when readOnly is true")
     if propagation not in (None, "None"):
-        text = "may only be specified when mountPropagation is None or not specified"
-        yield checks.forbidden(mode_field, text)
+        detail = "may only be specified when mountPropagation is None or not specified"
+        yield checks.forbidden(mode_field, detail)
 
 
 def _validate_devices(
-    container: Json, field: str, volumes: Mapping[str, Json], mounts: Mapping[str, str]
+    container: Json, field: str, volumes: Mapping[str, Json], mount_paths: Mapping[str, str]
 ) -> Causes:
-    names: set[str] = set()
-    container_paths: set[str] = set()
-    for device_field, device in trees.indexed(container, "volumeDevices", f"{field}."):
+    seen_names: set[str] = set()
+    seen_paths: set[str] = set()
+    for device_field, device in trees.indexed(container, "volumeDevices", base=f"{field}."):
         name = device.get("name") or ""
         container_path = device.get("devicePath") or ""
         if not name:
             yield checks.required(f"{device_field}.name")
-        if name in names:
+        if name in seen_names:
             yield checks.invalid(f"{device_field}.name", name, "must be unique")
         if name not in volumes:
             yield checks.not_found(f"{device_field}.name", name)
         elif not any(source in volumes[name] for source in _BLOCK_SOURCES):
-            text = "can only use volume source type of PersistentVolumeClaim or Ephemeral for block"
-            yield checks.invalid(f"{device_field}.name", name, f"{text} mode")
-        yield from _validate_path(container_path, f"{device_field}.devicePath", container_paths)
+            detail = (
+                "can only use volume source type of PersistentVolumeClaim or Ephemeral for block "
+                "mode"
+            )
+            yield checks.invalid(f"{device_field}.name", name, detail)
+        yield from _validate_container_path(
+            container_path, f"{device_field}.devicePath", seen_paths
+        )
         if ".." in container_path.split("/"):
-            text = "can not contain backsteps ('..')"
-            yield checks.invalid(f"{device_field}.devicePath", container_path, text)
+            detail = "can not contain backsteps ('..')"
+            yield checks.invalid(f"{device_field}.devicePath", container_path, detail)
         else:
-            container_paths.add(container_path)
-        if name in mounts:
+            seen_paths.add(container_path)
+        if name in mount_paths:
             yield checks.invalid(
                 f"{device_field}.name", name, "must not already exist in volumeMounts"
             )
-        if container_path in mounts.values():
-            text = "must not already exist as a path in volumeMounts"
-            yield checks.invalid(f"{device_field}.devicePath", container_path, text)
+        if container_path in mount_paths.values():
+            detail = "must not already exist as a path in volumeMounts"
+            yield checks.invalid(f"{device_field}.devicePath", container_path, detail)
         if name:
-            names.add(name)
+            seen_names.add(name)

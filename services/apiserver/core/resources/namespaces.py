@@ -69,8 +69,8 @@ class Namespaces(Strategy):
             expected = "Terminating" if is_terminating else "Active"
             state = "not empty" if is_terminating else "empty"
             if (phase := trees.text(new, "status.phase")) != expected:
-                text = f"may only be '{expected}' if `deletionTimestamp` is {state}"
-                yield checks.invalid("status.Phase", phase, text)
+                detail = f"may only be '{expected}' if `deletionTimestamp` is {state}"
+                yield checks.invalid("status.Phase", phase, detail)
 
     def mark_deleted(self, obj: Json) -> None:
         """Set the phase to Terminating, which blocks the creation of new objects in it."""

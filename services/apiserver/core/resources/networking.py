@@ -21,10 +21,10 @@ from ..resource import OBJECT_METADATA, Context, Strategy
 from ..rules import checks, ips
 from ..rules.checks import Causes
 
-_DIRECTIONS: Final = (("ingress", "from"), ("egress", "to"))
+_DIRECTIONS_AND_PEERS_KEYS: Final = (("ingress", "from"), ("egress", "to"))
 """Each list of rules in a NetworkPolicy, with the key under which a rule lists its peers."""
 _PROTOCOLS: Final = ("TCP", "UDP", "SCTP")
-_STATUS_WIPING: Final = "ServiceCIDRStatusFieldWiping"
+_STATUS_WIPING_GATE: Final = "ServiceCIDRStatusFieldWiping"
 """The feature gate without which clients can write a ServiceCIDR's status with its spec."""
 _POLICY_TYPES: Final = ("Ingress", "Egress")
 
@@ -53,27 +53,27 @@ class NetworkPolicies(Strategy):
     def validate(self, obj: Json) -> Causes:
         """Validate the selectors, ports, peers and policy types."""
         yield from checks.label_selector("spec.podSelector", trees.at(obj, "spec.podSelector"))
-        for direction, peers_key in _DIRECTIONS:
-            for path, rule in trees.indexed(obj, f"spec.{direction}"):
-                for item_path, port in trees.indexed(rule, "ports", f"{path}."):
-                    yield from _validate_port(item_path, port)
-                for item_path, peer in trees.indexed(rule, peers_key, f"{path}."):
-                    yield from _validate_peer(item_path, peer)
-        types = trees.items(obj, "spec.policyTypes")
-        if len(types) > len(_POLICY_TYPES):
+        for direction, peers_key in _DIRECTIONS_AND_PEERS_KEYS:
+            for rule_path, rule in trees.indexed(obj, f"spec.{direction}"):
+                for port_path, port in trees.indexed(rule, "ports", base=f"{rule_path}."):
+                    yield from _validate_port(port_path, port)
+                for peer_path, peer in trees.indexed(rule, peers_key, base=f"{rule_path}."):
+                    yield from _validate_peer(peer_path, peer)
+        policy_types = trees.items(obj, "spec.policyTypes")
+        if len(policy_types) > len(_POLICY_TYPES):
             yield checks.invalid(
-                "spec.policyTypes", types, "may not specify more than two policyTypes"
+                "spec.policyTypes", policy_types, "may not specify more than two policyTypes"
             )
             return
-        for index, type_ in enumerate(types):
+        for index, type_ in enumerate(policy_types):
             if type_ not in _POLICY_TYPES:
                 yield checks.not_supported(f"spec.policyTypes[{index}]", type_, _POLICY_TYPES)
 
 
-def _validate_port(field: str, entry: Json) -> Causes:
-    port = entry.get("port")
-    end_port = entry.get("endPort")
-    yield from checks.unset_or_one_of(f"{field}.protocol", entry.get("protocol"), _PROTOCOLS)
+def _validate_port(field: str, policy_port: Json) -> Causes:
+    port = policy_port.get("port")
+    end_port = policy_port.get("endPort")
+    yield from checks.unset_or_one_of(f"{field}.protocol", policy_port.get("protocol"), _PROTOCOLS)
     if isinstance(port, int):
         yield from checks.port(f"{field}.port", port)
         if end_port is not None:
@@ -95,15 +95,15 @@ def _validate_port(field: str, entry: Json) -> Causes:
 def _validate_peer(field: str, peer: Json) -> Causes:
     for key in ("podSelector", "namespaceSelector"):
         yield from checks.label_selector(f"{field}.{key}", peer.get(key))
-    block = peer.get("ipBlock")
-    if block is not None:
-        yield from _validate_ip_block(f"{field}.ipBlock", block)
-    peer_fields = [
+    ip_block = peer.get("ipBlock")
+    if ip_block is not None:
+        yield from _validate_ip_block(f"{field}.ipBlock", ip_block)
+    set_keys = [
         key for key in ("podSelector", "namespaceSelector", "ipBlock") if peer.get(key) is not None
     ]
-    if not peer_fields:
+    if not set_keys:
         yield checks.required(field, "must specify a peer")
-    elif len(peer_fields) > 1 and block is not None:
+    elif len(set_keys) > 1 and ip_block is not None:
         yield checks.forbidden(field, "may not specify both ipBlock and another peer")
 
 
@@ -112,20 +112,20 @@ def _validate_ip_block(field: str, block: Json) -> Causes:
     if not cidr:
         yield checks.required(f"{field}.cidr")
         return
-    faults = list(ips.cidr(f"{field}.cidr", cidr))
-    yield from faults
-    if faults:
+    syntax_errors = list(ips.cidr(f"{field}.cidr", cidr))
+    yield from syntax_errors
+    if syntax_errors:
         return
     network = ip_network(cidr)
-    for path, text in trees.indexed(block, "except", f"{field}."):
-        faults = list(ips.cidr(path, text))
-        yield from faults
-        if faults:
+    for except_field, except_cidr in trees.indexed(block, "except", base=f"{field}."):
+        syntax_errors = list(ips.cidr(except_field, except_cidr))
+        yield from syntax_errors
+        if syntax_errors:
             continue
-        excluded = ip_network(text)
+        excluded = ip_network(except_cidr)
         is_within = excluded.version == network.version and excluded.network_address in network
         if not is_within or excluded.prefixlen <= network.prefixlen:
-            yield checks.invalid(path, text, "must be a strict subset of `cidr`")
+            yield checks.invalid(except_field, except_cidr, "must be a strict subset of `cidr`")
 
 
 def _parent_cell(address: Json) -> str:
@@ -180,10 +180,10 @@ class IpAddresses(Strategy):
         """The parentRef is immutable."""
         parent = trees.members(new, "spec.parentRef")
         if parent != trees.at(old, "spec.parentRef"):
-            value = checks.with_go_names(
+            parent_in_go_form = checks.with_go_names(
                 parent, Group="group", Resource="resource", Namespace="namespace", Name="name"
             )
-            yield checks.invalid("spec.parentRef", value, checks.IMMUTABLE)
+            yield checks.invalid("spec.parentRef", parent_in_go_form, checks.IMMUTABLE)
 
 
 class ServiceCidrs(Strategy):
@@ -204,12 +204,12 @@ class ServiceCidrs(Strategy):
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Discard the status that the client sent, unless the feature gate is off."""
-        if not ctx.release.disables(_STATUS_WIPING):
+        if not ctx.release.disables(_STATUS_WIPING_GATE):
             super().prepare_for_create(obj, ctx)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Keep spec and status writes apart. With the gate off, a spec write may change both."""
-        if ctx.subresource or not ctx.release.disables(_STATUS_WIPING):
+        if ctx.subresource or not ctx.release.disables(_STATUS_WIPING_GATE):
             super().prepare_for_update(new, old, ctx)
 
     def validate_create(self, obj: Json) -> Causes:
@@ -224,8 +224,12 @@ class ServiceCidrs(Strategy):
             return
         for index, cidr in enumerate(cidrs):
             yield from ips.cidr(f"{field}[{index}]", cidr, canonical=True)
-        # `ips.family` is empty if the first address is invalid, which was reported above.
-        if len(cidrs) == 2 and not ips.are_dual(cidrs) and ips.family(cidrs[0].partition("/")[0]):
+        if len(cidrs) == 1:
+            return
+        first_address, _, _ = cidrs[0].partition("/")
+        is_first_address_valid = bool(ips.family(first_address))
+        # An invalid first address was reported above.
+        if is_first_address_valid and not ips.are_dual(cidrs):
             yield checks.invalid(
                 field,
                 cidrs,
@@ -236,12 +240,12 @@ class ServiceCidrs(Strategy):
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Existing CIDRs are immutable; one of the other IP family may be added."""
         field = "spec.cidrs"
-        after = trees.items(new, "spec.cidrs")
-        before = trees.items(old, "spec.cidrs")
-        if len(after) < len(before) or len(after) > 2:
-            yield checks.invalid(field, after, checks.IMMUTABLE)
+        new_cidrs = trees.items(new, "spec.cidrs")
+        old_cidrs = trees.items(old, "spec.cidrs")
+        if len(new_cidrs) < len(old_cidrs) or len(new_cidrs) > 2:
+            yield checks.invalid(field, new_cidrs, checks.IMMUTABLE)
             return
-        for index, cidr in enumerate(before):
-            yield from checks.immutable(f"{field}[{index}]", after[index], cidr)
-        if len(after) > len(before):
+        for index, cidr in enumerate(old_cidrs):
+            yield from checks.immutable(f"{field}[{index}]", new_cidrs[index], cidr)
+        if len(new_cidrs) > len(old_cidrs):
             yield from self.validate_create(new)

@@ -23,23 +23,23 @@ from ..resource import Context, Strategy
 from ..rules import checks, ips
 from ..rules.checks import Causes
 from .requirements import validate_quantity
-from .scheduling import TAINT_EFFECTS, annotated_list
+from .scheduling import TAINT_EFFECTS, parse_list_annotation
 
 _TAINTS_ANNOTATION = "scheduler.alpha.kubernetes.io/taints"
 _ROLE_PREFIX = "node-role.kubernetes.io/"
 _ROLE_LABEL = "kubernetes.io/role"
 
 
-def status(node: Json) -> str:
+def _status_cell(node: Json) -> str:
     """Return the STATUS column of `kubectl get nodes`."""
     ready = conditions.get(trees.items(node, "status.conditions"), "Ready")
-    text = "Unknown"
+    readiness = "Unknown"
     if ready is not None:
-        text = "Ready" if ready.get("status") == "True" else "NotReady"
-    return f"{text},SchedulingDisabled" if trees.at(node, "spec.unschedulable") else text
+        readiness = "Ready" if ready.get("status") == "True" else "NotReady"
+    return f"{readiness},SchedulingDisabled" if trees.at(node, "spec.unschedulable") else readiness
 
 
-def roles(node: Json) -> str:
+def _roles_cell(node: Json) -> str:
     """Return the node's roles, from its labels."""
     role_names = set()
     for key, value in trees.labels_of(node).items():
@@ -51,14 +51,14 @@ def roles(node: Json) -> str:
 
 
 def _address_column(type_: str) -> cols.Column:
-    def find(node: Json) -> str:
+    def first_address(node: Json) -> str:
         for address in trees.items(node, "status.addresses"):
             if address.get("type") == type_:
                 return str(address.get("address"))
         return cols.NONE
 
     return cols.computed(
-        type_.replace("IP", "-IP"), find, f"First {type_} address of the node.", wide=True
+        type_.replace("IP", "-IP"), first_address, f"First {type_} address of the node.", wide=True
     )
 
 
@@ -76,8 +76,8 @@ class Nodes(Strategy):
     field_paths: ClassVar[Mapping[str, str]] = {"metadata.name": "metadata.name"}
     columns = (
         cols.NAME,
-        cols.computed("Status", status, "Whether the node is ready and schedulable."),
-        cols.computed("Roles", roles, "Roles from the node-role.kubernetes.io/ labels."),
+        cols.computed("Status", _status_cell, "Whether the node is ready and schedulable."),
+        cols.computed("Roles", _roles_cell, "Roles from the node-role.kubernetes.io/ labels."),
         cols.AGE,
         cols.at("Version", "status.nodeInfo.kubeletVersion"),
         _address_column("InternalIP"),
@@ -119,14 +119,14 @@ class Nodes(Strategy):
         yield from _validate_taints(trees.items(obj, "spec.taints"), "metadata.taints")
         yield from _validate_resources(obj)
         yield from _validate_features(trees.items(obj, "status.declaredFeatures"))
-        swap = trees.at(obj, "status.nodeInfo.swap.capacity")
-        yield from checks.positive("metadata.nodeSwapStatus.capacity", swap)
+        swap_capacity = trees.at(obj, "status.nodeInfo.swap.capacity")
+        yield from checks.positive("metadata.nodeSwapStatus.capacity", swap_capacity)
         cidrs = trees.items(obj, "spec.podCIDRs")
-        for path, pod_cidr in trees.indexed(obj, "spec.podCIDRs"):
-            yield from ips.cidr(path, pod_cidr)
+        for cidr_field, pod_cidr in trees.indexed(obj, "spec.podCIDRs"):
+            yield from ips.cidr(cidr_field, pod_cidr)
         if len(cidrs) > 1 and not ips.are_dual(cidrs):
-            text = "may specify no more than one CIDR for each IP family"
-            yield checks.invalid("spec.podCIDRs", cidrs, text)
+            detail = "may specify no more than one CIDR for each IP family"
+            yield checks.invalid("spec.podCIDRs", cidrs, detail)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Forbid changing podCIDRs and providerID once they are set; validate status updates."""
@@ -143,14 +143,14 @@ class Nodes(Strategy):
         addresses = trees.items(new, "status.addresses")
         for index, address in enumerate(addresses):
             if address in addresses[:index]:
-                details = {"Type": address.get("type"), "Address": address.get("address")}
-                yield checks.duplicate(f"status.addresses[{index}]", details)
-        for key, field_name in (("podCIDRs", "podCIDR"), ("providerID", "providerID")):
-            before = trees.at(old, f"spec.{key}")
-            after = trees.at(new, f"spec.{key}")
-            if before and before != after:
-                text = f'node updates may not change {field_name} except from "" to valid'
-                yield checks.forbidden(f"spec.{key}", text)
+                in_go_form = {"Type": address.get("type"), "Address": address.get("address")}
+                yield checks.duplicate(f"status.addresses[{index}]", in_go_form)
+        for key, name_in_error in (("podCIDRs", "podCIDR"), ("providerID", "providerID")):
+            old_value = trees.at(old, f"spec.{key}")
+            new_value = trees.at(new, f"spec.{key}")
+            if old_value and old_value != new_value:
+                detail = f'node updates may not change {name_in_error} except from "" to valid'
+                yield checks.forbidden(f"spec.{key}", detail)
         if trees.text(new, "spec.externalID") != trees.text(old, "spec.externalID"):
             yield checks.forbidden("spec.externalID", "may not be updated")
 
@@ -166,21 +166,21 @@ class Nodes(Strategy):
 def _validate_features(features: list[str]) -> Causes:
     for index, name in enumerate(features):
         field = f"status.declaredFeatures[{index}]"
-        subject = f'invalid feature name "{name}"'
-        if index and name == features[index - 1]:
+        prefix = f'invalid feature name "{name}"'
+        if index > 0 and name == features[index - 1]:
             yield checks.duplicate(field, name)
-        elif index and name < features[index - 1]:
+        elif index > 0 and name < features[index - 1]:
             yield checks.invalid(field, name, "list must be sorted alphabetically")
         if len(name) > names.DNS1123_SUBDOMAIN_LENGTH_MAX:
             detail = f"must be no more than {names.DNS1123_SUBDOMAIN_LENGTH_MAX} characters"
-            yield checks.invalid(field, name, f"{subject}: {detail}")
+            yield checks.invalid(field, name, f"{prefix}: {detail}")
         elif not re.fullmatch("[A-Z][a-zA-Z0-9]*(/[a-zA-Z][a-zA-Z0-9]*)*", name):
             detail = (
                 "must start with an UpperCamelCase segment, with subsequent segments separated by"
                 " '/' (e.g., MyFeature or MyFeature/mySubFeature), and contain only alphanumeric"
                 " characters and slashes"
             )
-            yield checks.invalid(field, name, f"{subject}: {detail}")
+            yield checks.invalid(field, name, f"{prefix}: {detail}")
 
 
 def _validate_resources(node: Json) -> Causes:
@@ -206,35 +206,34 @@ def _sync_pod_cidrs(spec: Json) -> None:
 
 
 def _validate_taints(taints: list[Json], field: str) -> Causes:
-    seen: set[tuple[str, str]] = set()
+    seen_keys_and_effects: set[tuple[str, str]] = set()
     for index, taint in enumerate(taints):
-        path = f"{field}[{index}]"
+        taint_field = f"{field}[{index}]"
         key = taint.get("key") or ""
         value = taint.get("value") or ""
         effect = taint.get("effect") or ""
-        yield from checks.named(f"{path}.key", key, names.qualified_name)
+        yield from checks.named(f"{taint_field}.key", key, names.qualified_name)
         if problems := names.label_value(value):
-            yield checks.invalid(f"{path}.value", value, ";".join(problems))
-        yield from checks.required_one_of(f"{path}.effect", effect, TAINT_EFFECTS)
-        if (key, effect) in seen:
-            details = {"Key": key, "Value": value, "Effect": effect}
-            details["TimeAdded"] = taint.get("timeAdded")
-            duplicate = checks.duplicate(path, details)
-            text = f"{duplicate.message}: taints must be unique by key and effect pair"
-            yield Cause(path, duplicate.reason, text)
-        seen.add((key, effect))
+            yield checks.invalid(f"{taint_field}.value", value, ";".join(problems))
+        yield from checks.required_one_of(f"{taint_field}.effect", effect, TAINT_EFFECTS)
+        if (key, effect) in seen_keys_and_effects:
+            in_go_form = {"Key": key, "Value": value, "Effect": effect}
+            in_go_form["TimeAdded"] = taint.get("timeAdded")
+            duplicate = checks.duplicate(taint_field, in_go_form)
+            detail = f"{duplicate.message}: taints must be unique by key and effect pair"
+            yield Cause(taint_field, duplicate.reason, detail)
+        seen_keys_and_effects.add((key, effect))
 
 
 def _validate_annotations(annotations: Mapping[str, str]) -> Causes:
     """Validate the obsolete annotations for taints and for pods to avoid.
 
-    Differs: the entries of the latter are not checked.
+    Differs: the entries of the annotation for pods to avoid are not checked.
     """
     field = "metadata.annotations"
     try:
-        # The annotation holds JSON in the form of the field `taints` of a NodeSpec.
-        taints = annotated_list(
-            annotations.get(_TAINTS_ANNOTATION, ""), "core.v1.NodeSpec", "taints"
+        taints = parse_list_annotation(
+            annotations.get(_TAINTS_ANNOTATION, ""), spec_type="core.v1.NodeSpec", key="taints"
         )
         yield from _validate_taints(taints, f"{field}.{_TAINTS_ANNOTATION}")
     except ValueError as error:

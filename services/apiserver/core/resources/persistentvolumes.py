@@ -15,12 +15,11 @@ from .. import trees
 from ..resource import Context, Strategy, keep
 from ..rules import checks, diffs
 from ..rules.checks import Causes
-from . import volume_columns
-from . import volume_sources as sources
+from . import volume_columns, volume_sources
 from .scheduling import validate_node_selector
-from .volumeclaims import validate_access_modes, validate_class, validate_volume_mode
+from .volumeclaims import validate_access_modes, validate_storage_class_name, validate_volume_mode
 
-KINDS: Final = (
+SOURCE_KINDS: Final = (
     "hostPath",
     "gcePersistentDisk",
     "awsElasticBlockStore",
@@ -46,22 +45,22 @@ KINDS: Final = (
 )
 """Volume sources in validation order; the first one that is set is used."""
 
-_SECRET_KEYS: Final[Mapping[str, tuple[str, ...]]] = {
+_SECRET_REF_KEYS_BY_KIND: Final[Mapping[str, tuple[str, ...]]] = {
     "cinder": ("name", "namespace"),
     "iscsi": ("name",),
     "storageos": ("name", "namespace"),
 }
 """For each source, the keys that its secretRef must have."""
-_CSI_SECRETS: Final = (
+_CSI_SECRET_REFS: Final = (
     "controllerPublishSecretRef",
     "controllerExpandSecretRef",
     "nodePublishSecretRef",
     "nodeExpandSecretRef",
 )
 _RECLAIM_POLICIES = ("Delete", "Recycle", "Retain")
-_ATTRIBUTES_CLASS = "volumeAttributesClassName"
-_TRANSITION_TIME = "lastPhaseTransitionTime"
-_BETA_LABELS: Final[Mapping[str, str]] = {
+_ATTRIBUTES_CLASS_KEY = "volumeAttributesClassName"
+_TRANSITION_TIME_KEY = "lastPhaseTransitionTime"
+_GA_LABEL_BY_BETA_LABEL: Final[Mapping[str, str]] = {
     well_known.BETA_ZONE: well_known.ZONE,
     well_known.BETA_REGION: well_known.REGION,
     well_known.BETA_OS: well_known.OS,
@@ -85,7 +84,7 @@ class PersistentVolumes(Strategy):
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Set the phase to Pending and record the transition time."""
-        obj["status"] = {"phase": "Pending", _TRANSITION_TIME: timestamps.format(ctx.now)}
+        obj["status"] = {"phase": "Pending", _TRANSITION_TIME_KEY: timestamps.format(ctx.now)}
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Prepare the update, and set lastPhaseTransitionTime if it changes the phase."""
@@ -93,19 +92,23 @@ class PersistentVolumes(Strategy):
         if ctx.subresource != "status":
             return
         status = new.get("status") or {}
-        before = trees.members(old, "status")
-        if status.get(_TRANSITION_TIME) not in (None, before.get(_TRANSITION_TIME)):
-            return  # the client has set a new time itself
-        keep(status, before, _TRANSITION_TIME)  # copies the stored time into `status`
-        if status.get("phase") != before.get("phase"):
-            status[_TRANSITION_TIME] = timestamps.format(ctx.now)
+        old_status = trees.members(old, "status")
+        old_time = old_status.get(_TRANSITION_TIME_KEY)
+        client_sets_time = status.get(_TRANSITION_TIME_KEY) not in (None, old_time)
+        if client_sets_time:
+            return
+        keep(status, old_status, _TRANSITION_TIME_KEY)  # copies the stored time into `status`
+        if status.get("phase") != old_status.get("phase"):
+            status[_TRANSITION_TIME_KEY] = timestamps.format(ctx.now)
 
     def validate_metadata(self, obj: Json) -> Causes:
         """Validate the identifier formed by the iSCSI portal and the PV's name."""
         source = trees.members(obj, "spec.iscsi")
-        path = "spec.iscsi.targetportal"
+        field = "spec.iscsi.targetportal"
         portal = source.get("targetPortal") or ""
-        yield from sources.validate_portal(source, trees.name_of(obj), path, portal)
+        yield from volume_sources.validate_iscsi_portal_length(
+            source, volume_name=trees.name_of(obj), field=field, reported_value=portal
+        )
 
     def validate(self, obj: Json) -> Causes:
         spec = trees.members(obj, "spec")
@@ -113,57 +116,66 @@ class PersistentVolumes(Strategy):
             yield checks.required("spec.accessModes")
         yield from validate_access_modes(spec, "spec")
         yield from _validate_capacity(trees.members(spec, "capacity"), "spec.capacity")
-        policy = spec.get("persistentVolumeReclaimPolicy")
-        yield from checks.one_of("spec.persistentVolumeReclaimPolicy", policy, _RECLAIM_POLICIES)
+        reclaim_policy = spec.get("persistentVolumeReclaimPolicy")
+        yield from checks.one_of(
+            "spec.persistentVolumeReclaimPolicy", reclaim_policy, _RECLAIM_POLICIES
+        )
         if (affinity := spec.get("nodeAffinity")) is not None:
-            required = affinity.get("required")
-            path = "spec.nodeAffinity.required"
-            if required is None:
-                yield checks.required(path, "must specify required node constraints")
+            node_selector = affinity.get("required")
+            selector_field = "spec.nodeAffinity.required"
+            if node_selector is None:
+                yield checks.required(selector_field, "must specify required node constraints")
             else:
-                yield from validate_node_selector(required, path)
-        yield from _validate_source(spec, "spec")
-        if policy == "Recycle" and _is_root(trees.text(spec, "hostPath.path")):
-            text = "may not be 'recycle' for a hostPath mount of '/'"
-            yield checks.forbidden("spec.persistentVolumeReclaimPolicy", text)
-        yield from validate_class(spec, "spec.storageClassName")
+                yield from validate_node_selector(node_selector, selector_field)
+        yield from _require_one_valid_source(spec, "spec")
+        if reclaim_policy == "Recycle" and _is_root_directory(trees.text(spec, "hostPath.path")):
+            detail = "may not be 'recycle' for a hostPath mount of '/'"
+            yield checks.forbidden("spec.persistentVolumeReclaimPolicy", detail)
+        yield from validate_storage_class_name(spec, "spec.storageClassName")
         yield from validate_volume_mode(spec, "spec")
-        if (class_name := spec.get(_ATTRIBUTES_CLASS)) is not None:
+        if (class_name := spec.get(_ATTRIBUTES_CLASS_KEY)) is not None:
             if not class_name:
-                yield checks.required(f"spec.{_ATTRIBUTES_CLASS}", "an empty string is disallowed")
+                yield checks.required(
+                    f"spec.{_ATTRIBUTES_CLASS_KEY}", "an empty string is disallowed"
+                )
             else:
                 yield from checks.named(
-                    f"spec.{_ATTRIBUTES_CLASS}", class_name, names.dns1123_subdomain
+                    f"spec.{_ATTRIBUTES_CLASS_KEY}", class_name, names.dns1123_subdomain
                 )
             if spec.get("csi") is None:
-                text = f"has to be specified when using {_ATTRIBUTES_CLASS}"
-                yield checks.required("spec.csi", text)
+                detail = f"has to be specified when using {_ATTRIBUTES_CLASS_KEY}"
+                yield checks.required("spec.csi", detail)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The volume source, volumeMode and nodeAffinity are immutable."""
         if subresource:
             return
-        after = trees.members(new, "spec")
-        before = trees.members(old, "spec")
-        source = _immutable_source(after, before)
-        old_source = _immutable_source(before, before)
-        if source != old_source:
+        new_spec = trees.members(new, "spec")
+        old_spec = trees.members(old, "spec")
+        new_source = _immutable_source(new_spec, old_spec=old_spec)
+        old_source = _immutable_source(old_spec, old_spec=old_spec)
+        if new_source != old_source:
             text = "spec.persistentvolumesource is immutable after creation\n"
-            text += diffs.unified(old_source, source)
+            text += diffs.unified(old_source, new_source)
             yield checks.forbidden("spec.persistentvolumesource", text)
-        yield from checks.immutable("volumeMode", after.get("volumeMode"), before.get("volumeMode"))
-        affinity = after.get("nodeAffinity")
-        old_affinity = before.get("nodeAffinity")
+        yield from checks.immutable(
+            "volumeMode", new_spec.get("volumeMode"), old_spec.get("volumeMode")
+        )
+        new_affinity = new_spec.get("nodeAffinity")
+        old_affinity = old_spec.get("nodeAffinity")
         if (
             old_affinity is not None
-            and affinity != old_affinity
-            and affinity != _with_ga_labels(old_affinity)
+            and new_affinity != old_affinity
+            and new_affinity != _with_ga_labels(old_affinity)
         ):
             text = f"{checks.IMMUTABLE}, except for updating from beta label to GA"
-            yield checks.invalid("nodeAffinity", affinity, text)
-        if before.get(_ATTRIBUTES_CLASS) is not None and after.get(_ATTRIBUTES_CLASS) is None:
+            yield checks.invalid("nodeAffinity", new_affinity, text)
+        if (
+            old_spec.get(_ATTRIBUTES_CLASS_KEY) is not None
+            and new_spec.get(_ATTRIBUTES_CLASS_KEY) is None
+        ):
             text = "update from non-nil value to nil is forbidden"
-            yield checks.forbidden(f"spec.{_ATTRIBUTES_CLASS}", text)
+            yield checks.forbidden(f"spec.{_ATTRIBUTES_CLASS_KEY}", text)
 
 
 def _validate_capacity(capacity: Json, field: str) -> Causes:
@@ -187,33 +199,36 @@ def validate_inline_spec(spec: Json, field: str) -> Causes:
     if not spec.get("accessModes"):
         yield checks.required(f"{field}.accessModes")
     yield from validate_access_modes(spec, field)
-    for key, only_value, text in (
-        ("persistentVolumeReclaimPolicy", "Retain", "may only be"),
-        ("volumeMode", "Filesystem", "may not specify volumeMode other than"),
-    ):
-        if spec.get(key, only_value) != only_value:
-            yield checks.forbidden(f"{field}.{key}", f"{text} {only_value} {context}")
-    yield from _validate_source(spec, field)
+    if spec.get("persistentVolumeReclaimPolicy", "Retain") != "Retain":
+        detail = f"may only be Retain {context}"
+        yield checks.forbidden(f"{field}.persistentVolumeReclaimPolicy", detail)
+    if spec.get("volumeMode", "Filesystem") != "Filesystem":
+        detail = f"may not specify volumeMode other than Filesystem {context}"
+        yield checks.forbidden(f"{field}.volumeMode", detail)
+    yield from _require_one_valid_source(spec, field)
 
 
-def _validate_source(spec: Json, path: str) -> Causes:
-    source_kinds = [kind for kind in KINDS if spec.get(kind) is not None]
+def _require_one_valid_source(spec: Json, spec_field: str) -> Causes:
+    source_kinds = [kind for kind in SOURCE_KINDS if spec.get(kind) is not None]
     if not source_kinds:
-        yield checks.required(path, sources.NO_SOURCE)
+        yield checks.required(spec_field, volume_sources.NO_SOURCE)
     for index, kind in enumerate(source_kinds):
         # As in Kubernetes, a flexVolume is not reported as an additional source.
         if index > 0 and kind != "flexVolume":
-            name = "cephFS" if kind == "cephfs" else kind
-            yield checks.forbidden(f"{path}.{name}", sources.MORE_THAN_ONE)
+            name_in_error = "cephFS" if kind == "cephfs" else kind
+            yield checks.forbidden(f"{spec_field}.{name_in_error}", volume_sources.MORE_THAN_ONE)
         else:
-            yield from _validate_kind(spec, kind, path)
+            yield from _validate_source(spec, kind, spec_field)
 
 
-def _validate_kind(spec: Json, kind: str, path: str) -> Causes:
+def _validate_source(spec: Json, kind: str, spec_field: str) -> Causes:
     source = spec[kind]
-    field = f"{path}.{'persistentDisk' if kind == 'gcePersistentDisk' else kind}"
-    yield from sources.validate_source(kind, source, field)
-    yield from sources.validate_secret(source, field, *_SECRET_KEYS.get(kind, ()))
+    name_in_error = "persistentDisk" if kind == "gcePersistentDisk" else kind
+    field = f"{spec_field}.{name_in_error}"
+    yield from volume_sources.validate_source(kind, source, field)
+    yield from volume_sources.require_secret_ref_keys(
+        source, field, *_SECRET_REF_KEYS_BY_KIND.get(kind, ())
+    )
     if kind == "csi":
         yield from _validate_csi(source, field)
     elif kind == "local":
@@ -221,7 +236,9 @@ def _validate_kind(spec: Json, kind: str, path: str) -> Causes:
             yield checks.required(f"{field}.path")
         yield from checks.no_backsteps(f"{field}.path", source.get("path") or "")
         if spec.get("nodeAffinity") is None:
-            yield checks.required(f"{path}.nodeAffinity", "Local volume requires node affinity")
+            yield checks.required(
+                f"{spec_field}.nodeAffinity", "Local volume requires node affinity"
+            )
     elif kind == "azureFile" and source.get("secretNamespace") == "":
         yield checks.required(f"{field}.secretNamespace")
     elif kind == "glusterfs" and (namespace := source.get("endpointsNamespace")) is not None:
@@ -232,17 +249,19 @@ def _validate_csi(source: Json, field: str) -> Causes:
     yield from checks.driver(f"{field}.driver", source.get("driver") or "")
     if not source.get("volumeHandle"):
         yield checks.required(f"{field}.volumeHandle")
-    for key in _CSI_SECRETS:
-        secret = source.get(key)
-        path = f"{field}.{key}"
-        if secret is not None:
-            name = secret.get("name")
-            namespace = secret.get("namespace")
-            yield from checks.required_name(f"{path}.name", name, names.dns1123_subdomain)
-            yield from checks.required_name(f"{path}.namespace", namespace, names.dns1123_label)
+    for key in _CSI_SECRET_REFS:
+        secret_ref = source.get(key)
+        secret_field = f"{field}.{key}"
+        if secret_ref is not None:
+            name = secret_ref.get("name")
+            namespace = secret_ref.get("namespace")
+            yield from checks.required_name(f"{secret_field}.name", name, names.dns1123_subdomain)
+            yield from checks.required_name(
+                f"{secret_field}.namespace", namespace, names.dns1123_label
+            )
 
 
-def _is_root(path: str) -> bool:
+def _is_root_directory(path: str) -> bool:
     return bool(path) and posixpath.normpath(path) in ("/", "//")
 
 
@@ -251,10 +270,10 @@ def _immutable_source(spec: Json, old_spec: Json) -> Json:
 
     That excludes controllerExpandSecretRef if `old_spec` has none, since it may be added later.
     """
-    by_kind = {kind: spec[kind] for kind in KINDS if spec.get(kind) is not None}
-    secret = "controllerExpandSecretRef"
-    if "csi" in by_kind and trees.at(old_spec, f"csi.{secret}") is None:
-        by_kind["csi"] = trees.without(by_kind["csi"], secret)
+    by_kind = {kind: spec[kind] for kind in SOURCE_KINDS if spec.get(kind) is not None}
+    expand_secret_key = "controllerExpandSecretRef"
+    if "csi" in by_kind and trees.at(old_spec, f"csi.{expand_secret_key}") is None:
+        by_kind["csi"] = trees.without(by_kind["csi"], expand_secret_key)
     return by_kind
 
 
@@ -265,6 +284,6 @@ def _with_ga_labels(subtree: Any) -> Any:
     if not isinstance(subtree, dict):
         return subtree
     renamed = {key: _with_ga_labels(value) for key, value in subtree.items()}
-    if subtree.get("key") in _BETA_LABELS:
-        renamed["key"] = _BETA_LABELS[subtree["key"]]
+    if subtree.get("key") in _GA_LABEL_BY_BETA_LABEL:
+        renamed["key"] = _GA_LABEL_BY_BETA_LABEL[subtree["key"]]
     return renamed

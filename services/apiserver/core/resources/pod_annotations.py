@@ -18,7 +18,7 @@ from .. import trees
 from ..rules import checks
 from ..rules.checks import Causes
 from .container_lists import containers, containers_with_paths
-from .scheduling import annotated_list, validate_toleration
+from .scheduling import parse_list_annotation, validate_toleration
 from .security import validate_app_armor
 
 SECCOMP = "container.seccomp.security.alpha.kubernetes.io/"
@@ -26,15 +26,15 @@ SECCOMP = "container.seccomp.security.alpha.kubernetes.io/"
 APP_ARMOR = "container.apparmor.security.beta.kubernetes.io/"
 """The AppArmor annotation prefix, followed by a container name."""
 
-_TOLERATIONS = "scheduler.alpha.kubernetes.io/tolerations"
-_COST_FORM = re.compile(r"0|-\d+|[1-9]\d*")
+_TOLERATIONS_ANNOTATION = "scheduler.alpha.kubernetes.io/tolerations"
+_DELETION_COST_FORM = re.compile(r"0|-\d+|[1-9]\d*")
 """A pod deletion cost: an integer that starts with neither a plus sign nor a padding zero."""
 _COST_MIN = -(2**31)
 _COST_MAX = 2**31 - 1
-_LOCALHOST = "localhost/"
+_LOCALHOST_PREFIX = "localhost/"
 _RUNTIME_DEFAULTS = ("runtime/default", "docker/default")
 _UNCONFINED = "unconfined"
-_APP_ARMOR_TYPES = {"runtime/default": "RuntimeDefault", _UNCONFINED: "Unconfined"}
+_APP_ARMOR_TYPE_BY_ANNOTATION = {"runtime/default": "RuntimeDefault", _UNCONFINED: "Unconfined"}
 
 
 def validate_annotations(annotations: Mapping[str, str], spec: Json, field: str) -> Causes:
@@ -42,20 +42,23 @@ def validate_annotations(annotations: Mapping[str, str], spec: Json, field: str)
     if not annotations:
         return
     if well_known.MIRROR_POD in annotations and not spec.get("nodeName"):
-        text = "must set spec.nodeName if mirror pod annotation is set"
+        detail = "must set spec.nodeName if mirror pod annotation is set"
         yield checks.invalid(
-            f"{field}[{well_known.MIRROR_POD}]", annotations[well_known.MIRROR_POD], text
+            f"{field}[{well_known.MIRROR_POD}]", annotations[well_known.MIRROR_POD], detail
         )
-    if text := annotations.get(_TOLERATIONS, ""):
+    if tolerations_json := annotations.get(_TOLERATIONS_ANNOTATION, ""):
         try:
-            # This obsolete annotation holds JSON in the form of a PodSpec's `tolerations`.
-            tolerations = annotated_list(text, "core.v1.PodSpec", "tolerations")
+            tolerations = parse_list_annotation(
+                tolerations_json, spec_type="core.v1.PodSpec", key="tolerations"
+            )
             for index, toleration in enumerate(tolerations):
-                yield from validate_toleration(toleration, f"{field}.{_TOLERATIONS}[{index}]")
+                yield from validate_toleration(
+                    toleration, f"{field}.{_TOLERATIONS_ANNOTATION}[{index}]"
+                )
         except ValueError as error:
-            yield checks.invalid(field, _TOLERATIONS, str(error))
+            yield checks.invalid(field, _TOLERATIONS_ANNOTATION, str(error))
     cost = annotations.get(well_known.DELETION_COST, "0")
-    if not _COST_FORM.fullmatch(cost) or not _COST_MIN <= int(cost) <= _COST_MAX:
+    if not _DELETION_COST_FORM.fullmatch(cost) or not _COST_MIN <= int(cost) <= _COST_MAX:
         yield checks.invalid(
             f"{field}[{well_known.DELETION_COST}]", cost, "must be a 32bit integer"
         )
@@ -66,17 +69,23 @@ def _validate_profile_names(annotations: Mapping[str, str], spec: Json, field: s
     """Validate the annotations that name a seccomp or AppArmor profile."""
     for key, value in annotations.items():
         if key == well_known.POD_SECCOMP or key.startswith(SECCOMP):
-            if value.startswith(_LOCALHOST):
-                yield from checks.descending_path(f"{field}.{key}", value.removeprefix(_LOCALHOST))
+            if value.startswith(_LOCALHOST_PREFIX):
+                yield from checks.descending_path(
+                    f"{field}.{key}", value.removeprefix(_LOCALHOST_PREFIX)
+                )
             elif value not in (*_RUNTIME_DEFAULTS, _UNCONFINED):
                 yield checks.invalid(f"{field}.{key}", value, "must be a valid seccomp profile")
         elif key.startswith(APP_ARMOR):
-            name = key.removeprefix(APP_ARMOR)
-            if all(container.get("name") != name for container in containers(spec)):
-                yield checks.invalid(f"{field}[{key}]", name, "container not found")
-            if value and value not in _APP_ARMOR_TYPES and not value.startswith(_LOCALHOST):
-                text = f'invalid AppArmor profile name: "{value}"'
-                yield checks.invalid(f"{field}[{key}]", value, text)
+            container_name = key.removeprefix(APP_ARMOR)
+            if all(container.get("name") != container_name for container in containers(spec)):
+                yield checks.invalid(f"{field}[{key}]", container_name, "container not found")
+            if (
+                value
+                and value not in _APP_ARMOR_TYPE_BY_ANNOTATION
+                and not value.startswith(_LOCALHOST_PREFIX)
+            ):
+                detail = f'invalid AppArmor profile name: "{value}"'
+                yield checks.invalid(f"{field}[{key}]", value, detail)
 
 
 def has_profiles(annotations: Mapping[str, str]) -> bool:
@@ -92,23 +101,23 @@ def app_armor_overrides(annotations: Mapping[str, str], spec: Json) -> Iterator[
     """
     if not has_profiles(annotations):
         return
-    field = "securityContext.appArmorProfile"
+    profile_path = "securityContext.appArmorProfile"
     for container in containers(spec):
         annotation = annotations.get(APP_ARMOR + trees.text(container, "name"))
-        if annotation is None or trees.at(container, field) is not None:
+        if annotation is None or trees.at(container, profile_path) is not None:
             continue
         profile = _parse_app_armor(annotation)
-        if profile != trees.at(spec, field):
-            is_valid = not any(validate_app_armor(profile, ""))
+        if profile != trees.at(spec, profile_path):
+            is_valid = not any(validate_app_armor(profile, field=""))
             yield container, (profile if is_valid else {})
 
 
 def _parse_app_armor(annotation: str) -> Json:
     """Return the appArmorProfile that an annotation names; empty if it names none."""
-    if annotation.startswith(_LOCALHOST):
-        return {"type": "Localhost", "localhostProfile": annotation.removeprefix(_LOCALHOST)}
-    if annotation in _APP_ARMOR_TYPES:
-        return {"type": _APP_ARMOR_TYPES[annotation]}
+    if annotation.startswith(_LOCALHOST_PREFIX):
+        return {"type": "Localhost", "localhostProfile": annotation.removeprefix(_LOCALHOST_PREFIX)}
+    if annotation in _APP_ARMOR_TYPE_BY_ANNOTATION:
+        return {"type": _APP_ARMOR_TYPE_BY_ANNOTATION[annotation]}
     return {}
 
 
@@ -120,23 +129,25 @@ def validate_annotations_match_fields(
         return
     pod_context = trees.members(spec, "securityContext")
     if well_known.POD_SECCOMP in annotations:
-        path = f"{field}.securityContext.seccompProfile"
+        profile_field = f"{field}.securityContext.seccompProfile"
         profile = trees.members(pod_context, "seccompProfile")
-        yield from _check_match(annotations[well_known.POD_SECCOMP], profile, path, "seccomp")
-    for path, container in containers_with_paths(spec, field):
+        yield from _require_matching_profile(
+            annotations[well_known.POD_SECCOMP], profile, profile_field, "seccomp"
+        )
+    for container_field, container in containers_with_paths(spec, field):
         container_context = trees.members(container, "securityContext")
         name = container.get("name") or ""
-        path = f"{path}.securityContext"
+        context_field = f"{container_field}.securityContext"
         if (profile_annotation := annotations.get(SECCOMP + name)) is not None:
             profile = trees.members(container_context, "seccompProfile")
-            yield from _check_match(
-                profile_annotation, profile, f"{path}.seccompProfile", "seccomp"
+            yield from _require_matching_profile(
+                profile_annotation, profile, f"{context_field}.seccompProfile", "seccomp"
             )
         if (profile_annotation := annotations.get(APP_ARMOR + name)) is not None:
             pod_profile = trees.members(pod_context, "appArmorProfile")
             profile = container_context.get("appArmorProfile") or pod_profile
-            yield from _check_match(
-                profile_annotation, profile, f"{path}.appArmorProfile", "apparmor"
+            yield from _require_matching_profile(
+                profile_annotation, profile, f"{context_field}.appArmorProfile", "apparmor"
             )
 
 
@@ -151,25 +162,31 @@ def validate_annotation_update(new: Mapping[str, str], old: Mapping[str, str]) -
 
 
 def _forbid_if_immutable(key: str, change: str) -> Causes:
-    path = f"metadata.annotations[{key}]"
+    field = f"metadata.annotations[{key}]"
     if key.startswith(APP_ARMOR):
-        yield checks.forbidden(path, f"may not {change} AppArmor annotations")
+        yield checks.forbidden(field, f"may not {change} AppArmor annotations")
     if key == well_known.MIRROR_POD:
-        yield checks.forbidden(path, f"may not {change} mirror pod annotation")
+        yield checks.forbidden(field, f"may not {change} mirror pod annotation")
 
 
-def _check_match(annotation: str, profile: Json, field: str, label: str) -> Causes:
+def _require_matching_profile(annotation: str, profile: Json, field: str, mechanism: str) -> Causes:
     """Require an annotation to agree with a profile, unless the profile's type is unknown."""
-    kind = profile.get("type")
-    name = profile.get("localhostProfile")
-    has_same_type = {
-        "Unconfined": annotation == _UNCONFINED,
-        "RuntimeDefault": annotation in _RUNTIME_DEFAULTS,
-        "Localhost": annotation.startswith(_LOCALHOST),
-    }.get(kind or "", True)
+    profile_type = profile.get("type")
+    localhost_profile = profile.get("localhostProfile")
+    if profile_type == "Unconfined":
+        has_same_type = annotation == _UNCONFINED
+    elif profile_type == "RuntimeDefault":
+        has_same_type = annotation in _RUNTIME_DEFAULTS
+    elif profile_type == "Localhost":
+        has_same_type = annotation.startswith(_LOCALHOST_PREFIX)
+    else:
+        return
     if not has_same_type:
-        text = f"{label} type in annotation and field must match"
-        yield checks.forbidden(f"{field}.type", text)
-    elif kind == "Localhost" and annotation.removeprefix(_LOCALHOST) != name:
-        text = f"{label} profile in annotation and field must match"
-        yield checks.forbidden(f"{field}.localhostProfile", text)
+        detail = f"{mechanism} type in annotation and field must match"
+        yield checks.forbidden(f"{field}.type", detail)
+    elif (
+        profile_type == "Localhost"
+        and annotation.removeprefix(_LOCALHOST_PREFIX) != localhost_profile
+    ):
+        detail = f"{mechanism} profile in annotation and field must match"
+        yield checks.forbidden(f"{field}.localhostProfile", detail)

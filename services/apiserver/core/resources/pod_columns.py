@@ -15,7 +15,7 @@ from .. import columns as cols
 from .. import trees
 from ..columns import Column
 
-_TERMINAL = {
+_MESSAGE_BY_TERMINAL_PHASE = {
     "Succeeded": "The pod has completed successfully.",
     "Failed": "The pod failed.",
 }
@@ -24,27 +24,36 @@ _TERMINAL = {
 def row_conditions(pod: Json) -> list[Json]:
     """Return the Completed row condition if the pod has terminated."""
     phase = trees.text(pod, "status.phase")
-    if phase not in _TERMINAL:
+    if phase not in _MESSAGE_BY_TERMINAL_PHASE:
         return []
-    return [{"type": "Completed", "status": "True", "reason": phase, "message": _TERMINAL[phase]}]
+    return [
+        {
+            "type": "Completed",
+            "status": "True",
+            "reason": phase,
+            "message": _MESSAGE_BY_TERMINAL_PHASE[phase],
+        }
+    ]
 
 
 def ready(pod: Json) -> str:
     """Return `ready/total` over the containers and the sidecars."""
     sidecars = _sidecar_names(pod)
     total = len(trees.items(pod, "spec.containers")) + len(sidecars)
-    count = sum(
+    ready_count = sum(
         1
-        for status in trees.items(pod, "status.initContainerStatuses")
-        if status.get("name") in sidecars and status.get("started") and status.get("ready")
+        for container_status in trees.items(pod, "status.initContainerStatuses")
+        if container_status.get("name") in sidecars
+        and container_status.get("started")
+        and container_status.get("ready")
     )
     if _is_initialized(pod):
-        count += sum(
+        ready_count += sum(
             1
-            for status in trees.items(pod, "status.containerStatuses")
-            if _is_running_and_ready(status)
+            for container_status in trees.items(pod, "status.containerStatuses")
+            if _is_running_and_ready(container_status)
         )
-    return f"{count}/{total}"
+    return f"{ready_count}/{total}"
 
 
 def status(pod: Json) -> str:
@@ -53,13 +62,13 @@ def status(pod: Json) -> str:
     scheduled = conditions.get(trees.items(pod, "status.conditions"), "PodScheduled")
     if scheduled and scheduled.get("reason") == "SchedulingGated":
         reason = "SchedulingGated"
-    reason = _init_status(pod) or reason
+    reason = _init_progress_text(pod) or reason
     if _is_initialized(pod):
-        reason = _status_from_containers(pod, reason)
+        reason = _reason_from_containers(pod, reason)
     if trees.text(pod, "metadata.deletionTimestamp"):
         if trees.text(pod, "status.reason") == "NodeLost":
             return "Unknown"
-        if trees.text(pod, "status.phase") not in _TERMINAL:
+        if trees.text(pod, "status.phase") not in _MESSAGE_BY_TERMINAL_PHASE:
             return "Terminating"
     return reason
 
@@ -69,14 +78,25 @@ def restarts(pod: Json, now: datetime) -> str:
     sidecars = _sidecar_names(pod)
     init_statuses = trees.items(pod, "status.initContainerStatuses")
     if _is_initialized(pod):
-        statuses = [status for status in init_statuses if status.get("name") in sidecars]
+        statuses = [
+            container_status
+            for container_status in init_statuses
+            if container_status.get("name") in sidecars
+        ]
         statuses += trees.items(pod, "status.containerStatuses")
     else:
         statuses = init_statuses
-    total = sum(trees.count(status, "restartCount") for status in statuses)
-    finish_times = [trees.text(status, "lastState.terminated.finishedAt") for status in statuses]
-    last = max(finish_times, default="")
-    return f"{total} ({cols.age(last, now)} ago)" if total and last else str(total)
+    total = sum(trees.count(container_status, "restartCount") for container_status in statuses)
+    finish_times = [
+        trees.text(container_status, "lastState.terminated.finishedAt")
+        for container_status in statuses
+    ]
+    last_finish_time = max(finish_times, default="")
+    return (
+        f"{total} ({cols.age(last_finish_time, now)} ago)"
+        if total and last_finish_time
+        else str(total)
+    )
 
 
 def _sidecar_names(pod: Json) -> set[str]:
@@ -87,25 +107,28 @@ def _sidecar_names(pod: Json) -> set[str]:
     }
 
 
-def _is_running_and_ready(status: Json) -> bool:
-    return bool(status.get("ready")) and trees.at(status, "state.running") is not None
+def _is_running_and_ready(container_status: Json) -> bool:
+    return (
+        bool(container_status.get("ready"))
+        and trees.at(container_status, "state.running") is not None
+    )
 
 
-def _init_status(pod: Json) -> str:
-    """Return the status of the first unfinished init container, or "" if all are done."""
+def _init_progress_text(pod: Json) -> str:
+    """Return STATUS for the first unfinished init container, or "" if all are done."""
     statuses = trees.items(pod, "status.initContainerStatuses")
     sidecars = _sidecar_names(pod) if statuses else ()
-    for index, status in enumerate(statuses):
-        terminated = trees.at(status, "state.terminated")
-        waiting = trees.text(status, "state.waiting.reason")
+    for index, container_status in enumerate(statuses):
+        terminated = trees.at(container_status, "state.terminated")
+        waiting_reason = trees.text(container_status, "state.waiting.reason")
         if terminated is not None:
             if not terminated.get("exitCode"):
                 continue
             return f"Init:{_termination_reason(terminated)}"
-        if status.get("name") in sidecars and status.get("started"):
+        if container_status.get("name") in sidecars and container_status.get("started"):
             continue
-        if waiting and waiting != "PodInitializing":
-            return f"Init:{waiting}"
+        if waiting_reason and waiting_reason != "PodInitializing":
+            return f"Init:{waiting_reason}"
         return f"Init:{index}/{len(trees.items(pod, 'spec.initContainers'))}"
     return ""
 
@@ -113,7 +136,7 @@ def _init_status(pod: Json) -> str:
 def _is_initialized(pod: Json) -> bool:
     """Return whether the pod has been initialized, even if init containers restart later."""
     pod_conditions = trees.items(pod, "status.conditions")
-    return not _init_status(pod) or conditions.is_true(pod_conditions, "Initialized")
+    return not _init_progress_text(pod) or conditions.is_true(pod_conditions, "Initialized")
 
 
 def _termination_reason(terminated: Json) -> str:
@@ -124,31 +147,31 @@ def _termination_reason(terminated: Json) -> str:
     return f"ExitCode:{terminated.get('exitCode', 0)}"
 
 
-def _status_from_containers(pod: Json, reason: str) -> str:
+def _reason_from_containers(pod: Json, reason: str) -> str:
     """Derive STATUS from the containers; return `reason` if none is waiting or terminated.
 
     The loop runs backwards, so that the first container's reason overwrites the others.
     """
     is_any_ready = False
-    error = ""
-    for status in reversed(trees.items(pod, "status.containerStatuses")):
-        waiting = trees.text(status, "state.waiting.reason")
-        terminated = trees.at(status, "state.terminated")
-        if waiting:
-            reason = waiting
+    failure_reason = ""
+    for container_status in reversed(trees.items(pod, "status.containerStatuses")):
+        waiting_reason = trees.text(container_status, "state.waiting.reason")
+        terminated = trees.at(container_status, "state.terminated")
+        if waiting_reason:
+            reason = waiting_reason
         elif terminated is not None:
             reason = _termination_reason(terminated)
             if terminated.get("exitCode"):
-                error = reason
-        elif _is_running_and_ready(status):
+                failure_reason = reason
+        elif _is_running_and_ready(container_status):
             is_any_ready = True
     if reason != "Completed":
         return reason
     # One container has completed, but others may still be running or may have failed.
     if is_any_ready and conditions.is_true(trees.items(pod, "status.conditions"), "Ready"):
         return "Running"
-    if error:
-        return error
+    if failure_reason:
+        return failure_reason
     return "NotReady" if is_any_ready else reason
 
 

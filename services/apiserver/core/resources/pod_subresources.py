@@ -20,15 +20,15 @@ from ..resource import OBJECT_METADATA, keep
 from ..rules import checks
 from ..rules.checks import Causes
 
-_RESIZABLE = ("cpu", "memory")
-_RESIZABLE_LISTS = ("containers", "initContainers")
+_RESIZABLE_RESOURCES = ("cpu", "memory")
+_RESIZABLE_CONTAINER_LISTS = ("containers", "initContainers")
 
 
 def keep_all_but_ephemeral(new: Json, old: Json) -> None:
     """Drop, in place, every change outside of the ephemeral containers."""
-    requested = trees.members(new, "spec")
+    requested_spec = trees.members(new, "spec")
     new["spec"] = dict(trees.members(old, "spec"))
-    keep(new["spec"], requested, "ephemeralContainers")
+    keep(new["spec"], requested_spec, "ephemeralContainers")
     _keep_metadata(new, old)
 
 
@@ -37,27 +37,31 @@ def keep_all_but_resources(new: Json, old: Json, release: Release) -> None:
 
     Added, removed or reordered containers stay as they are, so that validation rejects them.
     """
-    after = trees.members(new, "spec")
-    before = trees.members(old, "spec")
-    if any(
-        len(trees.items(after, key)) != len(trees.items(before, key)) for key in _RESIZABLE_LISTS
-    ):
+    requested_spec = trees.members(new, "spec")
+    old_spec = trees.members(old, "spec")
+    changes_container_count = any(
+        len(trees.items(requested_spec, list_name)) != len(trees.items(old_spec, list_name))
+        for list_name in _RESIZABLE_CONTAINER_LISTS
+    )
+    if changes_container_count:
         return
-    spec = dict(before)
-    for list_name in _RESIZABLE_LISTS:
-        requested = trees.items(after, list_name)
-        previous = trees.items(before, list_name)
-        requested_names = [container.get("name") for container in requested]
-        previous_names = [container["name"] for container in previous]
-        if requested_names != previous_names:
-            spec[list_name] = requested
-        elif previous:
+    spec = dict(old_spec)
+    for list_name in _RESIZABLE_CONTAINER_LISTS:
+        requested_containers = trees.items(requested_spec, list_name)
+        old_containers = trees.items(old_spec, list_name)
+        requested_names = [container.get("name") for container in requested_containers]
+        old_names = [container["name"] for container in old_containers]
+        if requested_names != old_names:
+            spec[list_name] = requested_containers
+        elif old_containers:
             spec[list_name] = [
-                _with_resources_of(container, update)
-                for container, update in zip(previous, requested, strict=True)
+                _with_resources_of(container, requested_container)
+                for container, requested_container in zip(
+                    old_containers, requested_containers, strict=True
+                )
             ]
     if not release.disables("InPlacePodLevelResourcesVerticalScaling"):
-        keep(spec, after, "resources")
+        keep(spec, requested_spec, "resources")
     new["spec"] = spec
     _keep_metadata(new, old)
 
@@ -67,16 +71,16 @@ def validate_ephemeral_update(new: Json, old: Json) -> Causes:
     if well_known.MIRROR_POD in trees.annotations_of(old):
         yield checks.forbidden(checks.WHOLE, "static pods do not support ephemeral containers")
         return
-    by_name = {
+    new_by_name = {
         container.get("name"): container
         for container in trees.items(new, "spec.ephemeralContainers")
     }
     for container in trees.items(old, "spec.ephemeralContainers"):
         name = container["name"]
-        if by_name.get(name) != container:
-            verb = "changed" if name in by_name else "removed"
-            text = f'existing ephemeral containers "{name}" may not be {verb}'
-            yield checks.forbidden("spec.ephemeralContainers", text)
+        if new_by_name.get(name) != container:
+            verb = "changed" if name in new_by_name else "removed"
+            detail = f'existing ephemeral containers "{name}" may not be {verb}'
+            yield checks.forbidden("spec.ephemeralContainers", detail)
 
 
 def validate_resize(new: Json, old: Json, *, new_qos: str, old_qos: str) -> Causes:
@@ -92,91 +96,99 @@ def validate_resize(new: Json, old: Json, *, new_qos: str, old_qos: str) -> Caus
             "spec", old_qos, "Pod QOS Class may not change as a result of resizing"
         )
     statuses = trees.items(old, "status.containerStatuses")
-    running = [status for status in statuses if trees.at(status, "state.running") is not None]
+    running_statuses = [
+        status for status in statuses if trees.at(status, "state.running") is not None
+    ]
     # A node that can resize reports the resources of its running containers.
-    if running and "resources" not in running[0]:
+    if running_statuses and "resources" not in running_statuses[0]:
         yield checks.forbidden("spec", "Pod running on node without support for resize")
     yield from _validate_pod_level(trees.members(new, "spec"), trees.members(old, "spec"))
-    reorder_errors = list(_validate_order(new, old))
+    reorder_errors = list(_require_same_containers(new, old))
     yield from reorder_errors
     if not reorder_errors:
         for list_name in ("initContainers", "containers"):
-            yield from _validate_not_removed(new, old, list_name)
-        for list_name in _RESIZABLE_LISTS:
-            yield from _validate_only_resized(new, old, list_name)
+            yield from _forbid_removing_resources(new, old, list_name)
+        for list_name in _RESIZABLE_CONTAINER_LISTS:
+            yield from _forbid_other_changes(new, old, list_name)
 
 
 def _validate_pod_level(new_spec: Json, old_spec: Json) -> Causes:
     """Validate a resize of pod-level resources."""
-    after = new_spec.get("resources")
-    before = old_spec.get("resources")
-    if before is not None and after is None:
+    new_resources = new_spec.get("resources")
+    old_resources = old_spec.get("resources")
+    if old_resources is not None and new_resources is None:
         yield checks.forbidden("spec.resources", "pod-level resources cannot be removed")
         return
     for kind in ("requests", "limits"):
         old_amounts = trees.members(old_spec, f"resources.{kind}")
         new_amounts = trees.members(new_spec, f"resources.{kind}")
         if old_amounts.keys() - new_amounts.keys():
-            text = f"pod-level resource {kind} cannot be removed"
-            yield checks.forbidden(f"spec.resources.{kind}", text)
-    if _immutable_part(new_spec)["resources"] != _immutable_part(old_spec)["resources"]:
-        text = "only cpu and memory resources are mutable at pod-level"
-        yield checks.forbidden("spec", text)
+            detail = f"pod-level resource {kind} cannot be removed"
+            yield checks.forbidden(f"spec.resources.{kind}", detail)
+    if (
+        _without_resizable_resources(new_spec)["resources"]
+        != _without_resizable_resources(old_spec)["resources"]
+    ):
+        detail = "only cpu and memory resources are mutable at pod-level"
+        yield checks.forbidden("spec", detail)
 
 
-def _validate_order(new: Json, old: Json) -> Causes:
-    for list_name in _RESIZABLE_LISTS:
+def _require_same_containers(new: Json, old: Json) -> Causes:
+    for list_name in _RESIZABLE_CONTAINER_LISTS:
         path = f"spec.{list_name}"
-        after = trees.items(new, path)
-        before = trees.items(old, path)
-        if len(after) != len(before):
+        new_containers = trees.items(new, path)
+        old_containers = trees.items(old, path)
+        if len(new_containers) != len(old_containers):
             yield checks.forbidden(path, f"{list_name} may not be added or removed on resize")
             continue
-        for index, (new_container, old_container) in enumerate(zip(after, before, strict=True)):
+        for index, (new_container, old_container) in enumerate(
+            zip(new_containers, old_containers, strict=True)
+        ):
             if new_container.get("name") != old_container.get("name"):
-                text = f"{list_name} may not be renamed or reordered on resize"
-                yield checks.forbidden(f"{path}[{index}].name", text)
+                detail = f"{list_name} may not be renamed or reordered on resize"
+                yield checks.forbidden(f"{path}[{index}].name", detail)
 
 
-def _validate_not_removed(new: Json, old: Json, list_name: str) -> Causes:
-    before = trees.items(old, f"spec.{list_name}")
+def _forbid_removing_resources(new: Json, old: Json, list_name: str) -> Causes:
+    old_containers = trees.items(old, f"spec.{list_name}")
     for index, (path, new_container) in enumerate(trees.indexed(new, f"spec.{list_name}")):
         for kind in ("requests", "limits"):
-            previous = trees.members(before[index], f"resources.{kind}")
-            if previous.keys() - trees.members(new_container, f"resources.{kind}").keys():
-                text = f"resource {kind} cannot be removed"
-                yield checks.forbidden(f"{path}.resources.{kind}", text)
+            old_amounts = trees.members(old_containers[index], f"resources.{kind}")
+            if old_amounts.keys() - trees.members(new_container, f"resources.{kind}").keys():
+                detail = f"resource {kind} cannot be removed"
+                yield checks.forbidden(f"{path}.resources.{kind}", detail)
 
 
-def _validate_only_resized(new: Json, old: Json, list_name: str) -> Causes:
-    before = trees.items(old, f"spec.{list_name}")
+def _forbid_other_changes(new: Json, old: Json, list_name: str) -> Causes:
+    old_containers = trees.items(old, f"spec.{list_name}")
     for (path, new_container), old_container in zip(
-        trees.indexed(new, f"spec.{list_name}"), before, strict=True
+        trees.indexed(new, f"spec.{list_name}"), old_containers, strict=True
     ):
-        if _immutable_part(new_container) == _immutable_part(old_container):
+        if _without_resizable_resources(new_container) == _without_resizable_resources(
+            old_container
+        ):
             continue
         if list_name == "containers":
             yield checks.forbidden("spec", "only cpu and memory resources are mutable")
         else:
-            text = "only cpu and memory resources for init or sidecar containers are mutable"
-            yield checks.forbidden(path, text)
+            detail = "only cpu and memory resources for init or sidecar containers are mutable"
+            yield checks.forbidden(path, detail)
 
 
-def _immutable_part(container: Json) -> Json:
-    """Return a container or pod spec without its resizable resources."""
-    resources = trees.members(container, "resources")
-    kinds = {
-        kind: trees.without(trees.members(resources, kind), *_RESIZABLE)
+def _without_resizable_resources(container_or_spec: Json) -> Json:
+    resources = trees.members(container_or_spec, "resources")
+    other_amounts = {
+        kind: trees.without(trees.members(resources, kind), *_RESIZABLE_RESOURCES)
         for kind in ("limits", "requests")
     }
-    return {**container, "resources": {**resources, **kinds}}
+    return {**container_or_spec, "resources": {**resources, **other_amounts}}
 
 
-def _with_resources_of(container: Json, update: Json) -> Json:
-    changed = dict(container)
+def _with_resources_of(container: Json, requested_container: Json) -> Json:
+    resized = dict(container)
     for key in ("resources", "resizePolicy"):
-        keep(changed, update, key)
-    return changed
+        keep(resized, requested_container, key)
+    return resized
 
 
 def _keep_metadata(new: Json, old: Json) -> None:

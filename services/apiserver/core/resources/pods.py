@@ -45,15 +45,15 @@ from .volumes import validate_ephemeral_pvc_names
 
 PODS = Resource("", "v1", "Pod", "pods", namespaced=True)
 
-_BINDING = replace(PODS, plural="pods/binding")
+_BINDING_SUBRESOURCE = replace(PODS, plural="pods/binding")
 _DEFAULT_GRACE_S = 30
 _QOS_RESOURCES = ("cpu", "memory")
-_CLAIM_STATUSES = (
+_CLAIM_STATUS_KEYS = (
     "resourceClaimStatuses",
     "extendedResourceClaimStatus",
     "nodeAllocatableResourceClaimStatuses",
 )
-_GATED_CONDITION = {
+_SCHEDULING_GATED_CONDITION = {
     "type": "PodScheduled",
     "status": "False",
     "reason": "SchedulingGated",
@@ -103,7 +103,7 @@ class Pods(Strategy):
                     if not port.get("hostPort") and port.get("containerPort"):
                         port["hostPort"] = port["containerPort"]
         if status := obj.get("status"):
-            _sync_ips(status)
+            _sync_pod_ips(status)
 
     def default_update(self, new: Json, old: Json, *, keeps_spec: bool = False) -> None:
         """Fill in the defaults of an update.
@@ -113,20 +113,19 @@ class Pods(Strategy):
         if not keeps_spec and new.get("spec", {}) != old.get("spec"):
             self.default(new)
         elif status := new.get("status"):
-            _sync_ips(status)
+            _sync_pod_ips(status)
 
-    def prepare_pod_level(self, spec: Json, before: Json, ctx: Context) -> None:
+    def prepare_pod_level(self, spec: Json, old_spec: Json, ctx: Context) -> None:
         """Default the pod-level resources of a new or resized pod, after mutating admission.
 
-        `before` is the stored spec, and empty on create. An update without resources keeps the
-        stored ones.
+        `old_spec` is empty on create. An update without resources keeps the stored ones.
         """
         if "resources" not in spec:
-            keep(spec, before, "resources")
+            keep(spec, old_spec, "resources")
             return
-        is_create = not before
+        is_create = not old_spec
         # `prepare_for_update` calls this for no subresource other than `resize`.
-        is_resized = ctx.subresource and spec["resources"] != before.get("resources")
+        is_resized = ctx.subresource and spec["resources"] != old_spec.get("resources")
         if is_create or is_resized:
             spec["resources"] = pod_resources(spec, derives_limits=True)
 
@@ -134,19 +133,18 @@ class Pods(Strategy):
         """Set the phase to Pending and compute the QoS class."""
         trees.ensure(obj, "metadata")["generation"] = 1
         spec = trees.ensure(obj, "spec")
-        _drop_gated_sources(spec, {}, ctx.release)
+        _drop_disabled_projections(spec, old_spec={}, release=ctx.release)
         self.prepare_pod_level(spec, {}, ctx)
-        # As in Kubernetes, a class that the client sends is kept.
+        # As in Kubernetes, a QoS class that the client sends is kept.
         qos = trees.text(obj, "status.qosClass") or qos_class(obj)
         obj["status"] = {"phase": "Pending", "qosClass": qos}
         if spec.get("schedulingGates"):
             obj["status"]["conditions"] = [
-                {**_GATED_CONDITION, "lastTransitionTime": timestamps.format(ctx.now)}
+                {**_SCHEDULING_GATED_CONDITION, "lastTransitionTime": timestamps.format(ctx.now)}
             ]
         scheduling.merge_label_keys(spec, trees.labels_of(obj), ctx.release)
-        # Copy the deprecated AppArmor annotations into the fields that replace them. Afterwards
-        # nobody can tell which annotations deserve a warning, so `object_warnings.of_request` has
-        # computed the warnings earlier.
+        # Copy the deprecated AppArmor annotations into the fields that replace them. This hides
+        # which annotations deserve a warning, so `object_warnings.of_request` runs before it.
         for container, profile in app_armor_overrides(trees.annotations_of(obj), spec):
             if profile and trees.text(spec, "os.name") != "windows":
                 trees.ensure(container, "securityContext")["appArmorProfile"] = profile
@@ -161,22 +159,14 @@ class Pods(Strategy):
             keep_all_but_ephemeral(new, old)
         elif not ctx.subresource:
             spec = trees.ensure(new, "spec")
-            before = trees.members(old, "spec")
-            _keep_priority(spec, before)
-            self.prepare_pod_level(spec, before, ctx)
-            _drop_gated_sources(spec, before, ctx.release)
+            old_spec = trees.members(old, "spec")
+            _keep_priority_if_omitted(spec, old_spec)
+            self.prepare_pod_level(spec, old_spec, ctx)
+            _drop_disabled_projections(spec, old_spec, ctx.release)
         super().prepare_for_update(new, old, ctx)
         if ctx.subresource == "status":
-            status = new["status"]
-            if old_class := trees.text(old, "status.qosClass"):
-                status.setdefault("qosClass", old_class)
-            old_status = trees.members(old, "status")
-            _keep_observed_generations(status, old_status)
-            if not ctx.release.disables("1.37"):
-                for key in _CLAIM_STATUSES:
-                    if key not in status:  # an old client may not know it
-                        keep(status, old_status, key)
-            _sync_ips(status)
+            _keep_omitted_status_fields(new["status"], old, ctx.release)
+            _sync_pod_ips(new["status"])
 
     def validate_metadata(self, obj: Json) -> Causes:
         """Validate the annotations, and the names of PVCs generated from the pod's name."""
@@ -188,7 +178,7 @@ class Pods(Strategy):
         spec = trees.members(obj, "spec")
         yield from validate_pod_spec(spec, "spec", is_pod=True)
         if not spec.get("serviceAccountName"):
-            yield from _forbid_tokens(spec)
+            yield from _forbid_token_projections(spec)
         yield from validate_images(spec, "spec")
 
     def validate_create(self, obj: Json) -> Causes:
@@ -199,8 +189,8 @@ class Pods(Strategy):
         if spec.get("ephemeralContainers"):
             yield checks.forbidden("spec.ephemeralContainers", "cannot be set on create")
         if spec.get("nodeName") and spec.get("schedulingGates"):
-            text = "cannot be set until all schedulingGates have been cleared"
-            yield checks.forbidden("spec.nodeName", text)
+            detail = "cannot be set until all schedulingGates have been cleared"
+            yield checks.forbidden("spec.nodeName", detail)
         yield from validate_annotations_match_fields(trees.annotations_of(obj), spec, "spec")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
@@ -227,10 +217,10 @@ class Pods(Strategy):
 
     def graceful_delete(self, obj: Json, options: Json) -> int:
         """Return the grace period; 0 if the pod is unscheduled or has terminated."""
-        requested = options.get("gracePeriodSeconds")
-        if requested is None:
-            requested = trees.at(obj, "spec.terminationGracePeriodSeconds")
-        grace_s = _DEFAULT_GRACE_S if requested is None else int(requested)
+        requested_s = options.get("gracePeriodSeconds")
+        if requested_s is None:
+            requested_s = trees.at(obj, "spec.terminationGracePeriodSeconds")
+        grace_s = _DEFAULT_GRACE_S if requested_s is None else int(requested_s)
         if not trees.text(obj, "spec.nodeName"):
             return 0
         if trees.text(obj, "status.phase") in ("Succeeded", "Failed"):
@@ -262,19 +252,23 @@ def bind(pod: Json, binding: Json, now: datetime, release: Release = DEFAULT) ->
     resourceVersion than the Binding.
     """
     name = trees.name_of(pod)
-    target = trees.text(binding, "target.name")
+    target_node = trees.text(binding, "target.name")
     meta.check_preconditions(trees.members(binding, "metadata"), pod, PODS)
     if trees.text(pod, "metadata.deletionTimestamp"):
         detail = f"pod {name} is being deleted, cannot be assigned to a host"
-        raise errors.conflict(_BINDING, name, detail)
-    if node := trees.text(pod, "spec.nodeName"):
-        raise errors.conflict(_BINDING, name, f'pod {name} is already assigned to node "{node}"')
+        raise errors.conflict(_BINDING_SUBRESOURCE, name, detail)
+    if current_node := trees.text(pod, "spec.nodeName"):
+        raise errors.conflict(
+            _BINDING_SUBRESOURCE, name, f'pod {name} is already assigned to node "{current_node}"'
+        )
     if trees.items(pod, "spec.schedulingGates"):
-        raise errors.conflict(_BINDING, name, f"pod {name} has non-empty .spec.schedulingGates")
+        raise errors.conflict(
+            _BINDING_SUBRESOURCE, name, f"pod {name} has non-empty .spec.schedulingGates"
+        )
     metadata = {**trees.members(pod, "metadata")}
     copies_labels = not release.disables("PodTopologyLabelsAdmission")
-    copied_metadata = ("annotations", "labels") if copies_labels else ("annotations",)
-    for key in copied_metadata:
+    copied_keys = ("annotations", "labels") if copies_labels else ("annotations",)
+    for key in copied_keys:
         if entries := trees.members(binding, f"metadata.{key}"):
             metadata[key] = {**trees.members(metadata, key), **entries}
     status = {**trees.members(pod, "status")}
@@ -283,7 +277,7 @@ def bind(pod: Json, binding: Json, now: datetime, release: Release = DEFAULT) ->
     status["conditions"] = conditions.put(
         trees.items(status, "conditions"), "PodScheduled", "True", now=now
     )
-    spec = {**trees.members(pod, "spec"), "nodeName": target}
+    spec = {**trees.members(pod, "spec"), "nodeName": target_node}
     return {**pod, "metadata": metadata, "spec": spec, "status": status}
 
 
@@ -291,15 +285,15 @@ def qos_class(pod: Json) -> str:
     """Return Guaranteed, Burstable or BestEffort. Kubernetes: `ComputePodQOS`."""
     spec = trees.members(pod, "spec")
     # Pod-level resources, if there are any, decide alone.
-    parts = (
+    resource_holders = (
         [spec]
         if _has_pod_level_resources(pod)
         else containers(spec, "initContainers", "containers")
     )
     is_best_effort = True
     is_guaranteed = True
-    for part in parts:
-        resources = part.get("resources") or {}
+    for holder in resource_holders:
+        resources = holder.get("resources") or {}
         limits = resources.get("limits") or {}
         requests = resources.get("requests") or {}
         for name in _QOS_RESOURCES:
@@ -328,7 +322,7 @@ def _check_pod_level_resize(pod: Json, release: Release) -> None:
         raise errors.invalid(PODS, trees.name_of(pod), [cause])
 
 
-def _drop_gated_sources(spec: Json, before: Json, release: Release) -> None:
+def _drop_disabled_projections(spec: Json, old_spec: Json, release: Release) -> None:
     """Drop projected sources whose feature gate is off, unless the stored spec has some.
 
     Normally the module `emulation.writes` drops all fields whose gates are off. It leaves them if
@@ -338,61 +332,74 @@ def _drop_gated_sources(spec: Json, before: Json, release: Release) -> None:
     """
     if not release.keeps_gated_fields:
         return
-    gated = _gated_sources(spec)
-    if gated and not _gated_sources(before):
-        for source, key in gated:
+    projections = _feature_gated_projections(spec)
+    if projections and not _feature_gated_projections(old_spec):
+        for source, key in projections:
             del source[key]
 
 
-def _gated_sources(spec: Json) -> list[tuple[Json, str]]:
-    """Return the projected sources that a node cannot provide while their gates are off."""
-    gated = []
+def _feature_gated_projections(spec: Json) -> list[tuple[Json, str]]:
+    """Return (source, key) for each required projection that needs a feature gate."""
+    projections = []
     for volume in trees.items(spec, "volumes"):
         if "projected" not in volume:
             continue
         for source in trees.items(volume, "projected.sources"):
             for key in ("clusterTrustBundle", "podCertificate"):
                 if key in source and not source[key].get("optional"):
-                    gated.append((source, key))
-    return gated
+                    projections.append((source, key))
+    return projections
 
 
-def _forbid_tokens(spec: Json) -> Causes:
-    for field, volume in trees.indexed(spec, "volumes", "spec."):
-        for path, source in trees.indexed(volume, "projected.sources", f"{field}."):
+def _forbid_token_projections(spec: Json) -> Causes:
+    for volume_path, volume in trees.indexed(spec, "volumes", base="spec."):
+        for path, source in trees.indexed(volume, "projected.sources", base=f"{volume_path}."):
             if "serviceAccountToken" in source:
-                text = "must not be specified when serviceAccountName is not set"
-                yield checks.forbidden(f"{path}.serviceAccountToken", text)
+                detail = "must not be specified when serviceAccountName is not set"
+                yield checks.forbidden(f"{path}.serviceAccountToken", detail)
 
 
-def _keep_priority(spec: Json, before: Json) -> None:
+def _keep_priority_if_omitted(spec: Json, old_spec: Json) -> None:
     """Keep the old priority and preemptionPolicy if omitted, like the Priority admission plugin."""
     for key in ("priority", "preemptionPolicy"):
         if spec.get(key) is None:
-            keep(spec, before, key)
+            keep(spec, old_spec, key)
 
 
-def _keep_observed_generations(status: Json, before: Json) -> None:
+def _keep_omitted_status_fields(status: Json, old_pod: Json, release: Release) -> None:
+    """Copy into a status update the stored fields that its client may not know."""
+    if old_qos := trees.text(old_pod, "status.qosClass"):
+        status.setdefault("qosClass", old_qos)
+    old_status = trees.members(old_pod, "status")
+    _keep_observed_generations(status, old_status)
+    if not release.disables("1.37"):
+        for key in _CLAIM_STATUS_KEYS:
+            if key not in status:
+                keep(status, old_status, key)
+
+
+def _keep_observed_generations(status: Json, old_status: Json) -> None:
     """Keep the old observedGeneration values where a status update omits them."""
     key = "observedGeneration"
     if not status.get(key):
-        keep(status, before, key)
-    unmatched = list(trees.items(before, "conditions"))
+        keep(status, old_status, key)
+    unmatched_old_conditions = list(trees.items(old_status, "conditions"))
     for condition in trees.items(status, "conditions"):
-        previous = next(
-            (old for old in unmatched if old.get("type") == condition.get("type")), None
+        old_condition = next(
+            (old for old in unmatched_old_conditions if old.get("type") == condition.get("type")),
+            None,
         )
-        if previous is not None:
-            unmatched.remove(previous)  # there may be several of one type
+        if old_condition is not None:
+            unmatched_old_conditions.remove(old_condition)  # there may be several of one type
             if not condition.get(key):
-                keep(condition, previous, key)
+                keep(condition, old_condition, key)
 
 
-def _sync_ips(status: Json) -> None:
+def _sync_pod_ips(status: Json) -> None:
     """Keep podIP and podIPs in sync; podIP wins if they disagree."""
-    entries = trees.items(status, "podIPs")
-    first = entries[0].get("ip") if entries else None
-    if (address := status.get("podIP")) and address != first:
-        status["podIPs"] = [{"ip": address}]
-    elif first:
-        status["podIP"] = first
+    pod_ips = trees.items(status, "podIPs")
+    first_of_pod_ips = pod_ips[0].get("ip") if pod_ips else None
+    if (pod_ip := status.get("podIP")) and pod_ip != first_of_pod_ips:
+        status["podIPs"] = [{"ip": pod_ip}]
+    elif first_of_pod_ips:
+        status["podIP"] = first_of_pod_ips

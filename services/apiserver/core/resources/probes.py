@@ -18,8 +18,8 @@ from ..rules.checks import Causes
 
 PROBES = ("livenessProbe", "readinessProbe", "startupProbe")
 
-_PROBE_HANDLERS = ("exec", "httpGet", "tcpSocket", "grpc")
-_HOOK_HANDLERS = ("exec", "httpGet", "tcpSocket", "sleep")
+_PROBE_ACTIONS = ("exec", "httpGet", "tcpSocket", "grpc")
+_HOOK_ACTIONS = ("exec", "httpGet", "tcpSocket", "sleep")
 _NON_NEGATIVE_FIELDS = (
     "initialDelaySeconds",
     "timeoutSeconds",
@@ -28,14 +28,14 @@ _NON_NEGATIVE_FIELDS = (
     "failureThreshold",
 )
 _SCHEMES = ("HTTP", "HTTPS")
-_SIGNALS = (
+_LINUX_SIGNAL_SUFFIXES = (
     "ABRT ALRM BUS CHLD CLD CONT FPE HUP ILL INT IO IOT KILL PIPE POLL PROF PWR QUIT SEGV STKFLT "
     "STOP SYS TERM TRAP TSTP TTIN TTOU URG USR1 USR2 VTALRM WINCH XCPU XFSZ RTMIN RTMAX"
 )
 _LINUX_SIGNALS = tuple(
     sorted(
         [
-            *(f"SIG{name}" for name in _SIGNALS.split()),
+            *(f"SIG{name}" for name in _LINUX_SIGNAL_SUFFIXES.split()),
             *(f"SIGRTMIN+{number}" for number in range(1, 16)),
             *(f"SIGRTMAX-{number}" for number in range(1, 15)),
         ]
@@ -43,14 +43,14 @@ _LINUX_SIGNALS = tuple(
 )
 
 
-_STOP_SIGNALS = {"linux": _LINUX_SIGNALS, "windows": ("SIGKILL", "SIGTERM")}
+_STOP_SIGNALS_BY_OS = {"linux": _LINUX_SIGNALS, "windows": ("SIGKILL", "SIGTERM")}
 
 
 def validate_probe(probe: Any, field: str, kind: str) -> Causes:
     """Validate a probe, if it is set. `kind` is one of PROBES."""
     if not isinstance(probe, dict):
         return
-    yield from _validate_handler(probe, field, _PROBE_HANDLERS, grace_s=None)
+    yield from _validate_handler(probe, field, _PROBE_ACTIONS, sleep_s_max=None)
     for key in _NON_NEGATIVE_FIELDS:
         if (probe.get(key) or 0) < 0:
             yield from checks.at_least(f"{field}.{key}", probe[key], 0)
@@ -77,7 +77,9 @@ def validate_lifecycle(
     for hook in ("postStart", "preStop"):
         handler = lifecycle.get(hook)
         if handler is not None:
-            yield from _validate_handler(handler, f"{field}.{hook}", _HOOK_HANDLERS, grace_s)
+            yield from _validate_handler(
+                handler, f"{field}.{hook}", _HOOK_ACTIONS, sleep_s_max=grace_s
+            )
     signal = lifecycle.get("stopSignal")
     if signal is not None:
         yield from _validate_stop_signal(signal, f"{field}.stopSignal", operating_system)
@@ -92,40 +94,44 @@ def validate_port_reference(port: Any, field: str) -> checks.CauseList:
 
 def _validate_stop_signal(signal: str, field: str, operating_system: str | None) -> Causes:
     if operating_system is None:
-        text = "may not be set for containers with empty `spec.os.name`"
-        yield checks.forbidden(field, text)
+        detail = "may not be set for containers with empty `spec.os.name`"
+        yield checks.forbidden(field, detail)
         return
-    supported = _STOP_SIGNALS.get(operating_system)
+    supported = _STOP_SIGNALS_BY_OS.get(operating_system)
     if supported is not None and signal not in supported:
         yield checks.not_supported(field, signal, supported)
 
 
 def _validate_handler(
-    handler: Json, field: str, kinds: tuple[str, ...], grace_s: int | None
+    handler: Json, field: str, allowed_actions: tuple[str, ...], sleep_s_max: int | None
 ) -> Causes:
-    """Require exactly one valid action of these `kinds`. `grace_s` limits a sleep action."""
-    handler_kinds = [kind for kind in kinds if handler.get(kind) is not None]
-    if not handler_kinds:
+    """Require exactly one of the allowed actions, and validate it."""
+    set_actions = [
+        action_key for action_key in allowed_actions if handler.get(action_key) is not None
+    ]
+    if not set_actions:
         yield checks.required(field, "must specify a handler type")
         return
-    first = handler_kinds[0]
-    yield from _validate_action(first, handler[first], f"{field}.{first}", grace_s)
-    for extra in handler_kinds[1:]:
-        yield checks.forbidden(f"{field}.{extra}", "may not specify more than 1 handler type")
+    first_key = set_actions[0]
+    yield from _validate_action(first_key, handler[first_key], f"{field}.{first_key}", sleep_s_max)
+    for extra_key in set_actions[1:]:
+        yield checks.forbidden(f"{field}.{extra_key}", "may not specify more than 1 handler type")
 
 
-def _validate_action(kind: str, action: Json, field: str, grace_s: int | None) -> Causes:
-    if kind == "exec":
+def _validate_action(action_key: str, action: Json, field: str, sleep_s_max: int | None) -> Causes:
+    if action_key == "exec":
         if not action.get("command"):
             yield checks.required(f"{field}.command")
-    elif kind == "sleep":
+    elif action_key == "sleep":
         seconds = action.get("seconds") or 0
-        if grace_s is not None and not 0 <= seconds <= grace_s:
-            text = f"must be non-negative and less than terminationGracePeriodSeconds ({grace_s})"
-            yield checks.invalid(field, seconds, text)
+        if sleep_s_max is not None and not 0 <= seconds <= sleep_s_max:
+            detail = (
+                f"must be non-negative and less than terminationGracePeriodSeconds ({sleep_s_max})"
+            )
+            yield checks.invalid(field, seconds, detail)
     else:
         yield from validate_port_reference(action.get("port"), f"{field}.port")
-    if kind == "httpGet":
+    if action_key == "httpGet":
         yield from checks.one_of(f"{field}.scheme", action.get("scheme"), _SCHEMES)
         for header in trees.items(action, "httpHeaders"):
             name = header.get("name") or ""

@@ -18,7 +18,7 @@ from ..resource import Strategy
 from ..rules import checks
 from ..rules.checks import Causes
 from .requirements import (
-    COUNTED,
+    OBJECT_COUNT_RESOURCES,
     may_overcommit,
     validate_container_resource_name,
     validate_quantity,
@@ -30,7 +30,7 @@ _COMPUTE_RESOURCES = frozenset(
 )
 _STANDARD_RESOURCES = (
     _COMPUTE_RESOURCES
-    | COUNTED  # the numbers of objects, such as "pods" and "services"
+    | OBJECT_COUNT_RESOURCES
     | {
         "ephemeral-storage",
         "requests.ephemeral-storage",
@@ -39,7 +39,7 @@ _STANDARD_RESOURCES = (
     }
 )
 _POD_RESOURCES = _COMPUTE_RESOURCES | {"pods"}
-_SCOPES = {
+_TRACKED_RESOURCES_BY_SCOPE = {
     "BestEffort": frozenset({"pods"}),
     "NotBestEffort": _POD_RESOURCES,
     "Terminating": _POD_RESOURCES,
@@ -48,9 +48,8 @@ _SCOPES = {
     "CrossNamespacePodAffinity": _POD_RESOURCES,
     "VolumeAttributesClass": frozenset({"persistentvolumeclaims", "requests.storage"}),
 }
-"""The resources that each scope can track."""
 _CONFLICTING_SCOPES = ({"BestEffort", "NotBestEffort"}, {"Terminating", "NotTerminating"})
-_HUGE_PAGES = ("hugepages-", "requests.hugepages-")
+_HUGEPAGES_PREFIXES = ("hugepages-", "requests.hugepages-")
 _EXISTS_ONLY_SCOPES = (
     "BestEffort",
     "NotBestEffort",
@@ -58,16 +57,16 @@ _EXISTS_ONLY_SCOPES = (
     "NotTerminating",
     "CrossNamespacePodAffinity",
 )
-_EXISTS_ONLY_MESSAGE = (
+_EXISTS_ONLY_DETAIL = (
     "must be 'Exists' when scope is any of ResourceQuotaScopeTerminating, "
     "ResourceQuotaScopeNotTerminating, ResourceQuotaScopeBestEffort, "
     "ResourceQuotaScopeNotBestEffort or ResourceQuotaScopeCrossNamespacePodAffinity"
 )
 
-# The parts of an item in a LimitRange, each of which maps resources to quantities.
-_BOUNDS = ("max", "min")
-_DEFAULTS = ("default", "defaultRequest")
-_RATIO = "maxLimitRequestRatio"
+# The keys of an item in a LimitRange. Under each is a map from resources to quantities.
+_BOUND_KEYS = ("max", "min")
+_DEFAULT_KEYS = ("default", "defaultRequest")
+_RATIO_KEY = "maxLimitRequestRatio"
 _LIMIT_TYPES = ("Container", "PersistentVolumeClaim", "Pod")
 
 
@@ -83,110 +82,124 @@ class LimitRanges(Strategy):
         The field `default` falls back to `max`. `defaultRequest` falls back to `default`, then
         `min`.
         """
-        for limit in trees.items(obj, "spec.limits"):
-            if limit.get("type") != "Container":
+        for item in trees.items(obj, "spec.limits"):
+            if item.get("type") != "Container":
                 continue
-            for target, source in (
+            for missing_key, fallback_key in (
                 ("default", "max"),
                 ("defaultRequest", "default"),
                 ("defaultRequest", "min"),
             ):
-                for name, amount in trees.members(limit, source).items():
-                    trees.ensure(limit, target).setdefault(name, amount)
+                for name, amount in trees.members(item, fallback_key).items():
+                    trees.ensure(item, missing_key).setdefault(name, amount)
 
     def validate(self, obj: Json) -> Causes:
         """Require unique types, and min <= defaultRequest <= default <= max."""
-        types: set[str] = set()
-        for field, limit in trees.indexed(obj, "spec.limits"):
-            type_ = limit.get("type") or ""
-            yield from _validate_type(type_, f"{field}.type")
-            if type_ in types:
+        seen_types: set[str] = set()
+        for field, item in trees.indexed(obj, "spec.limits"):
+            type_ = item.get("type") or ""
+            yield from _validate_item_type(type_, f"{field}.type")
+            if type_ in seen_types:
                 yield checks.duplicate(f"{field}.type", type_)
-            types.add(type_)
-            yield from _validate_resource_names(limit, type_, field)
+            seen_types.add(type_)
+            yield from _validate_resource_names(item, type_, field)
             is_pvc = type_ == "PersistentVolumeClaim"
-            if is_pvc and all(trees.at(limit, f"{part}.storage") is None for part in _BOUNDS):
-                text = "either minimum or maximum storage value is required, but neither was "
-                yield checks.required(f"{field}.limits", f"{text}provided")
-            yield from _validate_quantities(field, limit)
+            if is_pvc and all(trees.at(item, f"{key}.storage") is None for key in _BOUND_KEYS):
+                detail = (
+                    "either minimum or maximum storage value is required, but neither was provided"
+                )
+                yield checks.required(f"{field}.limits", detail)
+            yield from _validate_item_consistency(field, item)
 
 
-def _validate_type(type_: str, field: str) -> Causes:
+def _validate_item_type(type_: str, field: str) -> Causes:
     problems = names.qualified_name(type_)
     for problem in problems:
         yield checks.invalid(field, type_, problem)
     if not problems and "/" not in type_ and type_ not in _LIMIT_TYPES:
-        text = "must be a standard limit type or fully qualified"
-        yield checks.invalid(field, type_, text)
+        detail = "must be a standard limit type or fully qualified"
+        yield checks.invalid(field, type_, detail)
 
 
-def _validate_resource_names(limit: Json, type_: str, field: str) -> Causes:
+def _validate_resource_names(item: Json, type_: str, field: str) -> Causes:
     """Validate the resource names in an item of a LimitRange."""
-    rule = (
+    validate_name = (
         validate_container_resource_name
         if type_ in ("Container", "Pod")
         else validate_resource_name
     )
-    for part in (*_BOUNDS, *_DEFAULTS, _RATIO):
-        quantities = trees.members(limit, part)
-        if quantities and type_ == "Pod" and part in _DEFAULTS:
-            text = "may not be specified when `type` is 'Pod'"
-            yield checks.forbidden(f"{field}.{part}", text)
+    for key in (*_BOUND_KEYS, *_DEFAULT_KEYS, _RATIO_KEY):
+        quantities = trees.members(item, key)
+        if quantities and type_ == "Pod" and key in _DEFAULT_KEYS:
+            detail = "may not be specified when `type` is 'Pod'"
+            yield checks.forbidden(f"{field}.{key}", detail)
             continue
         for name in quantities:
-            yield from rule(name, f"{field}.{part}[{name}]")
+            yield from validate_name(name, f"{field}.{key}[{name}]")
 
 
-def _validate_quantities(field: str, limit: Json) -> Causes:
+def _validate_item_consistency(field: str, item: Json) -> Causes:
     """Require the quantities of each resource in an item of a LimitRange to be consistent."""
-    amounts = {part: trees.members(limit, part) for part in (*_BOUNDS, *_DEFAULTS, _RATIO)}
-    if limit.get("type") == "Pod":
+    quantities_by_key = {
+        key: trees.members(item, key) for key in (*_BOUND_KEYS, *_DEFAULT_KEYS, _RATIO_KEY)
+    }
+    if item.get("type") == "Pod":
         # A Pod item may have no defaults, which `_validate_resource_names` has reported.
-        amounts |= {part: {} for part in _DEFAULTS}
-    for name in sorted({name for quantities in amounts.values() for name in quantities}):
-        values = {part: quantities.get(name) for part, quantities in amounts.items()}
-        yield from _validate_ascending(field, name, values)
-        if (ratio := amounts[_RATIO].get(name)) is not None:
-            minimum = amounts["min"].get(name)
-            maximum = amounts["max"].get(name)
-            yield from _validate_ratio(f"{field}.{_RATIO}[{name}]", ratio, minimum, maximum)
-        default = amounts["default"].get(name)
-        request = amounts["defaultRequest"].get(name)
-        if None in (default, request) or may_overcommit(name):
+        quantities_by_key |= {key: {} for key in _DEFAULT_KEYS}
+    for resource in sorted(
+        {resource for quantities in quantities_by_key.values() for resource in quantities}
+    ):
+        amount_by_key = {
+            key: quantities.get(resource) for key, quantities in quantities_by_key.items()
+        }
+        yield from _validate_ascending(field, resource, amount_by_key)
+        if (ratio := quantities_by_key[_RATIO_KEY].get(resource)) is not None:
+            minimum = quantities_by_key["min"].get(resource)
+            maximum = quantities_by_key["max"].get(resource)
+            yield from _validate_ratio(f"{field}.{_RATIO_KEY}[{resource}]", ratio, minimum, maximum)
+        default_limit = quantities_by_key["default"].get(resource)
+        default_request = quantities_by_key["defaultRequest"].get(resource)
+        if None in (default_limit, default_request) or may_overcommit(resource):
             continue
         # A resource that cannot be overcommitted, such as a GPU, needs request == limit.
-        if quantity.parse(str(default)) != quantity.parse(str(request)):
-            text = f"default value {default} must equal to defaultRequest value {request} in {name}"
-            yield checks.invalid(f"{field}.defaultRequest[{name}]", request, text)
+        if quantity.parse(str(default_limit)) != quantity.parse(str(default_request)):
+            detail = (
+                f"default value {default_limit} must equal to "
+                f"defaultRequest value {default_request} in {resource}"
+            )
+            yield checks.invalid(f"{field}.defaultRequest[{resource}]", default_request, detail)
 
 
-def _validate_ascending(field: str, name: str, values: Json) -> Causes:
+def _validate_ascending(field: str, resource: str, amount_by_key: Json) -> Causes:
     """Require min <= defaultRequest <= default <= max for a resource. Unset values are None."""
-    minimum = values["min"]
-    request = values["defaultRequest"]
-    default = values["default"]
-    maximum = values["max"]
+    minimum = amount_by_key["min"]
+    default_request = amount_by_key["defaultRequest"]
+    default_limit = amount_by_key["default"]
+    maximum = amount_by_key["max"]
     if _exceeds(minimum, maximum):
-        text = f"min value {minimum} is greater than max value {maximum}"
-        yield checks.invalid(f"{field}.min[{name}]", minimum, text)
-    request_field = f"{field}.defaultRequest[{name}]"
-    if _exceeds(minimum, request):
-        text = f"min value {minimum} is greater than default request value {request}"
-        yield checks.invalid(request_field, request, text)
-    if _exceeds(request, maximum):
-        text = f"default request value {request} is greater than max value {maximum}"
-        yield checks.invalid(request_field, request, text)
-    if _exceeds(request, default):
-        text = f"default request value {request} is greater than default limit value {default}"
-        yield checks.invalid(request_field, request, text)
+        detail = f"min value {minimum} is greater than max value {maximum}"
+        yield checks.invalid(f"{field}.min[{resource}]", minimum, detail)
+    request_field = f"{field}.defaultRequest[{resource}]"
+    if _exceeds(minimum, default_request):
+        detail = f"min value {minimum} is greater than default request value {default_request}"
+        yield checks.invalid(request_field, default_request, detail)
+    if _exceeds(default_request, maximum):
+        detail = f"default request value {default_request} is greater than max value {maximum}"
+        yield checks.invalid(request_field, default_request, detail)
+    if _exceeds(default_request, default_limit):
+        detail = (
+            f"default request value {default_request} is greater than "
+            f"default limit value {default_limit}"
+        )
+        yield checks.invalid(request_field, default_request, detail)
     # For `default`, the error shows the violated bound.
-    default_field = f"{field}.default[{name}]"
-    if _exceeds(minimum, default):
-        text = f"min value {minimum} is greater than default value {default}"
-        yield checks.invalid(default_field, minimum, text)
-    if _exceeds(default, maximum):
-        text = f"default value {default} is greater than max value {maximum}"
-        yield checks.invalid(default_field, maximum, text)
+    default_field = f"{field}.default[{resource}]"
+    if _exceeds(minimum, default_limit):
+        detail = f"min value {minimum} is greater than default value {default_limit}"
+        yield checks.invalid(default_field, minimum, detail)
+    if _exceeds(default_limit, maximum):
+        detail = f"default value {default_limit} is greater than max value {maximum}"
+        yield checks.invalid(default_field, maximum, detail)
 
 
 def _exceeds(amount: str | None, bound: str | None) -> bool:
@@ -198,22 +211,22 @@ def _exceeds(amount: str | None, bound: str | None) -> bool:
 def _validate_ratio(field: str, ratio: str, minimum: str | None, maximum: str | None) -> Causes:
     if quantity.parse(ratio) < 1:
         yield checks.invalid(field, ratio, f"ratio {ratio} is less than 1")
-    if minimum is None or maximum is None or not quantity.parse(minimum):
+    if minimum is None or maximum is None or quantity.parse(minimum) == 0:
         return
     ratio_max = quantity.parse(maximum) / quantity.parse(minimum)
     if quantity.parse(ratio) > ratio_max:
-        text = f"ratio {ratio} is greater than max/min = {float(ratio_max):.6f}"
-        yield checks.invalid(field, ratio, text)
+        detail = f"ratio {ratio} is greater than max/min = {float(ratio_max):.6f}"
+        yield checks.invalid(field, ratio, detail)
 
 
-def _usage_cell(obj: Json, *, is_limits: bool) -> str:
+def _usage_cell(obj: Json, *, shows_limits: bool) -> str:
     """Format the `limits.*` quotas, or all others, for `kubectl get`: "cpu: 1/4, pods: 2/10"."""
     hard = trees.members(obj, "status.hard")
     used = trees.members(obj, "status.used")
     return ", ".join(
         f"{name}: {used.get(name, '0')}/{amount}"
         for name, amount in sorted(hard.items())
-        if name.startswith("limits.") == is_limits
+        if name.startswith("limits.") == shows_limits
     )
 
 
@@ -226,12 +239,12 @@ class ResourceQuotas(Strategy):
         cols.NAME,
         cols.computed(
             "Request",
-            lambda obj: _usage_cell(obj, is_limits=False),
+            lambda obj: _usage_cell(obj, shows_limits=False),
             "Usage and hard limit of each request quota.",
         ),
         cols.computed(
             "Limit",
-            lambda obj: _usage_cell(obj, is_limits=True),
+            lambda obj: _usage_cell(obj, shows_limits=True),
             "Usage and hard limit of each limit quota.",
         ),
         cols.AGE,
@@ -240,7 +253,7 @@ class ResourceQuotas(Strategy):
     def validate(self, obj: Json) -> Causes:
         """Validate the resources and quantities, and require scopes that can track them."""
         hard = trees.members(obj, "spec.hard")
-        yield from _validate_amounts("spec.hard", hard)
+        yield from _validate_quota_amounts("spec.hard", hard)
         scopes = trees.items(obj, "spec.scopes")
         yield from _validate_scopes(scopes, sorted(hard))
         yield from _validate_scope_selector(
@@ -250,37 +263,41 @@ class ResourceQuotas(Strategy):
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The scopes are immutable, apart from their order."""
         if subresource == "status":
-            for part in ("hard", "used"):
-                yield from _validate_amounts(f"status.{part}", trees.members(new, f"status.{part}"))
+            for key in ("hard", "used"):
+                yield from _validate_quota_amounts(
+                    f"status.{key}", trees.members(new, f"status.{key}")
+                )
             return
-        after = trees.items(new, "spec.scopes")
-        before = trees.items(old, "spec.scopes")
-        if set(after) != set(before):
-            yield checks.invalid("spec.scopes", after, checks.IMMUTABLE)
+        new_scopes = trees.items(new, "spec.scopes")
+        old_scopes = trees.items(old, "spec.scopes")
+        if set(new_scopes) != set(old_scopes):
+            yield checks.invalid("spec.scopes", new_scopes, checks.IMMUTABLE)
 
 
-def _validate_amounts(path: str, hard: Json) -> Causes:
-    for name, amount in sorted(hard.items()):
-        field = f"{path}[{name}]"
+def _validate_quota_amounts(amounts_field: str, amounts: Json) -> Causes:
+    for name, amount in sorted(amounts.items()):
+        field = f"{amounts_field}[{name}]"
         yield from validate_resource_name(name, field)
-        if "/" not in name and not _is_standard(name):
+        if "/" not in name and not _is_standard_resource(name):
             yield checks.invalid(field, name, "must be a standard resource for quota")
         yield from validate_quantity(name, str(amount), field)
 
 
-def _is_standard(name: str) -> bool:
-    return name in _STANDARD_RESOURCES or name.startswith(_HUGE_PAGES)
+def _is_standard_resource(name: str) -> bool:
+    return name in _STANDARD_RESOURCES or name.startswith(_HUGEPAGES_PREFIXES)
 
 
 def _can_track(scope: Any, resources: Iterable[str]) -> bool:
     """Return whether a scope applies to all standard `resources`. An unknown scope passes."""
-    tracked = _SCOPES.get(scope)
-    return tracked is None or all(name in tracked for name in resources if _is_standard(name))
+    tracked = _TRACKED_RESOURCES_BY_SCOPE.get(scope)
+    return tracked is None or all(
+        name in tracked for name in resources if _is_standard_resource(name)
+    )
 
 
 def _validate_scopes(scopes: list[Any], resources: Iterable[str]) -> Causes:
     for scope in scopes:
-        if scope not in _SCOPES:
+        if scope not in _TRACKED_RESOURCES_BY_SCOPE:
             yield checks.invalid("spec.scopes", scopes, "unsupported scope")
         if not _can_track(scope, resources):
             yield checks.invalid("spec.scopes", scopes, "unsupported scope applied to resource")
@@ -295,21 +312,26 @@ def _validate_scope_selector(selector: Json, scopes: list[Any], resources: Itera
         scope = expression.get("scopeName") or ""
         operator = expression.get("operator") or ""
         values = trees.items(expression, "values")
-        if scope not in _SCOPES:
+        if scope not in _TRACKED_RESOURCES_BY_SCOPE:
             yield checks.invalid(f"{field}.scopeName", scope, "unsupported scope")
         if not _can_track(scope, resources):
             yield checks.invalid(field, selector, "unsupported scope applied to resource")
         if scope in _EXISTS_ONLY_SCOPES and operator != "Exists":
-            yield checks.invalid(f"{field}.operator", operator, _EXISTS_ONLY_MESSAGE)
+            yield checks.invalid(f"{field}.operator", operator, _EXISTS_ONLY_DETAIL)
         if operator in ("In", "NotIn"):
             if not values:
-                text = "must be at least one value when `operator` is 'In' or 'NotIn' for scope "
-                yield checks.required(f"{field}.values", f"{text}selector")
+                detail = (
+                    "must be at least one value when `operator` is 'In' or 'NotIn' for scope "
+                    "selector"
+                )
+                yield checks.required(f"{field}.values", detail)
         elif operator not in ("Exists", "DoesNotExist"):
             yield checks.invalid(f"{field}.operator", operator, "not a valid selector operator")
         elif values:
-            text = "must be no value when `operator` is 'Exist' or 'DoesNotExist' for scope "
-            yield checks.invalid(f"{field}.values", values, f"{text}selector")
+            detail = (
+                "must be no value when `operator` is 'Exist' or 'DoesNotExist' for scope selector"
+            )
+            yield checks.invalid(f"{field}.values", values, detail)
     scope_names = {expression.get("scopeName") for expression in expressions}
     if any(pair <= scope_names for pair in _CONFLICTING_SCOPES):
         yield checks.invalid(field, scopes, "conflicting scopes")

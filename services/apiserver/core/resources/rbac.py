@@ -19,8 +19,8 @@ from ..rules import checks
 from ..rules.checks import Causes
 
 GROUP = "rbac.authorization.k8s.io"
-_USER_KINDS: Final = ("User", "Group")
-_SUBJECTS: Final = ("ServiceAccount", *_USER_KINDS)
+_USER_AND_GROUP_KINDS: Final = ("User", "Group")
+_SUBJECT_KINDS: Final = ("ServiceAccount", *_USER_AND_GROUP_KINDS)
 
 
 class Roles(Strategy):
@@ -57,14 +57,14 @@ class Roles(Strategy):
                 )
 
     def _validate_urls(self, path: str, rule: Json) -> Causes:
-        field = f"{path}.nonResourceURLs"
+        urls_path = f"{path}.nonResourceURLs"
         urls = rule["nonResourceURLs"]
         if not self.allows_non_resource_urls:
             detail = "namespaced rules cannot apply to non-resource URLs"
-            yield checks.invalid(field, urls, detail)
+            yield checks.invalid(urls_path, urls, detail)
         if rule.get("apiGroups") or rule.get("resources") or rule.get("resourceNames"):
             detail = "rules cannot apply to both regular resources and non-resource URLs"
-            yield checks.invalid(field, urls, detail)
+            yield checks.invalid(urls_path, urls, detail)
 
 
 class ClusterRoles(Roles):
@@ -75,11 +75,11 @@ class ClusterRoles(Roles):
     def validate(self, obj: Json) -> Causes:
         """Validate the rules and the aggregationRule."""
         yield from super().validate(obj)
-        field = "aggregationRule.clusterRoleSelectors"
-        if obj.get("aggregationRule") is not None and not trees.items(obj, field):
+        selectors_path = "aggregationRule.clusterRoleSelectors"
+        if obj.get("aggregationRule") is not None and not trees.items(obj, selectors_path):
             detail = "at least one clusterRoleSelector required if aggregationRule is non-nil"
-            yield checks.required(field, detail)
-        for path, selector in trees.indexed(obj, field):
+            yield checks.required(selectors_path, detail)
+        for path, selector in trees.indexed(obj, selectors_path):
             if causes := list(checks.label_selector(path, selector)):
                 yield from causes
                 yield checks.invalid(path, None, "invalid label selector.")
@@ -122,52 +122,50 @@ class Bindings(Strategy):
 
     def default(self, obj: Json) -> None:
         """Default the apiGroup of the roleRef and of User and Group subjects."""
-        reference = obj.get("roleRef")
-        if isinstance(reference, dict) and not reference.get("apiGroup"):
-            reference["apiGroup"] = GROUP
+        role_ref = obj.get("roleRef")
+        if isinstance(role_ref, dict) and not role_ref.get("apiGroup"):
+            role_ref["apiGroup"] = GROUP
         for subject in trees.items(obj, "subjects"):
-            if subject.get("kind") in _USER_KINDS and not subject.get("apiGroup"):
+            if subject.get("kind") in _USER_AND_GROUP_KINDS and not subject.get("apiGroup"):
                 subject["apiGroup"] = GROUP
 
     def validate(self, obj: Json) -> Causes:
         """Validate the roleRef and the subjects."""
-        reference = trees.members(obj, "roleRef")
+        role_ref = trees.members(obj, "roleRef")
         is_namespaced = bool(trees.namespace_of(obj))
-        kinds = ("Role", "ClusterRole") if is_namespaced else ("ClusterRole",)
-        if reference.get("apiGroup") != GROUP:
-            yield checks.not_supported(
-                "roleRef.apiGroup", reference.get("apiGroup") or "", (GROUP,)
-            )
-        if reference.get("kind") not in kinds:
-            yield checks.not_supported("roleRef.kind", reference.get("kind") or "", kinds)
-        yield from checks.required_name("roleRef.name", reference.get("name"), names.path_segment)
+        role_kinds = ("Role", "ClusterRole") if is_namespaced else ("ClusterRole",)
+        if role_ref.get("apiGroup") != GROUP:
+            yield checks.not_supported("roleRef.apiGroup", role_ref.get("apiGroup") or "", (GROUP,))
+        if role_ref.get("kind") not in role_kinds:
+            yield checks.not_supported("roleRef.kind", role_ref.get("kind") or "", role_kinds)
+        yield from checks.required_name("roleRef.name", role_ref.get("name"), names.path_segment)
         for path, subject in trees.indexed(obj, "subjects"):
             yield from _validate_subject(path, subject, is_namespaced=is_namespaced)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The roleRef is immutable."""
-        reference = trees.members(new, "roleRef")
-        if reference != old.get("roleRef"):
+        role_ref = trees.members(new, "roleRef")
+        if role_ref != old.get("roleRef"):
             # Kubernetes' message shows the fields under their Go names.
-            value = checks.with_go_names(reference, APIGroup="apiGroup", Kind="kind", Name="name")
+            value = checks.with_go_names(role_ref, APIGroup="apiGroup", Kind="kind", Name="name")
             yield checks.invalid("roleRef", value, "cannot change roleRef")
 
 
 def _validate_subject(path: str, subject: Json, *, is_namespaced: bool) -> Causes:
     kind = subject.get("kind") or ""
     name = subject.get("name") or ""
-    group = subject.get("apiGroup") or ""
+    api_group = subject.get("apiGroup") or ""
     if not name:
         yield checks.required(f"{path}.name")
     if kind == "ServiceAccount":
         if name:
             yield from checks.named(f"{path}.name", name, names.dns1123_subdomain)
-        if group:
-            yield checks.not_supported(f"{path}.apiGroup", group, ("",))
+        if api_group:
+            yield checks.not_supported(f"{path}.apiGroup", api_group, ("",))
         if not is_namespaced and not subject.get("namespace"):
             yield checks.required(f"{path}.namespace")
-    elif kind in _USER_KINDS:
-        if group != GROUP:
-            yield checks.not_supported(f"{path}.apiGroup", group, (GROUP,))
+    elif kind in _USER_AND_GROUP_KINDS:
+        if api_group != GROUP:
+            yield checks.not_supported(f"{path}.apiGroup", api_group, (GROUP,))
     else:
-        yield checks.not_supported(f"{path}.kind", kind, _SUBJECTS)
+        yield checks.not_supported(f"{path}.kind", kind, _SUBJECT_KINDS)

@@ -37,10 +37,10 @@ class ReplicaSets(Strategy):
         default_template(obj)
 
     def validate(self, obj: Json) -> Causes:
-        yield from workloads.validate_counts(obj, "replicas", "minReadySeconds")
+        yield from workloads.require_non_negative(obj, "replicas", "minReadySeconds")
         # Kubernetes' error message says "deployment" for a ReplicaSet too.
-        yield from workloads.validate_selector(obj, "deployment")
-        yield from workloads.validate_pods(obj, "ReplicaSet")
+        yield from workloads.validate_selector(obj, kind_in_error="deployment")
+        yield from workloads.validate_selected_template(obj, kind_in_error="ReplicaSet")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The selector is immutable; a status update must have consistent replica counts."""
@@ -78,16 +78,16 @@ class ReplicationControllers(Strategy):
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         super().prepare_for_update(new, old, ctx)
-        # Default the labels again, since the body of a status update may have had no template.
-        workloads.restore_labels(new)
+        # The body of a status update may have had no template.
+        workloads.default_labels_again(new)
 
     def validate(self, obj: Json) -> Causes:
-        yield from workloads.validate_counts(obj, "minReadySeconds")
+        yield from workloads.require_non_negative(obj, "minReadySeconds")
         selector = trees.members(obj, "spec.selector")
         pod_labels = workloads.template_labels(obj)
         if not selector:
             yield checks.required("spec.selector")
-        yield from workloads.validate_counts(obj, "replicas")
+        yield from workloads.require_non_negative(obj, "replicas")
         template = trees.at(obj, "spec.template")
         if template is None:
             yield checks.required("spec.template")
@@ -95,7 +95,7 @@ class ReplicationControllers(Strategy):
         if any(pod_labels.get(key) != value for key, value in selector.items()):
             yield workloads.selector_mismatch(obj)
         yield from validate_template(template, "spec.template")
-        yield from workloads.validate_long_running(template, "ReplicationController")
+        yield from workloads.validate_long_running(template, kind_in_error="ReplicationController")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Validate the replica counts of a status update."""
@@ -111,4 +111,6 @@ class ReplicationControllers(Strategy):
 def _validate_status(obj: Json) -> Causes:
     counts = ("fullyLabeledReplicas", "readyReplicas", "availableReplicas")
     status = trees.members(obj, "status")
-    yield from workloads.validate_status_counts(status, *counts, ready_field="readyReplicas")
+    yield from workloads.validate_status_counts(
+        status, *counts, ready_name_in_error="readyReplicas"
+    )

@@ -21,8 +21,8 @@ from ..rules import checks
 from ..rules.checks import Causes
 from .container_lists import containers
 
-HUGEPAGES = "hugepages-"
-COUNTED = frozenset(
+HUGEPAGES_PREFIX = "hugepages-"
+OBJECT_COUNT_RESOURCES = frozenset(
     {
         "pods",
         "services",
@@ -35,24 +35,24 @@ COUNTED = frozenset(
         "services.loadbalancers",
     }
 )
-"""Object count resources, whose quantities must be integers."""
+"""The quantities of these resources must be integers."""
 
-_COMPUTE = ("cpu", "memory")
+_CPU_AND_MEMORY = ("cpu", "memory")
 _CONTAINER_RESOURCES = frozenset({"cpu", "memory", "ephemeral-storage"})
-_STANDARD = (
+_STANDARD_RESOURCES = (
     _CONTAINER_RESOURCES
-    | COUNTED
+    | OBJECT_COUNT_RESOURCES
     | {"storage", "requests.storage"}
     | {f"{kind}.{name}" for kind in ("requests", "limits") for name in sorted(_CONTAINER_RESOURCES)}
 )
-_POD_RESOURCES = ("cpu", HUGEPAGES, "memory")
-_RESTARTS = ("NotRequired", "RestartContainer")
+_POD_LEVEL_RESOURCES = ("cpu", HUGEPAGES_PREFIX, "memory")
+_RESIZE_RESTART_POLICIES = ("NotRequired", "RestartContainer")
 
 
 def validate_resources(resources: Any, field: str, claims: Collection[str]) -> Causes:
     """Validate a container's resources; `claims` are the names in the pod's resourceClaims."""
     if isinstance(resources, dict):
-        yield from _validate_amounts(resources, field, is_pod=False)
+        yield from _validate_limits_and_requests(resources, field, is_pod_level=False)
         if "claims" in resources:
             yield from _validate_claims(resources, f"{field}.claims", claims)
 
@@ -72,18 +72,21 @@ def pod_resources(spec: Json, *, derives_limits: bool = False) -> Any:
         return resources
     limits = trees.members(resources, "limits")
     requests = trees.members(resources, "requests")
-    total_limits = _total_quantities(spec, "limits") if limits or requests else {}
+    total_limits = _formatted_totals(spec, "limits") if limits or requests else {}
     unrequested = total_limits.keys() - requests.keys()
     hugepage_limits = {name: total_limits[name] for name in unrequested if _is_hugepages(name)}
     limits = hugepage_limits | limits
-    if not limits and not (derives_limits and requests):
+    needs_defaults = limits or (derives_limits and requests)
+    if not needs_defaults:
         return resources
 
     default_requests = {
-        name: limit for name, limit in limits.items() if name in _COMPUTE or _is_hugepages(name)
+        name: limit
+        for name, limit in limits.items()
+        if name in _CPU_AND_MEMORY or _is_hugepages(name)
     }
-    for name, total in _total_quantities(spec, "requests").items():
-        if name in _COMPUTE:
+    for name, total in _formatted_totals(spec, "requests").items():
+        if name in _CPU_AND_MEMORY:
             default_requests[name] = total
     requests = default_requests | requests
 
@@ -106,13 +109,13 @@ def _is_limited_in_all_containers(spec: Json, name: str) -> bool:
     )
 
 
-def _total_quantities(spec: Json, kind: str) -> dict[str, str]:
+def _formatted_totals(spec: Json, kind: str) -> dict[str, str]:
     """Return the containers' totals, each in the notation of the first container that has it."""
     notations: Json = {}
     for container in containers(spec, "containers", "initContainers"):
         for name, amount in trees.members(container, f"resources.{kind}").items():
             notations.setdefault(name, amount)
-    totals = _total_amounts(spec, kind)
+    totals = _numeric_totals(spec, kind)
     return {name: quantity.format_like(total, notations[name]) for name, total in totals.items()}
 
 
@@ -126,41 +129,45 @@ def validate_pod_resources(spec: Json, field: str) -> Causes:
         yield checks.forbidden(field, "may not be set for a windows pod")
         return
     if resources.get("claims") is not None:
-        text = "claims may not be set for Resources at pod-level"
-        yield checks.forbidden(f"{field}.claims", text)
-    yield from _validate_amounts(resources, field, is_pod=True)
-    claims = {claim["name"] for claim in trees.items(spec, "resourceClaims") if claim.get("name")}
-    yield from _validate_claims(resources, f"{field}.claims", claims)
-    yield from _validate_total(resources, "requests", _total_amounts(spec, "requests"), field)
+        detail = "claims may not be set for Resources at pod-level"
+        yield checks.forbidden(f"{field}.claims", detail)
+    yield from _validate_limits_and_requests(resources, field, is_pod_level=True)
+    pod_claim_names = {
+        claim["name"] for claim in trees.items(spec, "resourceClaims") if claim.get("name")
+    }
+    yield from _validate_claims(resources, f"{field}.claims", pod_claim_names)
+    yield from _require_covering_totals(
+        resources, "requests", _numeric_totals(spec, "requests"), field
+    )
     hugepage_limits = {
         name: amount
-        for name, amount in _total_amounts(spec, "limits").items()
+        for name, amount in _numeric_totals(spec, "limits").items()
         if _is_hugepages(name)
     }
-    yield from _validate_total(resources, "limits", hugepage_limits, field)
-    limits = trees.members(resources, "limits")
-    for path, container in trees.indexed(spec, "containers", f"{field}."):
+    yield from _require_covering_totals(resources, "limits", hugepage_limits, field)
+    pod_limits = trees.members(resources, "limits")
+    for container_field, container in trees.indexed(spec, "containers", base=f"{field}."):
         for name, limit in trees.members(container, "resources.limits").items():
-            if name in limits and quantity.parse(limit) > quantity.parse(limits[name]):
-                text = f"must be less than or equal to pod limits of {limits[name]}"
-                yield checks.invalid(f"{path}[{name}].limits", str(limit), text)
+            if name in pod_limits and quantity.parse(limit) > quantity.parse(pod_limits[name]):
+                detail = f"must be less than or equal to pod limits of {pod_limits[name]}"
+                yield checks.invalid(f"{container_field}[{name}].limits", str(limit), detail)
 
 
-def validate_resize_policy(container: Json, field: str, restart_policy: str) -> Causes:
+def validate_resize_policy(container: Json, field: str, pod_restart_policy: str) -> Causes:
     """Validate a container's resizePolicy against the pod's restartPolicy."""
     field = f"{field}.resizePolicy"
-    seen = set()
+    seen_names = set()
     for index, policy in enumerate(trees.items(container, "resizePolicy")):
         name = policy.get("resourceName") or ""
-        restart = policy.get("restartPolicy") or ""
-        if name in seen:
+        resize_restart_policy = policy.get("restartPolicy") or ""
+        if name in seen_names:
             yield checks.duplicate(f"{field}[{index}]", name)
-        seen.add(name)
-        yield from checks.required_one_of(field, name, _COMPUTE)
-        yield from checks.required_one_of(field, restart, _RESTARTS)
-        if restart_policy == "Never" and restart != "NotRequired":
-            text = "must be 'NotRequired' when pod `restartPolicy` is 'Never'"
-            yield checks.invalid(field, restart, text)
+        seen_names.add(name)
+        yield from checks.required_one_of(field, name, _CPU_AND_MEMORY)
+        yield from checks.required_one_of(field, resize_restart_policy, _RESIZE_RESTART_POLICIES)
+        if pod_restart_policy == "Never" and resize_restart_policy != "NotRequired":
+            detail = "must be 'NotRequired' when pod `restartPolicy` is 'Never'"
+            yield checks.invalid(field, resize_restart_policy, detail)
 
 
 def validate_quantity(name: str, amount: str, field: str) -> Causes:
@@ -168,7 +175,7 @@ def validate_quantity(name: str, amount: str, field: str) -> Causes:
     parsed = quantity.parse(amount)
     if parsed < 0:
         yield checks.invalid(field, amount, "must be greater than or equal to 0")
-    if (name in COUNTED or is_extended(name)) and parsed % 1:
+    if (name in OBJECT_COUNT_RESOURCES or is_extended(name)) and parsed % 1 != 0:
         yield checks.invalid(field, amount, "must be an integer")
 
 
@@ -180,7 +187,7 @@ def validate_resource_name(name: str, field: str) -> Causes:
 
 def validate_container_resource_name(name: str, field: str) -> Causes:
     """Validate a container resource name."""
-    yield from _validate_name(name, field, is_pod=False)
+    yield from _validate_name(name, field, is_pod_level=False)
 
 
 def is_native(name: str) -> bool:
@@ -194,7 +201,7 @@ def may_overcommit(name: str) -> bool:
 
 
 def _is_hugepages(name: str) -> bool:
-    return name.startswith(HUGEPAGES)
+    return name.startswith(HUGEPAGES_PREFIX)
 
 
 @memoized
@@ -207,27 +214,31 @@ def is_extended(name: str) -> bool:
     return not problems
 
 
-def _validate_amounts(resources: Json, field: str, *, is_pod: bool) -> Causes:
+def _validate_limits_and_requests(resources: Json, field: str, *, is_pod_level: bool) -> Causes:
     limits = trees.members(resources, "limits")
     requests = trees.members(resources, "requests")
-    if _is_plainly_valid(limits, requests):  # a fast path for the usual case
+    if _has_only_valid_cpu_and_memory(limits, requests):  # a fast path for the usual case
         return
     for name, amount in limits.items():
-        yield from _validate_amount(name, str(amount), f"{field}.limits[{name}]", is_pod=is_pod)
+        yield from _validate_amount(
+            name, str(amount), f"{field}.limits[{name}]", is_pod_level=is_pod_level
+        )
     for name, amount in requests.items():
-        yield from _validate_amount(name, str(amount), f"{field}.requests[{name}]", is_pod=is_pod)
+        yield from _validate_amount(
+            name, str(amount), f"{field}.requests[{name}]", is_pod_level=is_pod_level
+        )
         yield from _validate_against_limit(name, str(amount), limits, field)
     combined = {**limits, **requests}
-    if any(map(_is_hugepages, combined)) and not any(name in combined for name in _COMPUTE):
+    if any(map(_is_hugepages, combined)) and not any(name in combined for name in _CPU_AND_MEMORY):
         yield checks.forbidden(field, "HugePages require cpu or memory")
 
 
-def _is_plainly_valid(limits: Json, requests: Json) -> bool:
+def _has_only_valid_cpu_and_memory(limits: Json, requests: Json) -> bool:
     """Return whether there are only CPU and memory, with 0 <= request <= limit."""
     # A request without a limit is compared with itself.
     for name, limit in (requests | limits).items():
         request = quantity.parse(requests.get(name, 0))
-        if name not in _COMPUTE or not 0 <= request <= quantity.parse(limit):
+        if name not in _CPU_AND_MEMORY or not 0 <= request <= quantity.parse(limit):
             return False
     return True
 
@@ -238,41 +249,42 @@ def _validate_against_limit(
     can_overcommit = may_overcommit(name)
     if name not in limits:
         if not can_overcommit:
-            text = "Limit must be set for non overcommitable resources"
-            yield checks.required(f"{field}.limits", text)
+            detail = "Limit must be set for non overcommitable resources"
+            yield checks.required(f"{field}.limits", detail)
         return
     request = quantity.parse(amount)
     limit = quantity.parse(limits[name])
-    text = ""
     if not can_overcommit and request != limit:
-        text = "must be equal to"
+        detail = f"must be equal to {name} limit of {limits[name]}"
+        yield checks.invalid(f"{field}.requests", amount, detail)
     elif request > limit:
-        text = "must be less than or equal to"
-    if text:
-        yield checks.invalid(f"{field}.requests", amount, f"{text} {name} limit of {limits[name]}")
+        detail = f"must be less than or equal to {name} limit of {limits[name]}"
+        yield checks.invalid(f"{field}.requests", amount, detail)
 
 
-def _validate_amount(name: str, amount: str, field: str, *, is_pod: bool) -> Causes:
-    yield from _validate_name(name, field, is_pod=is_pod)
+def _validate_amount(name: str, amount: str, field: str, *, is_pod_level: bool) -> Causes:
+    yield from _validate_name(name, field, is_pod_level=is_pod_level)
     yield from validate_quantity(name, amount, field)
     if _is_hugepages(name) and not _is_whole_pages(name, quantity.parse(amount)):
-        text = f"{amount} is not positive integer multiple of {name}"
-        yield checks.invalid(field, amount, text)
+        detail = f"{amount} is not positive integer multiple of {name}"
+        yield checks.invalid(field, amount, detail)
 
 
 def _name_problems(name: str) -> list[str]:
     problems = list(names.qualified_name(name))
-    is_standard = name in _STANDARD or name.startswith((HUGEPAGES, f"requests.{HUGEPAGES}"))
+    is_standard = name in _STANDARD_RESOURCES or name.startswith(
+        (HUGEPAGES_PREFIX, f"requests.{HUGEPAGES_PREFIX}")
+    )
     if not problems and "/" not in name and not is_standard:
         problems.append("must be a standard resource type or fully qualified")
     return problems
 
 
-def _validate_name(name: str, field: str, *, is_pod: bool) -> Causes:
+def _validate_name(name: str, field: str, *, is_pod_level: bool) -> Causes:
     problems = _name_problems(name)
-    if is_pod:
-        if not problems and not (name in _COMPUTE or _is_hugepages(name)):
-            yield checks.not_supported(field, name, _POD_RESOURCES)
+    if is_pod_level:
+        if not problems and not (name in _CPU_AND_MEMORY or _is_hugepages(name)):
+            yield checks.not_supported(field, name, _POD_LEVEL_RESOURCES)
     elif "/" not in name:
         if name not in _CONTAINER_RESOURCES and not _is_hugepages(name):
             problems.append("must be a standard resource for containers")
@@ -285,40 +297,45 @@ def _validate_name(name: str, field: str, *, is_pod: bool) -> Causes:
 def _is_whole_pages(name: str, amount: Decimal) -> bool:
     """Return whether an amount of `hugepages-SIZE` is a whole number of pages."""
     try:
-        size = quantity.parse(name.removeprefix(HUGEPAGES))
+        page_size = quantity.parse(name.removeprefix(HUGEPAGES_PREFIX))
     except ValueError:
         return False
-    is_valid_size = size > 0 and size % 1 == 0
-    return is_valid_size and quantity.value(str(amount)) % size == 0
+    is_valid_size = page_size > 0 and page_size % 1 == 0
+    return is_valid_size and quantity.value(str(amount)) % page_size == 0
 
 
-def _validate_claims(resources: Json, field: str, claims: Collection[str]) -> Causes:
+def _validate_claims(resources: Json, field: str, pod_claim_names: Collection[str]) -> Causes:
     """Require each claim to be referenced once as a whole, or once per request."""
-    seen: set[str] = set()  # "NAME" for a whole claim, "NAME/REQUEST" for one of its requests
-    for path, claim in trees.indexed(resources, "claims", field.removesuffix("claims")):
+    # A reference is "NAME" for a whole claim, or "NAME/REQUEST" for one of its requests.
+    seen_references: set[str] = set()
+    for claim_field, claim in trees.indexed(resources, "claims", base=field.removesuffix("claims")):
         name = claim.get("name") or ""
         request = claim.get("request") or ""
         if not name:
-            yield checks.required(path)
+            yield checks.required(claim_field)
             continue
-        key = f"{name}/{request}" if request else name
-        if name in seen:
-            yield checks.duplicate(path, name)
+        reference = f"{name}/{request}" if request else name
+        if name in seen_references:
+            yield checks.duplicate(claim_field, name)
         else:
             if request:
-                yield from checks.named(f"{path}.request", request, names.dns1123_label)
-            if key in seen:
-                yield checks.duplicate(path, key)
-            elif not request and any(seen_key.startswith(f"{name}/") for seen_key in seen):
-                yield checks.duplicate(path, name)
-            seen.add(key)
-        if name not in claims:
-            hint = f": {', '.join(sorted(claims))}" if claims else " which is empty"
-            text = f"must be one of the names in pod.spec.resourceClaims{hint}"
-            yield checks.not_found(path, name, text)
+                yield from checks.named(f"{claim_field}.request", request, names.dns1123_label)
+            if reference in seen_references:
+                yield checks.duplicate(claim_field, reference)
+            elif not request and any(
+                seen_reference.startswith(f"{name}/") for seen_reference in seen_references
+            ):
+                yield checks.duplicate(claim_field, name)
+            seen_references.add(reference)
+        if name not in pod_claim_names:
+            hint = (
+                f": {', '.join(sorted(pod_claim_names))}" if pod_claim_names else " which is empty"
+            )
+            detail = f"must be one of the names in pod.spec.resourceClaims{hint}"
+            yield checks.not_found(claim_field, name, detail)
 
 
-def _validate_total(
+def _require_covering_totals(
     resources: Json, kind: str, totals: Mapping[str, Decimal], field: str
 ) -> Causes:
     """Require that each pod-level request or limit covers the containers' total."""
@@ -326,34 +343,34 @@ def _validate_total(
     for name, total in totals.items():
         if name in pod_level and total > quantity.parse(pod_level[name]):
             total_text = quantity.format_like(total, pod_level[name])
-            text = f"must be greater than or equal to aggregate container {kind} of {total_text}"
-            yield checks.invalid(f"{field}.{kind}[{name}]", str(pod_level[name]), text)
+            detail = f"must be greater than or equal to aggregate container {kind} of {total_text}"
+            yield checks.invalid(f"{field}.{kind}[{name}]", str(pod_level[name]), detail)
 
 
-def _total_amounts(spec: Json, kind: str) -> dict[str, Decimal]:
+def _numeric_totals(spec: Json, kind: str) -> dict[str, Decimal]:
     """Return the containers' total requests or limits: the peak over those that run together.
 
     Init containers run one by one, each beside the sidecars that started before it. Then the
     regular containers run beside all sidecars.
     """
-    running: dict[str, Decimal] = {}
+    long_running: dict[str, Decimal] = {}
     peak: dict[str, Decimal] = {}
     for container in trees.items(spec, "initContainers"):
         is_sidecar = container.get("restartPolicy") == "Always"
-        concurrent = dict(running)
-        _add_amounts(concurrent, _amounts_of(container, kind))
+        during_init = dict(long_running)
+        _add_amounts(during_init, _parsed_amounts(container, kind))
         if is_sidecar:
-            running = concurrent
-        for name, amount in concurrent.items():
+            long_running = during_init
+        for name, amount in during_init.items():
             peak[name] = max(peak.get(name, amount), amount)
     for container in trees.items(spec, "containers"):
-        _add_amounts(running, _amounts_of(container, kind))
-    for name, amount in running.items():
+        _add_amounts(long_running, _parsed_amounts(container, kind))
+    for name, amount in long_running.items():
         peak[name] = max(peak.get(name, amount), amount)
     return peak
 
 
-def _amounts_of(container: Json, kind: str) -> dict[str, Decimal]:
+def _parsed_amounts(container: Json, kind: str) -> dict[str, Decimal]:
     quantities = trees.members(container, f"resources.{kind}")
     return {name: quantity.parse(amount) for name, amount in quantities.items()}
 

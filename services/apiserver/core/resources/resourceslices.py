@@ -23,15 +23,20 @@ from ..rules.checks import Causes
 from .scheduling import validate_node_selector
 
 DEVICES_MAX: Final = 128
-SPECIAL_DEVICES_MAX: Final = 64
+DEVICES_WITH_TAINTS_OR_COUNTERS_MAX: Final = 64
 """The device limit if any device has taints or consumes shared counters."""
 ATTRIBUTES_MAX: Final = 32
 """Maximum number of attributes plus capacities per device."""
 ATTRIBUTE_BYTES_MAX: Final = 64
 TAINTS_MAX: Final = 16
 
-_NODE_SELECTIONS: Final = ("nodeName", "nodeSelector", "allNodes", "perDeviceNodeSelection")
-_DEVICE_NODE_SELECTIONS: Final = ("nodeName", "nodeSelector", "allNodes")
+_SLICE_NODE_SELECTION_KEYS: Final = (
+    "nodeName",
+    "nodeSelector",
+    "allNodes",
+    "perDeviceNodeSelection",
+)
+_DEVICE_NODE_SELECTION_KEYS: Final = ("nodeName", "nodeSelector", "allNodes")
 _SEMVER: Final = re.compile(
     r"(0|[1-9]\d*)(\.(0|[1-9]\d*)){2}(-[0-9A-Za-z-]+(\.[0-9A-Za-z-]+)*)?"
     r"(\+[0-9A-Za-z-]+(\.[0-9A-Za-z-]+)*)?"
@@ -59,12 +64,12 @@ class ResourceSlices(Strategy):
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Set timeAdded on device taints."""
         super().prepare_for_create(obj, ctx)
-        _set_time_added(obj, ctx)
+        _default_taint_times(obj, ctx)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Set timeAdded on new device taints."""
         super().prepare_for_update(new, old, ctx)
-        _set_time_added(new, ctx)
+        _default_taint_times(new, ctx)
 
     def validate(self, obj: Json) -> Causes:
         """Validate the driver, pool, node selection and uniquely named devices."""
@@ -72,29 +77,35 @@ class ResourceSlices(Strategy):
         yield from checks.driver("spec.driver", spec.get("driver") or "")
         pool = trees.members(spec, "pool")
         yield from device_rules.validate_pool_name("spec.pool.name", pool.get("name") or "")
-        count = pool.get("resourceSliceCount") or 0
+        slice_count = pool.get("resourceSliceCount") or 0
         generation = pool.get("generation") or 0
-        if count <= 0:
-            yield checks.invalid("spec.pool.resourceSliceCount", count, "must be greater than zero")
+        if slice_count <= 0:
+            yield checks.invalid(
+                "spec.pool.resourceSliceCount", slice_count, "must be greater than zero"
+            )
         if generation < 0:
             detail = "must be greater than or equal to zero"
             yield checks.invalid("spec.pool.generation", generation, detail)
-        yield from _validate_node_selection(spec)
+        yield from _require_one_node_selection(spec)
         devices = trees.items(spec, "devices")
         yield from device_amounts.counter_sets(
             "spec.sharedCounters", trees.items(spec, "sharedCounters")
         )
         if devices and spec.get("sharedCounters"):
             yield checks.invalid("spec", "", "only one of `sharedCounters` or `devices` is allowed")
-        has_lower_limit = any(
+        has_taints_or_counters = any(
             device.get("taints") or device.get("consumesCounters") for device in devices
         )
         yield from device_rules.validate_list(
             "spec.devices",
             devices,
-            partial(_validate_device, per_device=bool(spec.get("perDeviceNodeSelection"))),
+            partial(
+                _validate_device, selects_nodes_per_device=bool(spec.get("perDeviceNodeSelection"))
+            ),
             key="name",
-            items_max=SPECIAL_DEVICES_MAX if has_lower_limit else DEVICES_MAX,
+            items_max=DEVICES_WITH_TAINTS_OR_COUNTERS_MAX
+            if has_taints_or_counters
+            else DEVICES_MAX,
         )
 
     def validate_create(self, obj: Json) -> Causes:
@@ -109,12 +120,12 @@ class ResourceSlices(Strategy):
 
 
 def _validate_node_selectors(obj: Json) -> Causes:
-    for path, part in (("spec", obj.get("spec")), *trees.indexed(obj, "spec.devices")):
-        if (selector := trees.at(part, "nodeSelector")) is not None:
+    for path, spec_or_device in (("spec", obj.get("spec")), *trees.indexed(obj, "spec.devices")):
+        if (selector := trees.at(spec_or_device, "nodeSelector")) is not None:
             yield from validate_node_selector(selector, f"{path}.nodeSelector")
 
 
-def _validate_node_selection(spec: Json) -> Causes:
+def _require_one_node_selection(spec: Json) -> Causes:
     if spec.get("nodeName"):
         yield from checks.named("spec.nodeName", spec["nodeName"], names.dns1123_subdomain)
     elif spec.get("nodeName") == "":
@@ -127,23 +138,22 @@ def _validate_node_selection(spec: Json) -> Causes:
     if spec.get("nodeSelector") is not None and len(terms) != 1:
         field = "spec.nodeSelector.nodeSelectorTerms"
         yield checks.invalid(field, terms, "must have exactly one node selector term")
-    set_fields = _fields_that_are_set(spec, _NODE_SELECTIONS)
-    choices = ", ".join(f"`{key}`" for key in _NODE_SELECTIONS)
+    set_keys = _quoted_set_keys(spec, _SLICE_NODE_SELECTION_KEYS)
+    choices = ", ".join(f"`{key}`" for key in _SLICE_NODE_SELECTION_KEYS)
     detail = f"exactly one of {choices} is required"
-    if not set_fields:
+    if not set_keys:
         yield checks.required("spec", detail)
-    elif len(set_fields) > 1:
-        value = "{" + ", ".join(set_fields) + "}"
+    elif len(set_keys) > 1:
+        value = "{" + ", ".join(set_keys) + "}"
         yield checks.invalid("spec", value, f"{detail}, but multiple fields are set")
 
 
-def _fields_that_are_set(part: Json, keys: tuple[str, ...]) -> list[str]:
+def _quoted_set_keys(spec_or_device: Json, keys: tuple[str, ...]) -> list[str]:
     """Return the keys that are set, in backticks for messages. An empty object counts as set."""
-    return [f"`{key}`" for key in keys if part.get(key) or part.get(key) == {}]
+    return [f"`{key}`" for key in keys if spec_or_device.get(key) or spec_or_device.get(key) == {}]
 
 
-def _validate_device(path: str, device: Json, *, per_device: bool) -> Causes:
-    """Validate a device. `per_device` is the ResourceSlice's perDeviceNodeSelection."""
+def _validate_device(path: str, device: Json, *, selects_nodes_per_device: bool) -> Causes:
     yield from checks.named(f"{path}.name", device.get("name"), names.dns1123_label)
     attributes = trees.members(device, "attributes")
     capacity = trees.members(device, "capacity")
@@ -165,17 +175,17 @@ def _validate_device(path: str, device: Json, *, per_device: bool) -> Causes:
     consumed = trees.items(device, "consumesCounters")
     yield from device_amounts.consumptions(f"{path}.consumesCounters", consumed)
     yield from device_rules.validate_binding_conditions(path, device)
-    set_fields = _fields_that_are_set(device, _DEVICE_NODE_SELECTIONS)
-    if per_device and len(set_fields) != 1:
+    set_keys = _quoted_set_keys(device, _DEVICE_NODE_SELECTION_KEYS)
+    if selects_nodes_per_device and len(set_keys) != 1:
         detail = (
             "exactly one of `nodeName`, `nodeSelector`, or `allNodes` is required when "
             "`perDeviceNodeSelection` is set to true in the ResourceSlice spec"
         )
-        if set_fields:
-            yield checks.invalid(path, "{" + ", ".join(set_fields) + "}", detail)
+        if set_keys:
+            yield checks.invalid(path, "{" + ", ".join(set_keys) + "}", detail)
         else:
             yield checks.required(path, detail)
-    elif not per_device and device.keys() & _DEVICE_NODE_SELECTIONS:
+    elif not selects_nodes_per_device and device.keys() & _DEVICE_NODE_SELECTION_KEYS:
         yield checks.invalid(
             path,
             None,
@@ -184,20 +194,20 @@ def _validate_device(path: str, device: Json, *, per_device: bool) -> Causes:
         )
 
 
-def _validate_attribute(field: str, value: Mapping[str, Any]) -> Causes:
-    for key in ("string", "version"):
-        text = value.get(key)
+def _validate_attribute(field: str, value_by_type: Mapping[str, Any]) -> Causes:
+    for value_type in ("string", "version"):
+        text = value_by_type.get(value_type)
         if text is None:
             continue
-        if key == "version" and not _SEMVER.fullmatch(text):
+        if value_type == "version" and not _SEMVER.fullmatch(text):
             detail = "must be a string compatible with semver.org spec 2.0.0"
             yield checks.invalid(f"{field}.version", text, detail)
-        yield from checks.at_most_bytes(f"{field}.{key}", text, ATTRIBUTE_BYTES_MAX)
-    if len(value) != 1:
-        yield checks.invalid(field, value or "", "exactly one value must be specified")
+        yield from checks.at_most_bytes(f"{field}.{value_type}", text, ATTRIBUTE_BYTES_MAX)
+    if len(value_by_type) != 1:
+        yield checks.invalid(field, value_by_type or "", "exactly one value must be specified")
 
 
-def _set_time_added(obj: Json, ctx: Context) -> None:
+def _default_taint_times(obj: Json, ctx: Context) -> None:
     for device in trees.items(obj, "spec.devices"):
         for taint in trees.items(device, "taints"):
             taint.setdefault("timeAdded", timestamps.format(ctx.now))

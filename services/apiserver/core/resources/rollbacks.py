@@ -87,10 +87,10 @@ class Workloads(Strategy):
 
 
 def validate_settings(obj: Json) -> Causes:
-    """Validate the annotations of a workload or a namespace."""
+    """Validate the automatic rollback annotations of a workload or a namespace."""
     annotations = trees.annotations_of(obj)
-    for key, text in auto_rollback.problems(annotations):
-        yield checks.invalid(f"metadata.annotations[{key}]", annotations[key], text)
+    for key, detail in auto_rollback.problems(annotations):
+        yield checks.invalid(f"metadata.annotations[{key}]", annotations[key], detail)
 
 
 def warnings(obj: Json) -> Iterator[str]:
@@ -104,13 +104,15 @@ def warnings(obj: Json) -> Iterator[str]:
     if STATE not in annotations or annotations.get(auto_rollback.ENABLED) == "false":
         return
     state = auto_rollback.state_of(annotations)
-    last = state.last
-    if not last or not last.at:
+    last_rollback = state.last
+    if not last_rollback or not last_rollback.at:
         return
-    if state.backoff and not state.candidate and _is_rejected(state, obj):
+    is_backing_off = state.backoff and not state.candidate
+    if is_backing_off and _has_rejected_template(state, obj):
+        retry_time = timestamps.format(last_rollback.at + state.backoff)
         yield (
             "spec.template: this template was rolled back more than once, and is not tried before "
-            f"{timestamps.format(last.at + state.backoff)}; `kubectl rollout restart` does not wait"
+            f"{retry_time}; `kubectl rollout restart` does not wait"
         )
 
 
@@ -120,29 +122,32 @@ def _after_client_write(state: State, new: Json, old: Json, writer: Manager) -> 
     Usually the write marks the last rollback as *acknowledged*, which means that a client has
     written the workload since.
     """
-    last = state.last
-    if last is None:
+    last_rollback = state.last
+    if last_rollback is None:
         return state
     old_spec = trees.members(old, "spec")
     new_spec = trees.members(new, "spec")
     changes_template = old_spec.get("template") != new_spec.get("template")
     # A write by the field manager that defines the containers counts even if it changes nothing.
     writes_template = changes_template or rollback_ownership.names_containers(new, writer)
-    if writes_template and not _is_rejected(state, new):
+    if writes_template and not _has_rejected_template(state, new):
         # Asking for another template ends the rejection, even if it is the one that is already
         # restored: `helm rollback` and a reverted commit must not be told that they have failed.
-        return replace(state, rejected=(), last=replace(last, acknowledged=True, generation=0))
-    if last.generation == trees.count(old, "metadata.generation") and not changes_template:
-        # The controller has yet to restore the spec. Carry its permission over to the new
-        # generation, so that this unrelated write does not cancel the rollback.
+        return replace(
+            state, rejected=(), last=replace(last_rollback, acknowledged=True, generation=0)
+        )
+    is_restore_pending = last_rollback.generation == trees.count(old, "metadata.generation")
+    if is_restore_pending and not changes_template:
+        # Carry the controller's permission over to the new generation, so that this unrelated
+        # write does not cancel the rollback.
         generation = trees.count(new, "metadata.generation")
-        return replace(state, last=replace(last, generation=generation))
+        return replace(state, last=replace(last_rollback, generation=generation))
     if not changes_template and old_spec.get("replicas") != new_spec.get("replicas"):
         return state  # an HPA may scale at any time, so this acknowledges nothing
-    return replace(state, last=replace(last, acknowledged=True))
+    return replace(state, last=replace(last_rollback, acknowledged=True))
 
 
-def _is_rejected(state: State, obj: Json) -> bool:
+def _has_rejected_template(state: State, obj: Json) -> bool:
     """Return whether a workload has the pod template that was rolled back."""
     from pybernetes.api.core_v1 import PodTemplateSpec  # nothing else here needs the types
 

@@ -10,9 +10,9 @@ from pybernetes.machinery.resource import Json
 from .. import trees
 from ..rules import checks, ips
 from ..rules.checks import Causes
-from .service_rules import FAMILIES, is_headless, type_of, validate_addresses
+from .service_rules import FAMILIES, is_headless, type_of, validate_cluster_ips
 
-_POLICY = "spec.ipFamilyPolicy"
+_POLICY_PATH = "spec.ipFamilyPolicy"
 _DUAL_STACK_FIELDS = {
     "clusterIPs": ("cluster IP", "cluster IPs"),
     "ipFamilies": ("IP family", "IP families"),
@@ -20,14 +20,14 @@ _DUAL_STACK_FIELDS = {
 """The fields with a value for each IP family, and their singular and plural in error messages."""
 
 
-def default(service: Json, old: Json, configured: Sequence[str]) -> Causes:
+def default_ip_families(service: Json, old: Json, cluster_families: Sequence[str]) -> Causes:
     """Default a Service's IP families in place, and yield errors for what the cluster lacks.
 
-    `configured` are the cluster's families, the primary one first. `old` is empty for a create. An
-    update that changes none of these fields passes, even if the cluster's families have changed.
+    `cluster_families` starts with the primary family. `old` is empty for a create. An update that
+    changes no family setting passes, even if the cluster's families have changed.
     """
     spec = trees.ensure(service, "spec")
-    before = trees.members(old, "spec")
+    old_spec = trees.members(old, "spec")
     if type_of(service) == "ExternalName":
         return
     if old and _family_settings(service) == _family_settings(old):
@@ -36,18 +36,18 @@ def default(service: Json, old: Json, configured: Sequence[str]) -> Causes:
     allows_any_family = is_headless(service) and not spec.get("selector")
     default_policy = "RequireDualStack" if allows_any_family else "SingleStack"
     policy = spec.setdefault("ipFamilyPolicy", default_policy)
-    causes = list(validate_addresses(spec))
+    causes = list(validate_cluster_ips(spec))
     if not causes:
-        causes += _apply_policy(spec, before)
-        causes += _infer_families(spec, configured)
+        causes += _fit_to_policy(spec, old_spec)
+        causes += _infer_families(spec, cluster_families)
     if causes:
         yield from causes
         return
-    available = (*configured, *FAMILIES) if allows_any_family else configured
+    available = (*cluster_families, *FAMILIES) if allows_any_family else cluster_families
     if policy == "RequireDualStack" and len(available) == 1:
-        text = "this cluster is not configured for dual-stack services"
-        yield checks.invalid(_POLICY, policy, text)
-    for path, family in trees.indexed(spec, "ipFamilies", "spec."):
+        detail = "this cluster is not configured for dual-stack services"
+        yield checks.invalid(_POLICY_PATH, policy, detail)
+    for path, family in trees.indexed(spec, "ipFamilies", base="spec."):
         if family not in available:
             yield checks.invalid(path, family, "not configured on this cluster")
     # The requested families come first, then the other available ones.
@@ -64,7 +64,7 @@ def _family_settings(service: Json) -> tuple[object, ...]:
     return (*values, allows_any_family and not prefers_dual_stack)
 
 
-def _apply_policy(spec: Json, before: Json) -> Causes:
+def _fit_to_policy(spec: Json, old_spec: Json) -> Causes:
     """Make clusterIPs and ipFamilies fit the policy, in place, or yield an error.
 
     Only a change to SingleStack releases the secondary cluster IP and IP family.
@@ -72,27 +72,27 @@ def _apply_policy(spec: Json, before: Json) -> Causes:
     policy = spec["ipFamilyPolicy"]
     for key, (singular, plural) in _DUAL_STACK_FIELDS.items():
         values = trees.items(spec, key)
-        old_values = trees.items(before, key)
+        old_values = trees.items(old_spec, key)
         if policy != "SingleStack":
             if 0 < len(values) < len(old_values):
-                text = f"must be 'SingleStack' to release the secondary {singular}"
-                yield checks.invalid(_POLICY, policy, text)
+                detail = f"must be 'SingleStack' to release the secondary {singular}"
+                yield checks.invalid(_POLICY_PATH, policy, detail)
         elif values and values == old_values:  # unchanged by the client: drop any secondary one
             spec[key] = values[:1]
         elif len(values) > 1:
-            text = f"must be 'RequireDualStack' or 'PreferDualStack' when multiple {plural}"
-            yield checks.invalid(_POLICY, policy, f"{text} are specified")
+            detail = f"must be 'RequireDualStack' or 'PreferDualStack' when multiple {plural}"
+            yield checks.invalid(_POLICY_PATH, policy, f"{detail} are specified")
 
 
-def _infer_families(spec: Json, configured: Sequence[str]) -> Causes:
+def _infer_families(spec: Json, cluster_families: Sequence[str]) -> Causes:
     """Add the families of the requested cluster IPs to ipFamilies, if the cluster has them."""
     addresses = trees.items(spec, "clusterIPs")
     for index, family in enumerate(filter(None, map(ips.family, addresses))):
         families = trees.items(spec, "ipFamilies")
         if index < len(families):  # the spec already names a family for this address
             continue
-        if family in configured:
+        if family in cluster_families:
             spec["ipFamilies"] = [*families, family]
         else:
-            text = f"{family} is not configured on this cluster"
-            yield checks.invalid(f"spec.clusterIPs[{index}]", addresses, text)
+            detail = f"{family} is not configured on this cluster"
+            yield checks.invalid(f"spec.clusterIPs[{index}]", addresses, detail)

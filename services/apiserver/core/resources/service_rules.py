@@ -17,18 +17,18 @@ from .containers import PROTOCOLS
 from .probes import validate_port_reference
 
 HEADLESS = "None"
-TYPES = ("ClusterIP", "ExternalName", "LoadBalancer", "NodePort")
+SERVICE_TYPES = ("ClusterIP", "ExternalName", "LoadBalancer", "NodePort")
 FAMILIES = ("IPv4", "IPv6")
-POLICIES = ("Cluster", "Local")
+TRAFFIC_POLICIES = ("Cluster", "Local")
 WITH_NODE_PORTS = ("NodePort", "LoadBalancer")
 
-_AFFINITIES = ("ClientIP", "None")
+_SESSION_AFFINITIES = ("ClientIP", "None")
 _AFFINITY_TIMEOUT_MAX_S = 86_400
 _FAMILY_POLICIES = ("PreferDualStack", "RequireDualStack", "SingleStack")
-_DISTRIBUTIONS = ("PreferClose", "PreferSameZone", "PreferSameNode")
-_ADDRESSES_MAX = 2
-_LOAD_BALANCER_ONLY = "may only be used when `type` is 'LoadBalancer'"
-_IMMUTABLE_ONCE_SET = "may not change once set"
+_TRAFFIC_DISTRIBUTIONS = ("PreferClose", "PreferSameZone", "PreferSameNode")
+_CLUSTER_IPS_MAX = 2
+_LOAD_BALANCER_ONLY_DETAIL = "may only be used when `type` is 'LoadBalancer'"
+_IMMUTABLE_ONCE_SET_DETAIL = "may not change once set"
 
 
 def type_of(service: Json) -> str:
@@ -54,14 +54,14 @@ def has_health_port(service: Json) -> bool:
     return is_local and type_of(service) == "LoadBalancer"
 
 
-def validate_hints(service: Json) -> Causes:
+def validate_topology_annotations(service: Json) -> Causes:
     """Require the old and new topology annotations to agree if both are set."""
     annotations = trees.annotations_of(service)
     hints = annotations.get(well_known.TOPOLOGY_HINTS)
     mode = annotations.get(well_known.TOPOLOGY_MODE)
     if None not in (hints, mode) and hints != mode:
-        text = f"must match annotations[{well_known.TOPOLOGY_HINTS}] when both are specified"
-        yield checks.invalid(f"metadata.annotations[{well_known.TOPOLOGY_MODE}]", mode, text)
+        detail = f"must match annotations[{well_known.TOPOLOGY_HINTS}] when both are specified"
+        yield checks.invalid(f"metadata.annotations[{well_known.TOPOLOGY_MODE}]", mode, detail)
 
 
 def validate_service(service: Json) -> Causes:
@@ -71,20 +71,23 @@ def validate_service(service: Json) -> Causes:
     if not spec.get("ports") and not is_headless(service) and service_type != "ExternalName":
         yield checks.required("spec.ports")
     if service_type in WITH_NODE_PORTS and is_headless(service):
-        text = f"may not be set to 'None' for {service_type} services"
-        yield checks.invalid("spec.clusterIPs[0]", HEADLESS, text)
+        detail = f"may not be set to 'None' for {service_type} services"
+        yield checks.invalid("spec.clusterIPs[0]", HEADLESS, detail)
     elif service_type == "ExternalName":
         yield from _validate_external_name(spec)
     yield from _validate_ports(spec)
     yield from checks.labels("spec.selector", trees.members(spec, "selector"))
     yield from _validate_affinity(spec)
     if service_type != "ExternalName":
-        yield from validate_addresses(spec)
-    for path, address in trees.indexed(spec, "externalIPs", "spec."):
-        errors = list(ips.address(path, address))
-        # A well-formed address must also not be unspecified, loopback or link-local.
-        yield from errors or ips.reachable(path, address)
-    yield from checks.one_of("spec.type", service_type, TYPES)
+        yield from validate_cluster_ips(spec)
+    for field, address in trees.indexed(spec, "externalIPs", base="spec."):
+        syntax_errors = list(ips.address(field, address))
+        if syntax_errors:
+            yield from syntax_errors
+        else:
+            # The address must also not be unspecified, loopback or link-local.
+            yield from ips.reachable(field, address)
+    yield from checks.one_of("spec.type", service_type, SERVICE_TYPES)
     yield from _validate_port_numbers(spec, service_type)
     yield from _validate_source_ranges(service, service_type)
     yield from _validate_balancer(spec, service_type)
@@ -95,10 +98,9 @@ def validate_service_update(new: Json, old: Json) -> Causes:
     """Forbid changing cluster IPs and IP families, except to add or release the secondary one."""
     service_types = (type_of(new), type_of(old))
     are_headless = (is_headless(new), is_headless(old))
+    involves_external_name = "ExternalName" in service_types
     # Old and new addresses are compared only if the new ones have no errors of their own.
-    if "ExternalName" not in service_types and not any(
-        validate_addresses(trees.members(new, "spec"))
-    ):
+    if not involves_external_name and not any(validate_cluster_ips(trees.members(new, "spec"))):
         if not all(are_headless):
             yield from _validate_dual_stack_update(new, old, "clusterIPs")
         if not any(are_headless):
@@ -106,7 +108,7 @@ def validate_service_update(new: Json, old: Json) -> Causes:
     if service_types == ("LoadBalancer", "LoadBalancer"):
         class_name = trees.at(new, "spec.loadBalancerClass")
         if class_name != trees.at(old, "spec.loadBalancerClass"):
-            yield checks.invalid("spec.loadBalancerClass", class_name, _IMMUTABLE_ONCE_SET)
+            yield checks.invalid("spec.loadBalancerClass", class_name, _IMMUTABLE_ONCE_SET_DETAIL)
     if has_health_port(new) and has_health_port(old):
         port = trees.count(new, "spec.healthCheckNodePort")
         if port != trees.count(old, "spec.healthCheckNodePort"):
@@ -115,27 +117,27 @@ def validate_service_update(new: Json, old: Json) -> Causes:
 
 def validate_balancer_status(service: Json) -> Causes:
     """Validate status.loadBalancer."""
-    path = "status.loadBalancer.ingress"
-    entries = trees.items(service, path)
+    ingress_field = "status.loadBalancer.ingress"
+    entries = trees.items(service, ingress_field)
     if entries and type_of(service) != "LoadBalancer":
-        yield checks.forbidden(path, "may only be used when `spec.type` is 'LoadBalancer'")
+        yield checks.forbidden(ingress_field, "may only be used when `spec.type` is 'LoadBalancer'")
         return
-    for field, entry in trees.indexed(service, path):
+    for entry_field, entry in trees.indexed(service, ingress_field):
         address = entry.get("ip")
         mode = entry.get("ipMode")
-        host = entry.get("hostname")
+        hostname = entry.get("hostname")
         if address:
-            yield from ips.address(f"{field}.ip", address)
+            yield from ips.address(f"{entry_field}.ip", address)
         if address and mode is None:
-            yield checks.required(f"{field}.ipMode", "must be specified when `ip` is set")
+            yield checks.required(f"{entry_field}.ipMode", "must be specified when `ip` is set")
         elif mode is not None and not address:
-            text = "may not be specified when `ip` is not set"
-            yield checks.forbidden(f"{field}.ipMode", text)
+            detail = "may not be specified when `ip` is not set"
+            yield checks.forbidden(f"{entry_field}.ipMode", detail)
         elif mode is not None:
-            yield from checks.unset_or_one_of(f"{field}.ipMode", mode, ("Proxy", "VIP"))
-        if host:
-            yield from checks.named(f"{field}.hostname", host, names.dns1123_subdomain)
-            yield from ips.not_an_address(f"{field}.hostname", host)
+            yield from checks.unset_or_one_of(f"{entry_field}.ipMode", mode, ("Proxy", "VIP"))
+        if hostname:
+            yield from checks.named(f"{entry_field}.hostname", hostname, names.dns1123_subdomain)
+            yield from ips.not_an_address(f"{entry_field}.hostname", hostname)
 
 
 def _validate_external_name(spec: Json) -> Causes:
@@ -147,36 +149,36 @@ def _validate_external_name(spec: Json) -> Causes:
 
 
 def _validate_ports(spec: Json) -> Causes:
-    seen: set[str] = set()
+    seen_names: set[str] = set()
     has_multiple_ports = len(trees.items(spec, "ports")) > 1
-    for path, port in trees.indexed(spec, "ports", "spec."):
+    for field, port in trees.indexed(spec, "ports", base="spec."):
         name = port.get("name") or ""
         number = port.get("port") or 0
         if name or has_multiple_ports:
-            yield from checks.required_name(f"{path}.name", name, names.dns1123_label)
-        if name in seen:
-            yield checks.duplicate(f"{path}.name", name)
+            yield from checks.required_name(f"{field}.name", name, names.dns1123_label)
+        if name in seen_names:
+            yield checks.duplicate(f"{field}.name", name)
         if name:
-            seen.add(name)
-        yield from checks.port(f"{path}.port", number)
-        yield from checks.required_one_of(f"{path}.protocol", port.get("protocol"), PROTOCOLS)
-        yield from validate_port_reference(port.get("targetPort"), f"{path}.targetPort")
-        if (protocol := port.get("appProtocol")) is not None:
-            yield from checks.named(f"{path}.appProtocol", protocol, names.qualified_name)
+            seen_names.add(name)
+        yield from checks.port(f"{field}.port", number)
+        yield from checks.required_one_of(f"{field}.protocol", port.get("protocol"), PROTOCOLS)
+        yield from validate_port_reference(port.get("targetPort"), f"{field}.targetPort")
+        if (app_protocol := port.get("appProtocol")) is not None:
+            yield from checks.named(f"{field}.appProtocol", app_protocol, names.qualified_name)
 
 
 def _validate_affinity(spec: Json) -> Causes:
     affinity = spec.get("sessionAffinity")
     config = spec.get("sessionAffinityConfig")
     field = "spec.sessionAffinityConfig"
-    yield from checks.required_one_of("spec.sessionAffinity", affinity, _AFFINITIES)
+    yield from checks.required_one_of("spec.sessionAffinity", affinity, _SESSION_AFFINITIES)
     seconds = trees.at(config, "clientIP.timeoutSeconds")
     if affinity == "ClientIP" and not 0 < (seconds or 0) <= _AFFINITY_TIMEOUT_MAX_S:
-        text = f"must be greater than 0 and less than {_AFFINITY_TIMEOUT_MAX_S}"
-        yield checks.invalid(f"{field}.clientIP.timeoutSeconds", seconds, text)
+        detail = f"must be greater than 0 and less than {_AFFINITY_TIMEOUT_MAX_S}"
+        yield checks.invalid(f"{field}.clientIP.timeoutSeconds", seconds, detail)
 
 
-def validate_addresses(spec: Json) -> Causes:
+def validate_cluster_ips(spec: Json) -> Causes:
     """Validate the cluster IPs and IP families against each other."""
     field = "spec.clusterIPs"
     cluster_ip = spec.get("clusterIP") or ""
@@ -196,19 +198,19 @@ def validate_addresses(spec: Json) -> Causes:
     yield from checks.unset_or_one_of(
         "spec.ipFamilyPolicy", spec.get("ipFamilyPolicy"), _FAMILY_POLICIES
     )
-    errors = list(_validate_cluster_ip_syntax(cluster_ips, field))
-    yield from errors
-    if len(cluster_ips) > _ADDRESSES_MAX:
-        yield checks.invalid(field, cluster_ips, f"may only hold up to {_ADDRESSES_MAX} values")
-    if errors or cluster_ips == [HEADLESS]:
+    syntax_errors = list(_validate_cluster_ip_syntax(cluster_ips, field))
+    yield from syntax_errors
+    if len(cluster_ips) > _CLUSTER_IPS_MAX:
+        yield checks.invalid(field, cluster_ips, f"may only hold up to {_CLUSTER_IPS_MAX} values")
+    if syntax_errors or cluster_ips == [HEADLESS]:
         return
     if len(cluster_ips) > 1 and not ips.are_dual(cluster_ips):
-        text = "may specify no more than one IP for each IP family"
-        yield checks.invalid(field, cluster_ips, text)
+        detail = "may specify no more than one IP for each IP family"
+        yield checks.invalid(field, cluster_ips, detail)
     for index, (address, family) in enumerate(zip(cluster_ips, families, strict=False)):
         if family in FAMILIES and ips.family(address) != family:
-            text = f"expected an {family} value as indicated by `ipFamilies[{index}]`"
-            yield checks.invalid(f"{field}[{index}]", address, text)
+            detail = f"expected an {family} value as indicated by `ipFamilies[{index}]`"
+            yield checks.invalid(f"{field}[{index}]", address, detail)
 
 
 def _validate_cluster_ip_syntax(addresses: Sequence[str], field: str) -> Causes:
@@ -221,19 +223,21 @@ def _validate_cluster_ip_syntax(addresses: Sequence[str], field: str) -> Causes:
 
 def _validate_port_numbers(spec: Json, service_type: str) -> Causes:
     """Forbid node ports in a ClusterIP Service, and duplicate ports or node ports."""
-    ports = trees.indexed(spec, "ports", "spec.")
-    for path, port in ports:
+    ports = trees.indexed(spec, "ports", base="spec.")
+    for field, port in ports:
         if service_type == "ClusterIP" and port.get("nodePort"):
-            yield checks.forbidden(f"{path}.nodePort", "may not be used when `type` is 'ClusterIP'")
+            yield checks.forbidden(
+                f"{field}.nodePort", "may not be used when `type` is 'ClusterIP'"
+            )
     seen_node_ports: set[tuple[Any, Any]] = set()
-    for path, port in ports:
-        key = port.get("protocol"), port.get("nodePort")
-        if key in seen_node_ports:
-            yield checks.duplicate(f"{path}.nodePort", port["nodePort"])
+    for field, port in ports:
+        protocol_and_node_port = port.get("protocol"), port.get("nodePort")
+        if protocol_and_node_port in seen_node_ports:
+            yield checks.duplicate(f"{field}.nodePort", port["nodePort"])
         if port.get("nodePort"):
-            seen_node_ports.add(key)
+            seen_node_ports.add(protocol_and_node_port)
     seen_ports: set[tuple[Any, Any]] = set()
-    for path, port in ports:
+    for field, port in ports:
         protocol = port.get("protocol")
         number = port.get("port")
         if (protocol, number) in seen_ports:
@@ -246,58 +250,61 @@ def _validate_port_numbers(spec: Json, service_type: str) -> Causes:
                 "TargetPort": 0,
                 "NodePort": 0,
             }
-            yield checks.duplicate(path, value)
+            yield checks.duplicate(field, value)
         seen_ports.add((protocol, number))
 
 
 def _validate_source_ranges(service: Json, service_type: str) -> Causes:
     """Validate loadBalancerSourceRanges or, if there are none, the older annotation."""
-    field = "spec.LoadBalancerSourceRanges"
     source_ranges = trees.items(service, "spec.loadBalancerSourceRanges")
     annotation = trees.annotations_of(service).get(well_known.SOURCE_RANGES)
-    if not source_ranges and annotation is not None:
+    if source_ranges:
+        field = "spec.LoadBalancerSourceRanges"
+        if service_type != "LoadBalancer":
+            yield checks.forbidden(field, _LOAD_BALANCER_ONLY_DETAIL)
+        for index, cidr in enumerate(source_ranges):
+            yield from ips.cidr(f"{field}[{index}]", cidr.strip())
+    elif annotation is not None:
         field = f"metadata.annotations[{well_known.SOURCE_RANGES}]"
-    elif not source_ranges:
-        return
-    if service_type != "LoadBalancer":
-        yield checks.forbidden(field, _LOAD_BALANCER_ONLY)
-    for index, value in enumerate(source_ranges):
-        yield from ips.cidr(f"{field}[{index}]", value.strip())
-    if not source_ranges and annotation and annotation.strip():
-        for value in annotation.split(","):
-            yield from ips.cidr(field, value.strip())
+        if service_type != "LoadBalancer":
+            yield checks.forbidden(field, _LOAD_BALANCER_ONLY_DETAIL)
+        if annotation and annotation.strip():
+            for cidr in annotation.split(","):
+                yield from ips.cidr(field, cidr.strip())
 
 
 def _validate_balancer(spec: Json, service_type: str) -> Causes:
     class_name = spec.get("loadBalancerClass")
-    allocates = "allocateLoadBalancerNodePorts"
+    allocate_key = "allocateLoadBalancerNodePorts"
     if service_type != "LoadBalancer":
-        for key in (allocates, "loadBalancerClass"):
+        for key in (allocate_key, "loadBalancerClass"):
             if spec.get(key) is not None:
-                yield checks.forbidden(f"spec.{key}", _LOAD_BALANCER_ONLY)
+                yield checks.forbidden(f"spec.{key}", _LOAD_BALANCER_ONLY_DETAIL)
     elif class_name is not None:
         yield from checks.named("spec.loadBalancerClass", class_name, names.qualified_name)
 
 
 def _validate_traffic(service: Json) -> Causes:
     spec = trees.members(service, "spec")
-    policy = spec.get("externalTrafficPolicy")
-    port = spec.get("healthCheckNodePort")
+    external_policy = spec.get("externalTrafficPolicy")
+    health_port = spec.get("healthCheckNodePort")
     if is_externally_accessible(service):
-        yield from checks.required_one_of("spec.externalTrafficPolicy", policy, POLICIES)
-    elif policy:
-        text = "may only be set for externally-accessible services"
-        yield checks.invalid("spec.externalTrafficPolicy", policy, text)
-    if port and not has_health_port(service):
-        text = (
+        yield from checks.required_one_of(
+            "spec.externalTrafficPolicy", external_policy, TRAFFIC_POLICIES
+        )
+    elif external_policy:
+        detail = "may only be set for externally-accessible services"
+        yield checks.invalid("spec.externalTrafficPolicy", external_policy, detail)
+    if health_port and not has_health_port(service):
+        detail = (
             "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'"
         )
-        yield checks.invalid("spec.healthCheckNodePort", port, text)
-    elif port:  # if unset, it is allocated later
-        yield from checks.port("spec.healthCheckNodePort", port)
+        yield checks.invalid("spec.healthCheckNodePort", health_port, detail)
+    elif health_port:  # if unset, it is allocated later
+        yield from checks.port("spec.healthCheckNodePort", health_port)
     for key, supported in (
-        ("internalTrafficPolicy", POLICIES),
-        ("trafficDistribution", _DISTRIBUTIONS),
+        ("internalTrafficPolicy", TRAFFIC_POLICIES),
+        ("trafficDistribution", _TRAFFIC_DISTRIBUTIONS),
     ):
         yield from checks.unset_or_one_of(f"spec.{key}", spec.get(key), supported)
 
@@ -309,17 +316,20 @@ def _validate_dual_stack_update(
 ) -> Causes:
     """Forbid changing clusterIPs or ipFamilies, except to add or release the secondary value."""
     field = f"spec.{key}"
-    after = trees.items(new, field)
-    before = trees.items(old, field)
-    if len(after) == len(before):
-        for index, value in enumerate(before):
-            if value != after[index]:
+    new_values = trees.items(new, field)
+    old_values = trees.items(old, field)
+    if len(new_values) == len(old_values):
+        for index, old_value in enumerate(old_values):
+            if old_value != new_values[index]:
+                # For ipFamilies, the error always names index 0.
                 reported_index = index if key == "clusterIPs" else 0
-                yield checks.invalid(f"{field}[{reported_index}]", after, _IMMUTABLE_ONCE_SET)
+                yield checks.invalid(
+                    f"{field}[{reported_index}]", new_values, _IMMUTABLE_ONCE_SET_DETAIL
+                )
         return
-    if before and not after and key == "clusterIPs":
-        yield checks.invalid(f"{field}[0]", after, "primary clusterIP can not be unset")
-    if before and after and after[0] != before[0]:
+    if old_values and not new_values and key == "clusterIPs":
+        yield checks.invalid(f"{field}[0]", new_values, "primary clusterIP can not be unset")
+    if old_values and new_values and new_values[0] != old_values[0]:
         yield checks.invalid(
-            f"{field}[0]", trees.items(new, "spec.clusterIPs"), _IMMUTABLE_ONCE_SET
+            f"{field}[0]", trees.items(new, "spec.clusterIPs"), _IMMUTABLE_ONCE_SET_DETAIL
         )

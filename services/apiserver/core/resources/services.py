@@ -16,18 +16,18 @@ from .. import columns as cols
 from .. import trees
 from ..resource import Context, Strategy, keep, selectable
 from ..rules.checks import Causes
-from . import service_families
+from .service_families import default_ip_families
 from .service_rules import (
     HEADLESS,
-    POLICIES,
+    TRAFFIC_POLICIES,
     WITH_NODE_PORTS,
     has_health_port,
     is_externally_accessible,
     type_of,
     validate_balancer_status,
-    validate_hints,
     validate_service,
     validate_service_update,
+    validate_topology_annotations,
 )
 
 AFFINITY_TIMEOUT_S = 10_800
@@ -70,7 +70,7 @@ def health_port(service: Json | None) -> int:
     return trees.count(service, "spec.healthCheckNodePort")
 
 
-def external_ip(service: Json) -> str:
+def _external_ip_cell(service: Json) -> str:
     """Return the EXTERNAL-IP column of `kubectl get services`."""
     service_type = type_of(service)
     external_ips = trees.items(service, "spec.externalIPs")
@@ -85,7 +85,7 @@ def external_ip(service: Json) -> str:
     return cols.UNKNOWN
 
 
-def ports_text(service: Json) -> str:
+def _ports_cell(service: Json) -> str:
     """Return the PORT(S) column of `kubectl get services`."""
     texts = []
     for port in trees.items(service, "spec.ports"):
@@ -112,8 +112,8 @@ class Services(Strategy):
         cols.NAME,
         cols.at("Type", "spec.type"),
         cols.computed("Cluster-IP", _cluster_ip_cell, "Cluster IP of the Service."),
-        cols.computed("External-IP", external_ip, "External addresses of the Service."),
-        cols.computed("Port(s)", ports_text, "Ports, with their node ports."),
+        cols.computed("External-IP", _external_ip_cell, "External addresses of the Service."),
+        cols.computed("Port(s)", _ports_cell, "Ports, with their node ports."),
         cols.AGE,
         cols.computed(
             "Selector",
@@ -131,8 +131,8 @@ class Services(Strategy):
             if port.get("targetPort") in (None, "", 0) and port.get("port"):
                 port["targetPort"] = port["port"]
         if spec.get("sessionAffinity") == "ClientIP":
-            client = trees.ensure(trees.ensure(spec, "sessionAffinityConfig"), "clientIP")
-            client.setdefault("timeoutSeconds", AFFINITY_TIMEOUT_S)
+            client_ip_config = trees.ensure(trees.ensure(spec, "sessionAffinityConfig"), "clientIP")
+            client_ip_config.setdefault("timeoutSeconds", AFFINITY_TIMEOUT_S)
         else:
             spec.pop("sessionAffinityConfig", None)
         if is_externally_accessible(obj):
@@ -151,8 +151,8 @@ class Services(Strategy):
         spec = trees.ensure(obj, "spec")
         if spec.get("clusterIP") and not spec.get("clusterIPs"):
             spec["clusterIPs"] = [spec["clusterIP"]]
-        _drop_internal_policy(obj)
-        _default_families(obj, old={}, ctx=ctx)
+        _drop_unused_internal_policy(obj)
+        _default_families_or_raise(obj, old={}, ctx=ctx)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Keep allocated values that the update omits; drop fields that the new type lacks."""
@@ -168,19 +168,19 @@ class Services(Strategy):
             if spec.get("ipFamilyPolicy") is None:
                 keep(spec, old_spec, "ipFamilyPolicy")
         _sync_cluster_ips(spec, old_spec)
-        _drop_disabled_fields(new, old)
-        _drop_internal_policy(new)
+        _drop_fields_of_old_type(new, old)
+        _drop_unused_internal_policy(new)
         if needs_node_ports(new) and needs_node_ports(old):
             _keep_node_ports(new, old)
         if has_health_port(new) and has_health_port(old) and not spec.get("healthCheckNodePort"):
             keep(spec, old_spec, "healthCheckNodePort")
         if type_of(new) != "LoadBalancer" and trees.at(new, "status.loadBalancer"):
             new["status"] = {**new["status"], "loadBalancer": {}}
-        _default_families(new, old, ctx)
+        _default_families_or_raise(new, old, ctx)
 
     def validate_metadata(self, obj: Json) -> Causes:
         """Validate the topology annotations."""
-        yield from validate_hints(obj)
+        yield from validate_topology_annotations(obj)
 
     def validate(self, obj: Json) -> Causes:
         yield from validate_service(obj)
@@ -193,39 +193,39 @@ class Services(Strategy):
             yield from validate_service_update(new, old)
 
 
-def _drop_disabled_fields(new: Json, old: Json) -> None:
+def _drop_fields_of_old_type(new: Json, old: Json) -> None:
     """Drop the fields that only the old type used, unless the update changes them."""
     spec = trees.ensure(new, "spec")
     old_spec = trees.members(old, "spec")
     new_type = type_of(new)
     old_type = type_of(old)
-    obsolete: list[str] = []
+    obsolete_keys: list[str] = []
     if new_type == "ExternalName" and old_type != "ExternalName":
         if all(spec.get(key) == old_spec.get(key) for key in ("clusterIP", "clusterIPs")):
-            obsolete += ["clusterIP", "clusterIPs"]
-        obsolete += ["ipFamilies", "ipFamilyPolicy"]
-    has_no_new_ports = set(node_ports(new)) <= set(node_ports(old))
-    if old_type in WITH_NODE_PORTS and new_type not in WITH_NODE_PORTS and has_no_new_ports:
+            obsolete_keys += ["clusterIP", "clusterIPs"]
+        obsolete_keys += ["ipFamilies", "ipFamilyPolicy"]
+    adds_no_node_ports = set(node_ports(new)) <= set(node_ports(old))
+    if old_type in WITH_NODE_PORTS and new_type not in WITH_NODE_PORTS and adds_no_node_ports:
         for port in trees.items(new, "spec.ports"):
             port.pop("nodePort", None)
     if has_health_port(old) and not has_health_port(new):
-        obsolete.append("healthCheckNodePort")
+        obsolete_keys.append("healthCheckNodePort")
     if old_type == "LoadBalancer" and new_type != "LoadBalancer":
-        obsolete += ["allocateLoadBalancerNodePorts", "loadBalancerClass"]
+        obsolete_keys += ["allocateLoadBalancerNodePorts", "loadBalancerClass"]
     if is_externally_accessible(old) and not is_externally_accessible(new):
-        obsolete.append("externalTrafficPolicy")
-    for key in obsolete:
+        obsolete_keys.append("externalTrafficPolicy")
+    for key in obsolete_keys:
         if spec.get(key) == old_spec.get(key):
             spec.pop(key, None)
 
 
-def _drop_internal_policy(service: Json) -> None:
+def _drop_unused_internal_policy(service: Json) -> None:
     """Drop the internalTrafficPolicy of an ExternalName Service, unless its value is invalid.
 
     Differs: Kubernetes stores the field, and hides it on reads.
     """
     spec = trees.members(service, "spec")
-    if type_of(service) == "ExternalName" and spec.get("internalTrafficPolicy") in POLICIES:
+    if type_of(service) == "ExternalName" and spec.get("internalTrafficPolicy") in TRAFFIC_POLICIES:
         del spec["internalTrafficPolicy"]
 
 
@@ -241,20 +241,22 @@ def _sync_cluster_ips(spec: Json, old_spec: Json) -> None:
             spec["clusterIPs"] = [spec["clusterIP"]]
 
 
-def _default_families(service: Json, old: Json, ctx: Context) -> None:
+def _default_families_or_raise(service: Json, old: Json, ctx: Context) -> None:
     """Default the IP families, in place.
 
     Raises Invalid: as in Kubernetes, these errors come before those of validation.
     """
-    if causes := list(service_families.default(service, old, ctx.ip_families)):
+    if causes := list(default_ip_families(service, old, ctx.ip_families)):
         raise errors.invalid(SERVICES, trees.name_of(service), causes)
 
 
 def _keep_node_ports(new: Json, old: Json) -> None:
     """Fill in each missing node port from the old port of the same name."""
-    allocated = {port.get("name"): port.get("nodePort") for port in trees.items(old, "spec.ports")}
-    used_ports = set(node_ports(new))
+    old_node_port_by_name = {
+        port.get("name"): port.get("nodePort") for port in trees.items(old, "spec.ports")
+    }
+    requested_node_ports = set(node_ports(new))
     for port in ports_without_node_port(new):
-        number = allocated.get(port.get("name"))
-        if number and number not in used_ports:
-            port["nodePort"] = number
+        old_node_port = old_node_port_by_name.get(port.get("name"))
+        if old_node_port and old_node_port not in requested_node_ports:
+            port["nodePort"] = old_node_port

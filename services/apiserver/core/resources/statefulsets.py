@@ -20,7 +20,7 @@ from .podspec import default_template, validate_template
 from .rollbacks import Workloads
 from .volumeclaims import validate_claim_spec
 
-_STATEFUL_MUTABLE = (
+_STATEFULSET_MUTABLE_FIELDS = (
     "replicas",
     "ordinals",
     "template",
@@ -30,11 +30,11 @@ _STATEFUL_MUTABLE = (
     "minReadySeconds",
 )
 _POD_MANAGEMENT_POLICIES = ("OrderedReady", "Parallel")
-_RETENTIONS = ("Retain", "Delete")
-_STRATEGY = "spec.updateStrategy"
-_DAEMON_STRATEGIES = ("RollingUpdate", "OnDelete")
-_TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
-_DAEMON_COUNTS = (
+_PVC_RETENTION_POLICIES = ("Retain", "Delete")
+_UPDATE_STRATEGY_PATH = "spec.updateStrategy"
+_DAEMONSET_UPDATE_TYPES = ("RollingUpdate", "OnDelete")
+_TEMPLATE_GENERATION_ANNOTATION = "deprecated.daemonset.template.generation"
+_DAEMONSET_STATUS_COUNTS = (
     "currentNumberScheduled",
     "numberMisscheduled",
     "desiredNumberScheduled",
@@ -56,7 +56,7 @@ class StatefulSets(Workloads):
     has_generation = True
     columns = (
         cols.NAME,
-        cols.computed("Ready", workloads.ready, "Ready replicas out of desired replicas."),
+        cols.computed("Ready", workloads.ready_cell, "Ready replicas out of desired replicas."),
         cols.AGE,
         *cols.of_template("spec.template.spec"),
     )
@@ -65,12 +65,12 @@ class StatefulSets(Workloads):
         """Default the pod template, the update strategy and the PVC retention policy."""
         default_template(obj)
         spec = trees.ensure(obj, "spec")
-        strategy = trees.ensure(spec, "updateStrategy")
-        if not strategy.get("type"):
-            strategy["type"] = "RollingUpdate"
-            trees.ensure(strategy, "rollingUpdate")
-        if strategy["type"] == "RollingUpdate" and "rollingUpdate" in strategy:
-            strategy["rollingUpdate"].setdefault("partition", 0)
+        update_strategy = trees.ensure(spec, "updateStrategy")
+        if not update_strategy.get("type"):
+            update_strategy["type"] = "RollingUpdate"
+            trees.ensure(update_strategy, "rollingUpdate")
+        if update_strategy["type"] == "RollingUpdate" and "rollingUpdate" in update_strategy:
+            update_strategy["rollingUpdate"].setdefault("partition", 0)
         for pvc_template in trees.items(spec, "volumeClaimTemplates"):
             pvc_template |= {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
         retention = trees.ensure(spec, "persistentVolumeClaimRetentionPolicy")
@@ -81,22 +81,26 @@ class StatefulSets(Workloads):
         spec = trees.members(obj, "spec")
         policy = spec.get("podManagementPolicy") or ""
         if policy not in _POD_MANAGEMENT_POLICIES:
-            text = "must be 'OrderedReady' or 'Parallel'"
-            yield checks.invalid("spec.podManagementPolicy", policy, text)
-        yield from _validate_stateful_strategy(trees.members(spec, "updateStrategy"))
+            detail = "must be 'OrderedReady' or 'Parallel'"
+            yield checks.invalid("spec.podManagementPolicy", policy, detail)
+        yield from _validate_statefulset_update_strategy(trees.members(spec, "updateStrategy"))
         retention = trees.members(spec, "persistentVolumeClaimRetentionPolicy")
         for key in ("whenDeleted", "whenScaled"):
-            if retention.get(key) not in _RETENTIONS:
+            if retention.get(key) not in _PVC_RETENTION_POLICIES:
                 path = f"spec.persistentVolumeClaimRetentionPolicy.{key}"
-                yield checks.not_supported(path, retention.get(key) or "", _RETENTIONS)
-        yield from workloads.validate_counts(obj, "replicas", "minReadySeconds", "ordinals.start")
-        yield from workloads.validate_selector(obj, "statefulset")
-        yield from workloads.validate_pods(
-            _with_effective_template(obj), "StatefulSet", invalid_selector_detail=""
+                yield checks.not_supported(path, retention.get(key) or "", _PVC_RETENTION_POLICIES)
+        yield from workloads.require_non_negative(
+            obj, "replicas", "minReadySeconds", "ordinals.start"
         )
-        # Require restartPolicy Always and no deadline. `validate_pods` checks that only if the
+        yield from workloads.validate_selector(obj, kind_in_error="statefulset")
+        yield from workloads.validate_selected_template(
+            _with_effective_template(obj), kind_in_error="StatefulSet", invalid_selector_detail=""
+        )
+        # Require restartPolicy Always and no deadline. The call above checks that only if the
         # selector is valid, but a StatefulSet needs the check in either case.
-        yield from workloads.validate_long_running(trees.members(spec, "template"), "StatefulSet")
+        yield from workloads.validate_long_running(
+            trees.members(spec, "template"), kind_in_error="StatefulSet"
+        )
 
     def validate_create(self, obj: Json) -> Causes:
         """Validate serviceName and volumeClaimTemplates, which are immutable afterwards."""
@@ -110,40 +114,41 @@ class StatefulSets(Workloads):
         if subresource == "status":
             counts = ("readyReplicas", "currentReplicas", "updatedReplicas", "availableReplicas")
             status = trees.members(new, "status")
-            ready_field = "status.readyReplicas"
-            yield from workloads.validate_status_counts(status, *counts, ready_field=ready_field)
+            yield from workloads.validate_status_counts(
+                status, *counts, ready_name_in_error="status.readyReplicas"
+            )
             yield from workloads.validate_collision_count(new, old)
             return
-        after = trees.without(trees.members(new, "spec"), *_STATEFUL_MUTABLE)
-        before = trees.without(trees.members(old, "spec"), *_STATEFUL_MUTABLE)
-        if after != before:
-            fields_text = ", ".join(f"'{name}'" for name in _STATEFUL_MUTABLE[:-1])
+        new_immutable_part = trees.without(trees.members(new, "spec"), *_STATEFULSET_MUTABLE_FIELDS)
+        old_immutable_part = trees.without(trees.members(old, "spec"), *_STATEFULSET_MUTABLE_FIELDS)
+        if new_immutable_part != old_immutable_part:
+            fields_text = ", ".join(f"'{name}'" for name in _STATEFULSET_MUTABLE_FIELDS[:-1])
             yield checks.forbidden(
                 "spec",
                 f"updates to statefulset spec for fields other than {fields_text} and "
-                f"'{_STATEFUL_MUTABLE[-1]}' are forbidden",
+                f"'{_STATEFULSET_MUTABLE_FIELDS[-1]}' are forbidden",
             )
 
 
-def _validate_stateful_strategy(strategy: Json) -> Causes:
-    kind = strategy.get("type")
-    rolling = strategy.get("rollingUpdate")
-    field = _STRATEGY
-    if kind == "OnDelete":
+def _validate_statefulset_update_strategy(update_strategy: Json) -> Causes:
+    update_type = update_strategy.get("type")
+    rolling = update_strategy.get("rollingUpdate")
+    path = _UPDATE_STRATEGY_PATH
+    if update_type == "OnDelete":
         if rolling is not None:
-            text = "only allowed for updateStrategy 'RollingUpdate'"
-            yield checks.invalid(f"{field}.rollingUpdate", rolling, text)
-    elif kind != "RollingUpdate":
-        value = {"Type": kind or "", "RollingUpdate": rolling}  # with Go's field names
-        yield checks.invalid(field, value, "must be 'RollingUpdate' or 'OnDelete'")
+            detail = "only allowed for updateStrategy 'RollingUpdate'"
+            yield checks.invalid(f"{path}.rollingUpdate", rolling, detail)
+    elif update_type != "RollingUpdate":
+        in_go_form = {"Type": update_type or "", "RollingUpdate": rolling}
+        yield checks.invalid(path, in_go_form, "must be 'RollingUpdate' or 'OnDelete'")
     elif rolling is not None:
-        path = f"{field}.rollingUpdate.maxUnavailable"
+        unavailable_path = f"{path}.rollingUpdate.maxUnavailable"
         max_unavailable = rolling.get("maxUnavailable")
-        yield from checks.at_least(f"{field}.rollingUpdate.partition", rolling.get("partition"), 0)
-        yield from workloads.validate_int_or_percent(path, max_unavailable)
-        if workloads.is_zero(max_unavailable):
-            yield checks.invalid(path, max_unavailable, "cannot be 0")
-        yield from workloads.at_most_100_percent(path, max_unavailable)
+        yield from checks.at_least(f"{path}.rollingUpdate.partition", rolling.get("partition"), 0)
+        yield from workloads.validate_int_or_percent(unavailable_path, max_unavailable)
+        if workloads.is_zero_or_malformed(max_unavailable):
+            yield checks.invalid(unavailable_path, max_unavailable, "cannot be 0")
+        yield from workloads.at_most_100_percent(unavailable_path, max_unavailable)
 
 
 def _with_effective_template(obj: Json) -> Json:
@@ -162,12 +167,12 @@ def _with_effective_template(obj: Json) -> Json:
             {"name": name, "persistentVolumeClaim": {"claimName": name}}
             for name in dict.fromkeys(pvc_names)
         ]
-        others = [
+        other_volumes = [
             volume
             for volume in trees.items(pod_spec, "volumes")
             if volume.get("name") not in pvc_names
         ]
-        pod_spec["volumes"] = [*pvc_volumes, *others]
+        pod_spec["volumes"] = [*pvc_volumes, *other_volumes]
     return {**obj, "spec": {**spec, "template": {**template, "spec": pod_spec}}}
 
 
@@ -199,47 +204,49 @@ class DaemonSets(Workloads):
         default_template(obj)
         # As in Kubernetes, a client that omits this annotation becomes its field manager.
         annotations = trees.ensure(trees.ensure(obj, "metadata"), "annotations")
-        annotations.setdefault(_TEMPLATE_GENERATION, "0")
-        strategy = trees.ensure(trees.ensure(obj, "spec"), "updateStrategy")
-        if strategy.setdefault("type", "RollingUpdate") == "RollingUpdate":
-            trees.ensure(strategy, "rollingUpdate").setdefault("maxUnavailable", 1)
-        if "rollingUpdate" in strategy:
-            strategy["rollingUpdate"].setdefault("maxUnavailable", 0)
-            strategy["rollingUpdate"].setdefault("maxSurge", 0)
+        annotations.setdefault(_TEMPLATE_GENERATION_ANNOTATION, "0")
+        update_strategy = trees.ensure(trees.ensure(obj, "spec"), "updateStrategy")
+        if update_strategy.setdefault("type", "RollingUpdate") == "RollingUpdate":
+            trees.ensure(update_strategy, "rollingUpdate").setdefault("maxUnavailable", 1)
+        if "rollingUpdate" in update_strategy:
+            update_strategy["rollingUpdate"].setdefault("maxUnavailable", 0)
+            update_strategy["rollingUpdate"].setdefault("maxSurge", 0)
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Initialize the server-owned template generation annotation."""
         super().prepare_for_create(obj, ctx)
         annotations = trees.ensure(trees.ensure(obj, "metadata"), "annotations")
-        annotations[_TEMPLATE_GENERATION] = "1"
+        annotations[_TEMPLATE_GENERATION_ANNOTATION] = "1"
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Increment the template generation if the template changes."""
         super().prepare_for_update(new, old, ctx)
-        generation = trees.annotations_of(old).get(_TEMPLATE_GENERATION, "1")
-        is_same = trees.at(new, "spec.template") == trees.at(old, "spec.template")
+        generation = trees.annotations_of(old).get(_TEMPLATE_GENERATION_ANNOTATION, "1")
+        keeps_template = trees.at(new, "spec.template") == trees.at(old, "spec.template")
         annotations = trees.ensure(trees.ensure(new, "metadata"), "annotations")
-        annotations[_TEMPLATE_GENERATION] = generation if is_same else str(int(generation) + 1)
+        annotations[_TEMPLATE_GENERATION_ANNOTATION] = (
+            generation if keeps_template else str(int(generation) + 1)
+        )
 
     def validate(self, obj: Json) -> Causes:
         selector = trees.at(obj, "spec.selector")
         yield from checks.label_selector("spec.selector", selector)
-        # `matches` returns None for an invalid selector, which was reported above.
-        if workloads.matches(selector, workloads.template_labels(obj)) is False:
+        # The result is None for an invalid selector, which was reported above.
+        if workloads.selector_matches(selector, workloads.template_labels(obj)) is False:
             yield workloads.selector_mismatch(obj)
         if selector is not None:
-            yield from workloads.forbid_empty_selector(selector, "daemonset")
+            yield from workloads.forbid_empty_selector(selector, kind_in_error="daemonset")
         template = trees.members(obj, "spec.template")
         yield from validate_template(template, "spec.template")
-        yield from workloads.validate_long_running(template, "DaemonSet")
-        yield from workloads.validate_counts(obj, "minReadySeconds")
-        yield from _validate_daemon_strategy(trees.members(obj, "spec.updateStrategy"))
-        yield from workloads.validate_counts(obj, "revisionHistoryLimit")
+        yield from workloads.validate_long_running(template, kind_in_error="DaemonSet")
+        yield from workloads.require_non_negative(obj, "minReadySeconds")
+        yield from _validate_daemonset_update_strategy(trees.members(obj, "spec.updateStrategy"))
+        yield from workloads.require_non_negative(obj, "revisionHistoryLimit")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The selector is immutable; a status update must have non-negative counts."""
         if subresource == "status":
-            for key in _DAEMON_COUNTS:
+            for key in _DAEMONSET_STATUS_COUNTS:
                 yield from checks.at_least(f"status.{key}", trees.at(new, f"status.{key}"), 0)
             yield from workloads.validate_collision_count(new, old)
             return
@@ -248,24 +255,26 @@ class DaemonSets(Workloads):
         )
 
 
-def _validate_daemon_strategy(strategy: Json) -> Causes:
-    kind = strategy.get("type")
-    rolling = strategy.get("rollingUpdate")
-    if kind not in _DAEMON_STRATEGIES:
-        value = {"Type": kind or "", "RollingUpdate": rolling}
-        yield checks.not_supported(_STRATEGY, value, _DAEMON_STRATEGIES)
-    if kind != "RollingUpdate":
+def _validate_daemonset_update_strategy(update_strategy: Json) -> Causes:
+    update_type = update_strategy.get("type")
+    rolling = update_strategy.get("rollingUpdate")
+    if update_type not in _DAEMONSET_UPDATE_TYPES:
+        in_go_form = {"Type": update_type or "", "RollingUpdate": rolling}
+        yield checks.not_supported(_UPDATE_STRATEGY_PATH, in_go_form, _DAEMONSET_UPDATE_TYPES)
+    if update_type != "RollingUpdate":
         return
-    unavailable_path = f"{_STRATEGY}.rollingUpdate.maxUnavailable"
+    unavailable_path = f"{_UPDATE_STRATEGY_PATH}.rollingUpdate.maxUnavailable"
     unavailable = trees.at(rolling, "maxUnavailable") or 0
-    surge_path = f"{_STRATEGY}.rollingUpdate.maxSurge"
+    surge_path = f"{_UPDATE_STRATEGY_PATH}.rollingUpdate.maxSurge"
     surge = trees.at(rolling, "maxSurge") or 0
     for rule in (workloads.validate_int_or_percent, workloads.at_most_100_percent):
         yield from rule(unavailable_path, unavailable)
         yield from rule(surge_path, surge)
-    if workloads.is_zero(unavailable) and workloads.is_zero(surge):
+    is_unavailable_zero = workloads.is_zero_or_malformed(unavailable)
+    is_surge_zero = workloads.is_zero_or_malformed(surge)
+    if is_unavailable_zero and is_surge_zero:
         yield checks.required(unavailable_path, "cannot be 0 when maxSurge is 0")
-    elif not workloads.is_zero(unavailable) and not workloads.is_zero(surge):
+    elif not is_unavailable_zero and not is_surge_zero:
         yield checks.invalid(surge_path, surge, "may not be set when maxUnavailable is non-zero")
 
 

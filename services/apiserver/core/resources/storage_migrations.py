@@ -16,12 +16,17 @@ from ..resource import OBJECT_METADATA, Strategy
 from ..rules import checks, condition_rules
 from ..rules.checks import Causes
 
-_GROUP = "spec.resource.group"
-_RESOURCE = "spec.resource.resource"
-_VERSION = "status.resourceVersion"
-_CONDITIONS = "status.conditions"
+_GROUP_PATH = "spec.resource.group"
+_RESOURCE_PATH = "spec.resource.resource"
+_RESOURCE_VERSION_PATH = "status.resourceVersion"
+_CONDITIONS_PATH = "status.conditions"
 _OUTCOMES: Final = {"Succeeded": "Success", "Failed": "Failed"}
 """The final conditions, and what error messages call them."""
+
+
+def _status_cell(obj: Json) -> str:
+    states = _true_condition_types(obj)
+    return states[-1] if states else "Unknown"
 
 
 class StorageVersionMigrations(Strategy):
@@ -35,21 +40,26 @@ class StorageVersionMigrations(Strategy):
         dataclasses.replace(cols.NAME, format=""),
         cols.computed(
             "Resource",
-            lambda obj: errors.qualified(trees.text(obj, _GROUP), trees.text(obj, _RESOURCE)),
+            lambda obj: errors.qualified(
+                trees.text(obj, _GROUP_PATH), trees.text(obj, _RESOURCE_PATH)
+            ),
             "The resource to migrate.",
         ),
         cols.computed(
             "Status",
-            lambda obj: _status_cell(obj),
+            _status_cell,
             "Whether the migration is running, has succeeded or has failed.",
         ),
     )
 
     def validate(self, obj: Json) -> Causes:
         """Validate the names of the resource and its group."""
-        if not trees.text(obj, _RESOURCE):
-            yield checks.required(_RESOURCE, "resource is required to be set")
-        for field, rule in ((_RESOURCE, names.dns1035_label), (_GROUP, names.dns1123_subdomain)):
+        if not trees.text(obj, _RESOURCE_PATH):
+            yield checks.required(_RESOURCE_PATH, "resource is required to be set")
+        for field, rule in (
+            (_RESOURCE_PATH, names.dns1035_label),
+            (_GROUP_PATH, names.dns1123_subdomain),
+        ):
             name = trees.text(obj, field)
             if name and (messages := rule(name)):
                 yield checks.invalid(field, name, ",".join(messages))
@@ -57,34 +67,32 @@ class StorageVersionMigrations(Strategy):
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The spec is immutable. So are the resourceVersion and the outcome, once they are set."""
         yield from checks.immutable("spec", new.get("spec"), old.get("spec"))
-        version = trees.text(new, _VERSION)
-        conditions = trees.items(new, _CONDITIONS)
-        if version and not re.fullmatch("[1-9][0-9]*", version):
-            detail = f"resource version is not well formed: {version}"
-            yield checks.invalid(_VERSION, version, detail)
-        yield from condition_rules.conditions(_CONDITIONS, conditions, is_declarative=True)
-        expected_version = trees.text(old, _VERSION) or version  # any value may be set at first
-        yield from checks.immutable(_VERSION, version, expected_version)
-        has_both_outcomes = _OUTCOMES.keys() <= set(_true_conditions(new))
+        resource_version = trees.text(new, _RESOURCE_VERSION_PATH)
+        conditions = trees.items(new, _CONDITIONS_PATH)
+        if resource_version and not re.fullmatch("[1-9][0-9]*", resource_version):
+            detail = f"resource version is not well formed: {resource_version}"
+            yield checks.invalid(_RESOURCE_VERSION_PATH, resource_version, detail)
+        yield from condition_rules.conditions(_CONDITIONS_PATH, conditions, is_declarative=True)
+        # Any value may be set at first.
+        expected_version = trees.text(old, _RESOURCE_VERSION_PATH) or resource_version
+        yield from checks.immutable(_RESOURCE_VERSION_PATH, resource_version, expected_version)
+        has_both_outcomes = _OUTCOMES.keys() <= set(_true_condition_types(new))
         if has_both_outcomes:
             detail = "Both success and failed conditions cannot be true at the same time"
-            yield checks.invalid(_CONDITIONS, conditions, detail)
-        for kind, outcome in _OUTCOMES.items():
-            if kind in _true_conditions(old) and kind not in _true_conditions(new):
-                detail = f"{outcome} condition cannot be set to false once it is true"
-                yield checks.invalid(_CONDITIONS, conditions or None, detail)
+            yield checks.invalid(_CONDITIONS_PATH, conditions, detail)
+        for condition_type, name_in_error in _OUTCOMES.items():
+            if condition_type in _true_condition_types(
+                old
+            ) and condition_type not in _true_condition_types(new):
+                detail = f"{name_in_error} condition cannot be set to false once it is true"
+                yield checks.invalid(_CONDITIONS_PATH, conditions or None, detail)
 
 
-def _status_cell(obj: Json) -> str:
-    states = _true_conditions(obj)
-    return states[-1] if states else "Unknown"
-
-
-def _true_conditions(obj: Json) -> list[str]:
+def _true_condition_types(obj: Json) -> list[str]:
     """Return which of the conditions Running, Succeeded and Failed are true."""
     return [
         condition["type"]
-        for condition in trees.items(obj, _CONDITIONS)
+        for condition in trees.items(obj, _CONDITIONS_PATH)
         if condition.get("status") == "True" and condition.get("type") in ("Running", *_OUTCOMES)
     ]
 

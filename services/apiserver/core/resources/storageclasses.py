@@ -20,7 +20,7 @@ PARAMETERS_MAX: Final = 512
 PARAMETERS_BYTES_MAX: Final = 256 * 1024
 
 _BINDING_MODES: Final = ("Immediate", "WaitForFirstConsumer")
-_DEFAULT_CLASS: Final = (
+_DEFAULT_CLASS_ANNOTATIONS: Final = (
     well_known.DEFAULT_STORAGE_CLASS,
     well_known.BETA_DEFAULT_STORAGE_CLASS,
 )
@@ -30,7 +30,7 @@ _RECLAIM_POLICIES: Final = ("Delete", "Retain")
 
 def _is_default(storage_class: Json) -> bool:
     annotations = trees.annotations_of(storage_class)
-    return any(annotations.get(key) == "true" for key in _DEFAULT_CLASS)
+    return any(annotations.get(key) == "true" for key in _DEFAULT_CLASS_ANNOTATIONS)
 
 
 class StorageClasses(Strategy):
@@ -54,11 +54,11 @@ class StorageClasses(Strategy):
     def arrange(self, rows: list[Json]) -> None:
         """Edit a table's rows so that only the newest default class, which PVCs get, is marked."""
         # Test the Name cell, not the annotation: a client may request rows without their objects.
-        marked = [row for row in rows if row["cells"][0].endswith(_DEFAULT_SUFFIX)]
-        marked.sort(
+        default_rows = [row for row in rows if row["cells"][0].endswith(_DEFAULT_SUFFIX)]
+        default_rows.sort(
             key=lambda row: trees.text(row, "object.metadata.creationTimestamp"), reverse=True
         )
-        for row in marked[1:]:
+        for row in default_rows[1:]:
             row["cells"][0] = row["cells"][0].removesuffix(_DEFAULT_SUFFIX)
 
     def validate(self, obj: Json) -> Causes:
@@ -66,21 +66,21 @@ class StorageClasses(Strategy):
         yield from _validate_driver("provisioner", obj.get("provisioner"))
         yield from _validate_parameters(trees.members(obj, "parameters"))
         yield from checks.one_of("reclaimPolicy", obj.get("reclaimPolicy"), _RECLAIM_POLICIES)
-        mode = obj.get("volumeBindingMode")
-        if mode is None:
+        binding_mode = obj.get("volumeBindingMode")
+        if binding_mode is None:
             yield checks.required("volumeBindingMode")
-        elif mode not in _BINDING_MODES:
-            yield checks.not_supported("volumeBindingMode", mode, _BINDING_MODES)
-        seen: list[Mapping[str, Any]] = [{}]  # so an empty term counts as a duplicate
+        elif binding_mode not in _BINDING_MODES:
+            yield checks.not_supported("volumeBindingMode", binding_mode, _BINDING_MODES)
+        seen_terms: list[Mapping[str, Any]] = [{}]  # so an empty term counts as a duplicate
         for path, term in trees.indexed(obj, "allowedTopologies"):
             yield from _validate_topology(path, term)
-            expressions = {
+            values_by_key = {
                 expression.get("key"): set(expression.get("values") or ())
                 for expression in trees.items(term, "matchLabelExpressions")
             }
-            if expressions in seen:
+            if values_by_key in seen_terms:
                 yield checks.duplicate(f"{path}.matchLabelExpressions", "")
-            seen.append(expressions)
+            seen_terms.append(values_by_key)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The provisioner, parameters, reclaimPolicy and volumeBindingMode are immutable."""
@@ -129,14 +129,16 @@ def _validate_parameters(parameters: Mapping[str, str]) -> Causes:
 
 
 def _validate_topology(field: str, term: Json) -> Causes:
-    seen: set[str] = set()
-    for path, expression in trees.indexed(term, "matchLabelExpressions", f"{field}."):
+    seen_keys: set[str] = set()
+    for expression_field, expression in trees.indexed(
+        term, "matchLabelExpressions", base=f"{field}."
+    ):
         key = expression.get("key") or ""
         values = expression.get("values") or []
         if not values:
-            yield checks.required(f"{path}.values")
-        yield from checks.unique(f"{path}.values", values)
-        yield from checks.named(f"{path}.key", key, names.qualified_name)
-        if key in seen:
-            yield checks.duplicate(f"{path}.key", key)
-        seen.add(key)
+            yield checks.required(f"{expression_field}.values")
+        yield from checks.unique(f"{expression_field}.values", values)
+        yield from checks.named(f"{expression_field}.key", key, names.qualified_name)
+        if key in seen_keys:
+            yield checks.duplicate(f"{expression_field}.key", key)
+        seen_keys.add(key)

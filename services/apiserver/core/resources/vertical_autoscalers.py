@@ -16,9 +16,14 @@ from ..rules import checks
 from ..rules.checks import Causes
 
 DEFAULT_MODE: Final = "Recreate"
-_RECOMMENDATIONS: Final = "status.recommendation.containerRecommendations"
+_RECOMMENDATIONS_PATH: Final = "status.recommendation.containerRecommendations"
 _RESOLUTIONS: Final = {"cpu": ("0.001", "CPU"), "memory": ("1", "memory")}
 """For each resource, its smallest unit and its name in error messages."""
+
+
+def _provided_cell(obj: Json) -> str:
+    condition = conditions.get(trees.items(obj, "status.conditions"), "RecommendationProvided")
+    return str((condition or {}).get("status") or "")
 
 
 class VerticalPodAutoscalers(Strategy):
@@ -40,9 +45,7 @@ class VerticalPodAutoscalers(Strategy):
         cols.computed(
             "Mem", lambda obj: _recommendation_cell(obj, "memory"), "Recommended memory request."
         ),
-        cols.computed(
-            "Provided", lambda obj: _provided_cell(obj), "Whether there is a recommendation."
-        ),
+        cols.computed("Provided", _provided_cell, "Whether there is a recommendation."),
         cols.AGE,
     )
 
@@ -53,19 +56,21 @@ class VerticalPodAutoscalers(Strategy):
     def validate(self, obj: Json) -> Causes:
         """Validate the update policy, recommenders and container policies."""
         spec = trees.members(obj, "spec")
-        policy = trees.members(spec, "updatePolicy")
-        if not policy.get("updateMode"):
-            text = "updateMode is required if UpdatePolicy is used"
-            yield checks.required("spec.updatePolicy.updateMode", text)
-        min_replicas = policy.get("minReplicas")
+        update_policy = trees.members(spec, "updatePolicy")
+        if not update_policy.get("updateMode"):
+            detail = "updateMode is required if UpdatePolicy is used"
+            yield checks.required("spec.updatePolicy.updateMode", detail)
+        min_replicas = update_policy.get("minReplicas")
         if min_replicas is not None and min_replicas <= 0:
-            text = f"minReplicas has to be positive, got {min_replicas}"
-            yield checks.invalid("spec.updatePolicy.minReplicas", min_replicas, text)
+            detail = f"minReplicas has to be positive, got {min_replicas}"
+            yield checks.invalid("spec.updatePolicy.minReplicas", min_replicas, detail)
         if len(trees.items(spec, "recommenders")) > 1:
-            text = "shouldn't specify more than one recommenders"
-            yield checks.invalid("spec.recommenders", len(spec["recommenders"]), text)
-        for path, bounds in trees.indexed(spec, "resourcePolicy.containerPolicies", "spec."):
-            yield from _validate_bounds(bounds, path)
+            detail = "shouldn't specify more than one recommenders"
+            yield checks.invalid("spec.recommenders", len(spec["recommenders"]), detail)
+        for path, container_policy in trees.indexed(
+            spec, "resourcePolicy.containerPolicies", base="spec."
+        ):
+            yield from _validate_container_policy(container_policy, path)
 
 
 class Checkpoints(Strategy):
@@ -76,38 +81,38 @@ class Checkpoints(Strategy):
     columns = (cols.NAME, cols.AGE)
 
 
-def _validate_bounds(bounds: Json, field: str) -> Causes:
-    if not bounds.get("containerName"):
-        text = "containerPolicies.ContainerName is required"
-        yield checks.required(f"{field}.containerName", text)
-    min_allowed = trees.members(bounds, "minAllowed")
-    max_allowed = trees.members(bounds, "maxAllowed")
+def _validate_container_policy(container_policy: Json, field: str) -> Causes:
+    if not container_policy.get("containerName"):
+        detail = "containerPolicies.ContainerName is required"
+        yield checks.required(f"{field}.containerName", detail)
+    min_allowed = trees.members(container_policy, "minAllowed")
+    max_allowed = trees.members(container_policy, "maxAllowed")
     for name, amount in min_allowed.items():
         if name in max_allowed and quantity.parse(max_allowed[name]) < quantity.parse(amount):
-            text = f"max resource for {name} is lower than min"
-            yield checks.invalid(f"{field}.maxAllowed[{name}]", str(max_allowed[name]), text)
+            detail = f"max resource for {name} is lower than min"
+            yield checks.invalid(f"{field}.maxAllowed[{name}]", str(max_allowed[name]), detail)
     for member, allowed in (("minAllowed", min_allowed), ("maxAllowed", max_allowed)):
         yield from _validate_resolution(allowed, f"{field}.{member}")
-    if bounds.get("mode") == "Off" and bounds.get("controlledValues") == "RequestsAndLimits":
-        text = "controlledValues shouldn't be specified if container scaling mode is off"
-        yield checks.invalid(f"{field}.controlledValues", bounds["controlledValues"], text)
+    if (
+        container_policy.get("mode") == "Off"
+        and container_policy.get("controlledValues") == "RequestsAndLimits"
+    ):
+        detail = "controlledValues shouldn't be specified if container scaling mode is off"
+        yield checks.invalid(
+            f"{field}.controlledValues", container_policy["controlledValues"], detail
+        )
 
 
-def _validate_resolution(allowed: Mapping[str, Any], field: str) -> Causes:
-    for name, (resolution, label) in _RESOLUTIONS.items():
-        if name in allowed and quantity.parse(allowed[name]) % quantity.parse(resolution):
+def _validate_resolution(amounts: Mapping[str, Any], field: str) -> Causes:
+    for name, (resolution, name_in_error) in _RESOLUTIONS.items():
+        if name in amounts and quantity.parse(amounts[name]) % quantity.parse(resolution):
             unit = "milli CPUs" if name == "cpu" else "bytes"
-            text = f"{label} [{allowed[name]}] must be a whole number of {unit}"
-            yield checks.invalid(f"{field}[{name}]", str(allowed[name]), text)
+            detail = f"{name_in_error} [{amounts[name]}] must be a whole number of {unit}"
+            yield checks.invalid(f"{field}[{name}]", str(amounts[name]), detail)
 
 
 def _recommendation_cell(obj: Json, resource: str) -> str:
-    recommendations = trees.items(obj, _RECOMMENDATIONS)
+    recommendations = trees.items(obj, _RECOMMENDATIONS_PATH)
     if not recommendations:
         return ""
     return str(trees.members(recommendations[0], "target").get(resource) or "")
-
-
-def _provided_cell(obj: Json) -> str:
-    condition = conditions.get(trees.items(obj, "status.conditions"), "RecommendationProvided")
-    return str((condition or {}).get("status") or "")

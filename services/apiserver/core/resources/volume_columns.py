@@ -11,7 +11,7 @@ from pybernetes.machinery.resource import Json
 from .. import columns as cols
 from .. import trees
 
-_MODES = {
+_ACCESS_MODE_ABBREVIATIONS = {
     "ReadWriteOnce": "RWO",
     "ReadOnlyMany": "ROX",
     "ReadWriteMany": "RWX",
@@ -19,31 +19,31 @@ _MODES = {
 }
 
 
-def access_modes(modes: Iterable[str]) -> str:
+def _abbreviate_access_modes(modes: Iterable[str]) -> str:
     """Return access modes as kubectl abbreviates them."""
     mode_set = set(modes)
-    return ",".join(short for mode, short in _MODES.items() if mode in mode_set)
+    return ",".join(short for mode, short in _ACCESS_MODE_ABBREVIATIONS.items() if mode in mode_set)
 
 
-def _phase(obj: Json) -> str:
+def _status_cell(obj: Json) -> str:
     if trees.text(obj, "metadata.deletionTimestamp"):
         return "Terminating"
     return trees.text(obj, "status.phase")
 
 
-def _storage_class(obj: Json) -> str:
+def _storage_class_cell(obj: Json) -> str:
     annotation = trees.annotations_of(obj).get(well_known.BETA_STORAGE_CLASS)
     return annotation or trees.text(obj, "spec.storageClassName")
 
 
-def _claim(volume: Json) -> str:
+def _claim_cell(volume: Json) -> str:
     claim_ref = trees.at(volume, "spec.claimRef")
     if claim_ref is None:
         return ""
     return f"{claim_ref.get('namespace', '')}/{claim_ref.get('name', '')}"
 
 
-def _if_bound(pvc: Json, value: str) -> str:
+def _blank_unless_bound(pvc: Json, value: str) -> str:
     return value if trees.text(pvc, "spec.volumeName") else ""
 
 
@@ -52,13 +52,13 @@ VOLUMES = (
     cols.at("Capacity", "spec.capacity.storage", "0"),
     cols.computed(
         "Access Modes",
-        lambda obj: access_modes(trees.items(obj, "spec.accessModes")),
+        lambda obj: _abbreviate_access_modes(trees.items(obj, "spec.accessModes")),
         "Access modes of the volume.",
     ),
     cols.at("Reclaim Policy", "spec.persistentVolumeReclaimPolicy"),
-    cols.computed("Status", _phase, "Phase of the PersistentVolume."),
-    cols.computed("Claim", _claim, "The PVC that the volume is bound to."),
-    cols.computed("StorageClass", _storage_class, "Name of the StorageClass."),
+    cols.computed("Status", _status_cell, "Phase of the PersistentVolume."),
+    cols.computed("Claim", _claim_cell, "The PVC that the volume is bound to."),
+    cols.computed("StorageClass", _storage_class_cell, "Name of the StorageClass."),
     cols.at("VolumeAttributesClass", "spec.volumeAttributesClassName", cols.UNSET),
     cols.at("Reason", "status.reason"),
     cols.AGE,
@@ -67,19 +67,21 @@ VOLUMES = (
 
 CLAIMS = (
     cols.NAME,
-    cols.computed("Status", _phase, "Phase of the PVC."),
+    cols.computed("Status", _status_cell, "Phase of the PVC."),
     cols.at("Volume", "spec.volumeName"),
     cols.computed(
         "Capacity",
-        lambda obj: _if_bound(obj, trees.text(obj, "status.capacity.storage") or "0"),
+        lambda obj: _blank_unless_bound(obj, trees.text(obj, "status.capacity.storage") or "0"),
         "Capacity of the bound volume.",
     ),
     cols.computed(
         "Access Modes",
-        lambda obj: _if_bound(obj, access_modes(trees.items(obj, "status.accessModes"))),
+        lambda obj: _blank_unless_bound(
+            obj, _abbreviate_access_modes(trees.items(obj, "status.accessModes"))
+        ),
         "Access modes of the volume.",
     ),
-    cols.computed("StorageClass", _storage_class, "Name of the StorageClass."),
+    cols.computed("StorageClass", _storage_class_cell, "Name of the StorageClass."),
     cols.computed(
         "VolumeAttributesClass",
         lambda obj: trees.members(obj, "spec").get("volumeAttributesClassName", cols.UNSET),

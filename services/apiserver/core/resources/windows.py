@@ -38,8 +38,8 @@ def validate_windows_options(options: Any, field: str) -> Causes:
     if spec == "":
         yield checks.invalid(path, spec, "gmsaCredentialSpec cannot be an empty string")
     elif spec is not None and len(spec.encode()) > _SPEC_KIB_MAX * 1024:
-        text = f"gmsaCredentialSpec size must be under {_SPEC_KIB_MAX} KiB"
-        yield checks.invalid(path, spec, text)
+        detail = f"gmsaCredentialSpec size must be under {_SPEC_KIB_MAX} KiB"
+        yield checks.invalid(path, spec, detail)
     user = options.get("runAsUserName")
     if user is not None:
         for problem in _user_problems(user):

@@ -20,9 +20,9 @@ from ..rules import checks
 from ..rules.checks import Causes
 from .podspec import validate_template
 
-UNMATCHED = "`selector` does not match template `labels`"
+SELECTOR_MISMATCH_DETAIL = "`selector` does not match template `labels`"
 _PERCENT_MAX = 100
-_OTHER_COUNTS = (
+_COUNTS_NOT_LIMITED_BY_REPLICAS = (
     "unavailableReplicas",
     "terminatingReplicas",
     "observedGeneration",
@@ -30,31 +30,33 @@ _OTHER_COUNTS = (
 )
 
 
-def validate_selector(obj: Json, kind: str) -> Causes:
+def validate_selector(obj: Json, kind_in_error: str) -> Causes:
     """Require a valid, non-empty selector."""
     selector = trees.at(obj, "spec.selector")
     if selector is None:
         yield checks.required("spec.selector")
     else:
         yield from checks.label_selector("spec.selector", selector)
-        yield from forbid_empty_selector(selector, kind)
+        yield from forbid_empty_selector(selector, kind_in_error)
 
 
-def forbid_empty_selector(selector: Json, kind: str) -> Causes:
+def forbid_empty_selector(selector: Json, kind_in_error: str) -> Causes:
     """Reject an empty selector."""
     if not selector.get("matchLabels") and not selector.get("matchExpressions"):
-        yield checks.invalid("spec.selector", selector, f"empty selector is invalid for {kind}")
+        yield checks.invalid(
+            "spec.selector", selector, f"empty selector is invalid for {kind_in_error}"
+        )
 
 
-def validate_pods(
-    obj: Json, kind: str, *, invalid_selector_detail: str = "invalid label selector"
+def validate_selected_template(
+    obj: Json, kind_in_error: str, *, invalid_selector_detail: str = "invalid label selector"
 ) -> Causes:
     """Require a valid pod template that matches the selector and has restartPolicy Always.
 
     If the selector is invalid, only that is reported, with `invalid_selector_detail`.
     """
     selector = trees.at(obj, "spec.selector")
-    is_match = matches(selector, template_labels(obj))
+    is_match = selector_matches(selector, template_labels(obj))
     if is_match is None:
         yield checks.invalid("spec.selector", selector, invalid_selector_detail)
         return
@@ -62,10 +64,10 @@ def validate_pods(
         yield selector_mismatch(obj)
     template = trees.members(obj, "spec.template")
     yield from validate_template(template, "spec.template")
-    yield from validate_long_running(template, kind)
+    yield from validate_long_running(template, kind_in_error)
 
 
-def validate_long_running(template: Json, kind: str) -> Causes:
+def validate_long_running(template: Json, kind_in_error: str) -> Causes:
     """Require restartPolicy Always, and forbid activeDeadlineSeconds."""
     spec = trees.members(template, "spec")
     field = "spec.template.spec"
@@ -73,14 +75,14 @@ def validate_long_running(template: Json, kind: str) -> Causes:
         policy = spec.get("restartPolicy") or ""
         yield checks.not_supported(f"{field}.restartPolicy", policy, ("Always",))
     if spec.get("activeDeadlineSeconds") is not None:
-        text = f"activeDeadlineSeconds in {kind} is not Supported"
-        yield checks.forbidden(f"{field}.activeDeadlineSeconds", text)
+        detail = f"activeDeadlineSeconds in {kind_in_error} is not Supported"
+        yield checks.forbidden(f"{field}.activeDeadlineSeconds", detail)
 
 
 def selector_mismatch(obj: Json) -> Cause:
     """Return the error for template labels that do not match the selector."""
     value = template_labels(obj) or None
-    return checks.invalid("spec.template.metadata.labels", value, UNMATCHED)
+    return checks.invalid("spec.template.metadata.labels", value, SELECTOR_MISMATCH_DETAIL)
 
 
 def template_labels(obj: Json) -> dict[str, str]:
@@ -101,7 +103,7 @@ def default_labels(obj: Json) -> None:
         metadata["labels"] = pod_labels if trees.name_of(obj) else dict(pod_labels)
 
 
-def restore_labels(obj: Json) -> None:
+def default_labels_again(obj: Json) -> None:
     """Default the labels again after a status update, whose body may have had no template.
 
     Kubernetes does this when it next reads the object. So it is skipped if the update deletes the
@@ -111,14 +113,16 @@ def restore_labels(obj: Json) -> None:
         default_labels(obj)
 
 
-def validate_counts(obj: Json, *names: str) -> Causes:
-    """Require the named spec fields to be non-negative."""
-    for name in names:
-        yield from checks.at_least(f"spec.{name}", trees.at(obj, f"spec.{name}"), 0)
+def require_non_negative(obj: Json, *spec_keys: str) -> Causes:
+    """Require these fields of the spec to be non-negative, if they are set."""
+    for key in spec_keys:
+        yield from checks.at_least(f"spec.{key}", trees.at(obj, f"spec.{key}"), 0)
 
 
-def validate_int_or_percent(field: str, value: Any, *, at_most_all: bool = False) -> Causes:
-    """Validate a non-negative integer or a percentage, which `at_most_all` limits to 100%."""
+def validate_int_or_percent(
+    field: str, value: Any, *, limit_to_100_percent: bool = False
+) -> Causes:
+    """Require a non-negative integer or a percentage."""
     if isinstance(value, str):
         try:
             intstr.percent(value)
@@ -132,24 +136,24 @@ def validate_int_or_percent(field: str, value: Any, *, at_most_all: bool = False
             return
     else:
         yield from checks.at_least(field, value, 0)
-    if at_most_all:
+    if limit_to_100_percent:
         yield from at_most_100_percent(field, value)
 
 
 def at_most_100_percent(field: str, value: Any) -> Causes:
     """Reject a percentage above 100%."""
-    if isinstance(value, str) and _percent(value) > _PERCENT_MAX:
+    if isinstance(value, str) and _percent_or_zero(value) > _PERCENT_MAX:
         yield checks.invalid(field, value, f"must not be greater than {_PERCENT_MAX}%")
 
 
-def _percent(value: str) -> int:
+def _percent_or_zero(value: str) -> int:
     try:
         return intstr.percent(value)
     except ValueError:  # already reported
         return 0
 
 
-def is_zero(value: Any) -> bool:
+def is_zero_or_malformed(value: Any) -> bool:
     """Return whether an integer or percentage is zero; as in Kubernetes, True if malformed."""
     if not isinstance(value, str):
         return bool(value == 0)
@@ -157,13 +161,15 @@ def is_zero(value: Any) -> bool:
     return not digits.isdecimal() or int(digits) == 0
 
 
-def ready(obj: Json) -> str:
+def ready_cell(obj: Json) -> str:
     """Return `ready/desired` replicas."""
     desired = trees.count(obj, "spec.replicas")
     return f"{trees.count(obj, 'status.readyReplicas')}/{desired}"
 
 
-def matches(selector: Mapping[str, Any] | None, label_map: Mapping[str, str]) -> bool | None:
+def selector_matches(
+    selector: Mapping[str, Any] | None, label_map: Mapping[str, str]
+) -> bool | None:
     """Return whether a selector matches labels (False if unset), or None if it is invalid."""
     if selector is None:
         return False
@@ -178,26 +184,27 @@ def matches(selector: Mapping[str, Any] | None, label_map: Mapping[str, str]) ->
 def validate_collision_count(new: Json, old: Json) -> Causes:
     """Forbid decreasing or removing status.collisionCount."""
     field = "status.collisionCount"
-    after = trees.at(new, field)
-    before = trees.at(old, field)
-    if before is not None and (after is None or after < before):
-        yield checks.invalid(field, after or 0, "cannot be decremented")
+    new_count = trees.at(new, field)
+    old_count = trees.at(old, field)
+    if old_count is not None and (new_count is None or new_count < old_count):
+        yield checks.invalid(field, new_count or 0, "cannot be decremented")
 
 
-def validate_status_counts(status: Json, *counts: str, ready_field: str = "") -> Causes:
-    """Require status counts to be non-negative and at most status.replicas.
+def validate_status_counts(
+    status: Json, *limited_by_replicas: str, ready_name_in_error: str = ""
+) -> Causes:
+    """Require status counts to be non-negative, and some of them to be at most status.replicas.
 
-    `counts` are the fields that status.replicas limits. If `ready_field` is set, availableReplicas
-    must not exceed readyReplicas either, which the error message calls by that name.
+    With `ready_name_in_error`, availableReplicas must not exceed readyReplicas either.
     """
-    for name in ("replicas", *counts, *_OTHER_COUNTS):
+    for name in ("replicas", *limited_by_replicas, *_COUNTS_NOT_LIMITED_BY_REPLICAS):
         yield from checks.at_least(f"status.{name}", status.get(name), 0)
     replicas = status.get("replicas") or 0
-    for name in counts:
+    for name in limited_by_replicas:
         if (status.get(name) or 0) > replicas:
-            text = "cannot be greater than status.replicas"
-            yield checks.invalid(f"status.{name}", status.get(name) or 0, text)
+            detail = "cannot be greater than status.replicas"
+            yield checks.invalid(f"status.{name}", status.get(name) or 0, detail)
     available = status.get("availableReplicas") or 0
-    if ready_field and available > (status.get("readyReplicas") or 0):
-        text = f"cannot be greater than {ready_field}"
-        yield checks.invalid("status.availableReplicas", available, text)
+    if ready_name_in_error and available > (status.get("readyReplicas") or 0):
+        detail = f"cannot be greater than {ready_name_in_error}"
+        yield checks.invalid("status.availableReplicas", available, detail)

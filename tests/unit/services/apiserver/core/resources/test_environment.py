@@ -5,7 +5,7 @@ import pytest
 from pybernetes.machinery import names
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.resource import Json
-from pybernetes.services.apiserver.core.resources.containers import validate_files
+from pybernetes.services.apiserver.core.resources.containers import validate_env_file_volumes
 from pybernetes.services.apiserver.core.resources.environment import (
     RESOURCES,
     validate_environment,
@@ -248,7 +248,7 @@ def test_file_key_ref_must_name_an_empty_dir_volume() -> None:
         "initContainers": [container_reading("none")],
     }
     path = "env[0].valueFrom.fileKeyRef.volumeName"
-    assert list(validate_files(spec, "spec")) == [
+    assert list(validate_env_file_volumes(spec, "spec")) == [
         checks.not_found(f"spec.initContainers[0].{path}", "none"),
         checks.invalid(
             f"spec.containers[1].{path}", "host", "referenced volume must be of type emptyDir"

@@ -29,7 +29,7 @@ APP_ARMOR = "must be set when AppArmor type is Localhost"
 
 
 def container_errors(context: Json, *, host_users: bool = True) -> list[Cause]:
-    return list(security.validate_security(context, "s", host_users=host_users))
+    return list(security.validate_container_security(context, "s", host_users=host_users))
 
 
 def pod_errors(**spec: Any) -> list[Cause]:
@@ -376,7 +376,7 @@ def host_process(value: bool | None) -> Json:
 def test_host_users_and_host_process_constraints_are_validated(
     spec: Json, expected: list[Cause]
 ) -> None:
-    assert list(security.validate_isolation(spec, "spec")) == expected
+    assert list(security.validate_host_process_and_user_namespace(spec, "spec")) == expected
 
 
 WINDOWS_OPTIONS = {"windowsOptions": {}}
