@@ -67,7 +67,7 @@ class Extenders:
     def __init__(self, extenders: Sequence[Extender] = ()) -> None:
         """Raises ConfigError when a certificate cannot be read."""
         self._clients = [
-            _ExtenderClient(settings, _remote(index, settings))
+            _ExtenderClient(settings, _http_client(index, settings))
             for index, settings in enumerate(extenders)
         ]
 
@@ -167,7 +167,7 @@ class Extenders:
 
     def _clients_for(self, pod: Pod) -> list[_ExtenderClient]:
         """Return the extenders that manage one of the pod's resources, or apply to all pods."""
-        return [client for client in self._clients if core.concerns(client.settings, pod)]
+        return [client for client in self._clients if core.is_interested(client.settings, pod)]
 
     async def _filter(
         self, client: _ExtenderClient, pod: Pod, nodes: Sequence[NodeInfo]
@@ -221,7 +221,7 @@ class Extenders:
             return default
 
 
-def _remote(index: int, extender: Extender) -> Remote:
+def _http_client(index: int, extender: Extender) -> Remote:
     """Create the HTTP client for an extender. `index` is only for the error message."""
     tls = extender.tls_config
     try:
@@ -236,14 +236,14 @@ def _peer_tls(tls: TlsConfig | None, *, enable_https: bool) -> PeerTls | None:
     if tls is None and not enable_https:
         return None
     tls = tls or TlsConfig()
-    ca = _content(tls.ca_data, tls.ca_file)
-    cert = _content(tls.cert_data, tls.cert_file)
-    pair = (cert, _content(tls.key_data, tls.key_file)) if cert else None
+    ca = _read_tls_setting(tls.ca_data, tls.ca_file)
+    cert = _read_tls_setting(tls.cert_data, tls.cert_file)
+    cert_and_key = (cert, _read_tls_setting(tls.key_data, tls.key_file)) if cert else None
     # With enableHTTPS but no CA, the server's certificate is not verified.
     is_insecure = tls.insecure or (enable_https and not (tls.ca_data or tls.ca_file))
-    return PeerTls(ca, pair, is_insecure=is_insecure)
+    return PeerTls(ca, cert_and_key, is_insecure=is_insecure)
 
 
-def _content(data: str, file: str) -> bytes:
+def _read_tls_setting(data: str, file: str) -> bytes:
     """Return a TLS setting that is given inline in base64, or else as a file."""
     return Path(file).read_bytes() if file and not data else base64.b64decode(data)

@@ -8,9 +8,8 @@ To assume a pod is to count it on its node in the cache, before the API server h
 Several methods here are not `async`, but return a coroutine. They update the cache and the queue at
 once, and leave the API calls to that coroutine, which `_schedule_one` runs as a task.
 
-A change to the cluster cache returns a set of `Change`s, with which `_wake` requeues the pods that
-may fit now. `queue.failed` retries a pod after its backoff, without waiting for such a change. The
-`follow_*` functions register the watch handlers that keep the cache current.
+A change to the cluster cache returns a set of `Change`s, which decide the unschedulable pods to
+retry. The `follow_*` functions register the watch handlers that keep the cache current.
 """
 
 import asyncio
@@ -58,7 +57,7 @@ from .report.attempts import Attempts, Result
 from .report.events import Reporter
 from .report.explanations import Explainer
 
-FINISHED = ("Succeeded", "Failed")
+TERMINAL_PHASES = ("Succeeded", "Failed")
 WATCHED_KINDS = (
     Pod,
     *NODES,
@@ -70,13 +69,20 @@ WATCHED_KINDS = (
     PodDisruptionBudget,
 )
 
-BATCH = 8
+BATCH_PODS = 8
 """Pods scheduled without yielding, so that their bindings share network and disk writes.
 
 Far fewer than the bind slots, so that the API server works on one batch during the next.
 """
 
+_GATED = ""
+"""The only key of the informer index that lists the pods with scheduling gates."""
+
 log = get_logger("scheduler")
+
+
+def _gated_index_keys(pod: Pod) -> tuple[str, ...]:
+    return (_GATED,) if pod.spec.scheduling_gates else ()
 
 
 class Scheduler:
@@ -132,23 +138,31 @@ class Scheduler:
             clock,
         )
         self.attempts = Attempts()
-        self._wakeup = asyncio.Event()
-        """Set when the queue has changed, so that `_next_pod` looks at it again."""
-        # uids of pods that this run is binding or sending to extenders
-        self._in_flight: set[str] = set()
+        self._queue_changed = asyncio.Event()
+        """Makes `_next_pod` look at the queue again."""
+        self._binding_or_at_extenders: set[str] = set()  # pod uids
         self._tasks: dict[asyncio.Task[None], Pod] = {}  # the running binding and reporting tasks
         progress.add(self)
         informers.of(Pod).add_handler(self._on_pod)
-        # This index lists all pods with scheduling gates under the one key "", for `pending`.
-        informers.of(Pod).add_index("gated", lambda pod: ("",) if pod.spec.scheduling_gates else ())
-        follow_nodes(informers, cluster, self._wake, binding_cycle.volumes.wake)
-        follow_volumes(informers, cluster.volumes, binding_cycle.volumes.wake, self._wake)
-        follow_storage_capacity(informers, cluster.volumes.capacity, self._wake)
-        follow_devices(informers, cluster.devices, self._on_claim_of, self._wake)
-        follow_owners(informers, cluster.owners, self._wake)
-        follow_attachments(informers, cluster.attachments, self._wake)
+        informers.of(Pod).add_index("gated", _gated_index_keys)
+        follow_nodes(
+            informers,
+            cluster,
+            self._retry_unschedulable,
+            binding_cycle.volume_binder.wake_pods_waiting_for,
+        )
+        follow_volumes(
+            informers,
+            cluster.volumes,
+            binding_cycle.volume_binder.wake_pods_waiting_for,
+            self._retry_unschedulable,
+        )
+        follow_storage_capacity(informers, cluster.volumes.capacity, self._retry_unschedulable)
+        follow_devices(informers, cluster.devices, self._on_claim_of, self._retry_unschedulable)
+        follow_owners(informers, cluster.owners, self._retry_unschedulable)
+        follow_attachments(informers, cluster.attachments, self._retry_unschedulable)
         if not any(profile.release.disables("VolumeLimitScaling") for profile in profiles):
-            follow_required_drivers(informers, cluster.attachments, self._wake)
+            follow_required_drivers(informers, cluster.attachments, self._retry_unschedulable)
         self.preemptor.follow(informers)
 
     def left(self) -> Iterator[str]:
@@ -165,7 +179,7 @@ class Scheduler:
     def pending(self) -> dict[str, int]:
         """Return the number of pending pods in each sub-queue, including gated pods."""
         counts = self.queue.counts()
-        gated = self._informers.of(Pod).by_index("gated", "")
+        gated = self._informers.of(Pod).by_index("gated", _GATED)
         by_state = {state.value: counts[state] for state in State if state is not State.IN_FLIGHT}
         return by_state | {"gated": sum(map(self._is_responsible_for, gated))}
 
@@ -182,22 +196,22 @@ class Scheduler:
                     queued = await self._next_pod()
                     self._schedule_one(queued, tasks)
                     # Yield after each batch, and after each pod that did not get a node at once.
-                    if cycle % BATCH == 0 or not self._cluster.is_assumed(queued.pod.uid):
+                    if cycle % BATCH_PODS == 0 or not self._cluster.is_assumed(queued.pod.uid):
                         await asyncio.sleep(0)  # yield to events, bindings and preemption
         finally:
-            self._forget_in_flight()
+            self._requeue_interrupted_pods()
 
     async def _next_pod(self) -> Queued:
         """Wait for the next active pod."""
         while True:
-            self._wakeup.clear()
+            self._queue_changed.clear()
             queued = self.queue.pop(self._now_s())
             if queued is not None:
                 return queued
             due_s = self.queue.next_due_s()
             with suppress(TimeoutError):
                 async with asyncio.timeout(None if due_s is None else due_s - self._now_s()):
-                    await self._wakeup.wait()
+                    await self._queue_changed.wait()
 
     def _schedule_one(self, queued: Queued, tasks: asyncio.TaskGroup) -> None:
         """Run a pod's scheduling cycle, and start the task that binds it or reports the failure.
@@ -215,12 +229,12 @@ class Scheduler:
         task = tasks.create_task(work)
         self._tasks[task] = pod.pod
 
-        def done(task: asyncio.Task[None]) -> None:
+        def release_slot(task: asyncio.Task[None]) -> None:
             del self._tasks[task]
             slots.release()
             self._progress.moved()
 
-        task.add_done_callback(done)
+        task.add_done_callback(release_slot)
 
     def _scheduling_cycle(self, pod: PodInfo, profile: Profile) -> Coroutine[Any, Any, None]:
         """Run the scheduling cycle; return the coroutine that completes it. Raises PluginError.
@@ -233,24 +247,26 @@ class Scheduler:
         if isinstance(decision, Unschedulable):
             return self._handle_unschedulable(pod, decision, profile)
         if self._extenders.filters_or_scores(pod.pod):
-            self._in_flight.add(pod.uid)
+            self._binding_or_at_extenders.add(pod.uid)
             return self._call_extenders(pod, dict(decision.totals), profile)
         return self._assume(pod, decision.node, profile)
 
     def _handle_error(
-        self, pod: PodInfo, message: str, *, is_stale: bool = False
+        self, pod: PodInfo, message: str, *, may_be_nominated: bool = False
     ) -> Coroutine[Any, Any, None]:
         """Clear a pod's nomination and requeue it; return the coroutine that reports the error.
 
-        `is_stale` says that nominatedNodeName may have been written since the pod was read.
+        `may_be_nominated` says that nominatedNodeName may have been written since the pod was read.
 
         Kubernetes: `handleSchedulingFailure`.
         """
         self._record_attempt(pod.uid, Result.ERROR)
         self._nominations.remove(pod.uid)
-        self.queue.failed(pod.uid, self._now_s())
-        self._wakeup.set()
-        return self._reporter.failed(pod.pod, "SchedulerError", message, is_stale=is_stale)
+        self.queue.back_off(pod.uid, self._now_s())
+        self._queue_changed.set()
+        return self._reporter.failed(
+            pod.pod, "SchedulerError", message, may_be_nominated=may_be_nominated
+        )
 
     def _handle_unschedulable(
         self, pod: PodInfo, unschedulable: Unschedulable, profile: Profile
@@ -259,15 +275,15 @@ class Scheduler:
 
         Kubernetes: `handleSchedulingFailure`, `RunPostFilterPlugins`.
         """
-        devices = self._binding_cycle.devices
+        device_binder = self._binding_cycle.device_binder
         # An allocated ResourceClaim may keep the pod off nodes that would otherwise fit.
         # `_post_filter` then deallocates that claim.
-        blocking_claim = devices.obstacle(pod, unschedulable)
-        dra_text = devices.post_filter_text(pod, unschedulable, blocking_claim)
+        claim_to_free = device_binder.claim_to_free(pod, unschedulable)
+        dra_text = device_binder.post_filter_text(pod, unschedulable, claim_to_free)
         preemption = self.preemptor.post_filter(pod, unschedulable, profile, dra_text)
         self._record_attempt(pod.uid, Result.UNSCHEDULABLE)
         self.queue.mark_unschedulable(pod.uid, unschedulable.plugins, self._now_s())
-        return self._post_filter(pod, blocking_claim, preemption)
+        return self._post_filter(pod, claim_to_free, preemption)
 
     async def _call_extenders(
         self, pod: PodInfo, node_scores: Mapping[str, int], profile: Profile
@@ -278,9 +294,9 @@ class Scheduler:
             result = await self._extenders.evaluate(pod.pod, nodes, node_scores)
             work = self._resume_after_extenders(pod, result, profile)
         except (ExtenderError, PluginError) as error:
-            self._in_flight.discard(pod.uid)
+            self._binding_or_at_extenders.discard(pod.uid)
             work = self._handle_error(pod, str(error))
-        self._wakeup.set()  # if the pod was requeued, `_next_pod` must recompute its timeout
+        self._queue_changed.set()  # if the pod was requeued, `_next_pod` must recompute its timeout
         if work is not None:
             await work
 
@@ -292,7 +308,7 @@ class Scheduler:
         Return None if nothing is left to do: the pod is gone, or was requeued because the cluster
         changed during the call.
         """
-        self._in_flight.discard(pod.uid)
+        self._binding_or_at_extenders.discard(pod.uid)
         queued = self.queue.find(pod.uid)
         if queued is None or queued.state is not State.IN_FLIGHT:
             return None
@@ -309,7 +325,7 @@ class Scheduler:
             if unschedulable is not None:
                 return self._handle_unschedulable(pod, unschedulable, profile)
         self._nominations.remove(pod.uid)
-        self.queue.failed(pod.uid, self._now_s())
+        self.queue.back_off(pod.uid, self._now_s())
         return None
 
     def _assume(self, pod: PodInfo, node: str, profile: Profile) -> Coroutine[Any, Any, None]:
@@ -324,23 +340,23 @@ class Scheduler:
             binds_volumes=profile.volumes is not None,
             binds_devices=profile.devices is not None,
         )
-        self._in_flight.add(pod.uid)
+        self._binding_or_at_extenders.add(pod.uid)
         return self._bind(pod, plan, profile)
 
     async def _post_filter(
         self,
         pod: PodInfo,
-        blocking_claim: ResourceClaim | None,
+        claim_to_free: ResourceClaim | None,
         preemption: Coroutine[Any, Any, frozenset[str]],
     ) -> None:
         """Run preemption and claim deallocation, and requeue the pods that they affect."""
         affected = await preemption
-        if blocking_claim is not None and self._cluster.node_of(pod.uid) is None:
-            affected |= await self._binding_cycle.devices.post_filter(pod, blocking_claim)
+        if claim_to_free is not None and self._cluster.node_of(pod.uid) is None:
+            affected |= await self._binding_cycle.device_binder.post_filter(pod, claim_to_free)
         for uid in sorted(affected):
             if self.queue.state_of(uid) is State.UNSCHEDULABLE:
-                self.queue.failed(uid, self._now_s())
-                self._wakeup.set()
+                self.queue.back_off(uid, self._now_s())
+                self._queue_changed.set()
 
     async def _bind(self, pod: PodInfo, plan: Plan, profile: Profile) -> None:
         """Run the binding cycle, and undo the assumption if it fails.
@@ -349,7 +365,7 @@ class Scheduler:
         """
         queued = self.queue.find(pod.uid)  # look it up now: the binding's watch event removes it
         outcome, message = await self._binding_cycle.run(pod, plan, profile, self._slots)
-        self._in_flight.discard(pod.uid)
+        self._binding_or_at_extenders.discard(pod.uid)
         match outcome:
             case Outcome.BOUND:
                 if queued is not None:
@@ -358,11 +374,11 @@ class Scheduler:
                 self._reporter.scheduled(pod.pod, plan.node)
             case Outcome.SETTLED_ELSEWHERE:  # the pod is gone, or on another node
                 self.queue.remove(pod.uid)
-                self._wake(self._cluster.forget(pod.uid))
+                self._retry_unschedulable(self._cluster.forget(pod.uid))
             case Outcome.FAILED:
-                self._wake(self._cluster.forget(pod.uid))
+                self._retry_unschedulable(self._cluster.forget(pod.uid))
                 if self.queue.find(pod.uid) is not None:  # neither deleted nor bound meanwhile
-                    await self._handle_error(pod, message, is_stale=True)
+                    await self._handle_error(pod, message, may_be_nominated=True)
 
     def _cancel_binding(self, uid: str) -> bool:
         """Fail the binding of a pod that waits in PreBind; return whether it was waiting."""
@@ -376,17 +392,17 @@ class Scheduler:
         if (queued := self.queue.find(uid)) is not None:
             self.attempts.end(queued, result, self._now_s())
 
-    def _forget_in_flight(self) -> None:
-        """Forget the pods that were being bound on cancellation: their outcome is unknown."""
-        for uid in sorted(self._in_flight):
-            self._wake(self._cluster.forget(uid))
-            self.queue.failed(uid, self._now_s())
-        self._in_flight.clear()
+    def _requeue_interrupted_pods(self) -> None:
+        """Requeue the pods whose tasks were cancelled with `run`: their outcome is unknown."""
+        for uid in sorted(self._binding_or_at_extenders):
+            self._retry_unschedulable(self._cluster.forget(uid))
+            self.queue.back_off(uid, self._now_s())
+        self._binding_or_at_extenders.clear()
         self.preemptor.abandon()
 
     def _on_claim_of(self, pod: Pod) -> None:
         """Handle a change of one of the pod's ResourceClaims."""
-        self._binding_cycle.devices.wake(pod.metadata.uid)
+        self._binding_cycle.device_binder.wake_pod(pod.metadata.uid)
         self._on_pod(pod, pod)
 
     def _on_pod(self, old: Pod | None, new: Pod | None) -> None:
@@ -402,16 +418,19 @@ class Scheduler:
             return
         uid = new.metadata.uid
         old_nomination = old.status.nominated_node_name if old is not None else ""
-        if old_nomination not in (new.status.nominated_node_name, new.spec.node_name):
-            # The pod has lost its nomination without being bound there, which frees that room.
-            self._wake_for_node(old_nomination)
-        is_abandoned = new.metadata.deletion_timestamp is not None and not new.spec.node_name
-        if is_abandoned or new.status.phase in FINISHED:
+        is_still_nominated = new.status.nominated_node_name == old_nomination
+        is_bound_there = new.spec.node_name == old_nomination
+        if not is_still_nominated and not is_bound_there:  # the room that it held there is free
+            self._retry_pods_that_fit_on(old_nomination)
+        is_deleted_before_binding = (
+            new.metadata.deletion_timestamp is not None and not new.spec.node_name
+        )
+        if is_deleted_before_binding or new.status.phase in TERMINAL_PHASES:
             self.queue.remove(uid)
             self._release_pod(uid)
         elif new.spec.node_name:
             self.queue.remove(uid)
-            self._wake(self._cluster.set_pod(new))
+            self._retry_unschedulable(self._cluster.set_pod(new))
         else:
             self._on_pending_pod(old, new)
 
@@ -424,13 +443,15 @@ class Scheduler:
         node = self._nominations.node_of(uid)
         if node and old is not None and old.metadata.labels != new.metadata.labels:
             self._nominations.set(PodInfo.of(new), node)
-            self._wake(frozenset({Change.POD_CHANGED}))
+            self._retry_unschedulable(frozenset({Change.POD_CHANGED}))
         if self._is_responsible_for(new):
             is_new = self.queue.state_of(uid) is None
-            if is_new and (self._cluster.is_assumed(uid) or self._profile_of(new).delay(new)):
+            if is_new and (
+                self._cluster.is_assumed(uid) or self._profile_of(new).held_back_by(new)
+            ):
                 return  # a stale event for an assumed pod, or a gated pod
             self.queue.set(PodInfo.of(new), self._now_s())
-            self._wakeup.set()
+            self._queue_changed.set()
         else:
             self.queue.remove(uid)
 
@@ -441,15 +462,15 @@ class Scheduler:
         """
         node_name = self._cluster.node_of(uid) or self._nominations.node_of(uid)
         self._cluster.remove_pod(uid)
-        self._binding_cycle.stop_waiting(uid)
-        self._wake_for_node(node_name)
+        self._binding_cycle.wake_pod(uid)
+        self._retry_pods_that_fit_on(node_name)
 
-    def _wake_for_node(self, node: str) -> None:
+    def _retry_pods_that_fit_on(self, node: str) -> None:
         """Retry the pods that may fit now that a pod or a nomination has left this node."""
         if node:
             has_room = self._cluster.may_fit_on(node)
             self.queue.wake(frozenset({Change.POD_REMOVED}), self._now_s(), has_room=has_room)
-            self._wakeup.set()
+            self._queue_changed.set()
 
     def _is_responsible_for(self, pod: Pod) -> bool:
         """Whether an unassigned pod is this scheduler's to schedule.
@@ -461,14 +482,14 @@ class Scheduler:
     def _profile_of(self, pod: Pod) -> Profile:
         return self._profiles[scheduler_of(pod)]
 
-    def _wake(self, changes: frozenset[Change], *, claim: str = "") -> None:
+    def _retry_unschedulable(self, changes: frozenset[Change], *, claim: str = "") -> None:
         """Retry the unschedulable pods that the changes may help.
 
         If `claim` is set, only the pods that use that claim are retried.
         """
         if changes:
             self.queue.wake(changes, self._now_s(), claim=claim)
-            self._wakeup.set()
+            self._queue_changed.set()
 
     def _now_s(self) -> float:
         return self._clock.monotonic_s()

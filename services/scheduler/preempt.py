@@ -27,7 +27,7 @@ from pybernetes.tasks import TaskGroup
 from .core.framework import PluginError, PodInfo, Profile
 from .core.nominations import Nominations
 from .core.preemption import (
-    REASON,
+    DISRUPTION_REASON,
     Declined,
     Preemption,
     PreemptionEvaluator,
@@ -55,7 +55,7 @@ class Evictor:
         """Delete the victims gracefully; return those whose deletion failed."""
         async with TaskGroup() as tasks:
             evictions = [
-                (victim, tasks.create_task(self._evict(preemptor, victim.pod, preemption.node)))
+                (victim, tasks.create_task(self._evict_one(preemptor, victim.pod, preemption.node)))
                 for victim in preemption.victims
             ]
         return [victim for victim, task in evictions if not task.result()]
@@ -66,9 +66,9 @@ class Evictor:
         Kubernetes: `clearNominatedNodeName`.
         """
         for info in pods:
-            await self._patch(info.pod, {"nominatedNodeName": None})
+            await self._patch_status(info.pod, {"nominatedNodeName": None})
 
-    async def _evict(self, preemptor: Pod, victim: Pod, node: str) -> bool:
+    async def _evict_one(self, preemptor: Pod, victim: Pod, node: str) -> bool:
         """Mark a victim with DisruptionTarget and delete it; return whether that succeeded."""
         meta = victim.metadata
         scheduler = preemptor.spec.scheduler_name or "default-scheduler"
@@ -76,11 +76,11 @@ class Evictor:
             "type": "DisruptionTarget",
             "status": "True",
             "observedGeneration": meta.generation,
-            "reason": REASON,
+            "reason": DISRUPTION_REASON,
             "message": f"{scheduler}: preempting to accommodate a higher priority pod",
             "lastTransitionTime": timestamps.format(self._clock.now()),
         }
-        if not await self._patch(victim, {"conditions": [condition]}):
+        if not await self._patch_status(victim, {"conditions": [condition]}):
             return False
         try:
             await self._client.delete(Pod, meta.name, meta.namespace, uid=meta.uid)
@@ -90,15 +90,15 @@ class Evictor:
             log.warning("victim not deleted", pod=meta.name, message=error.message)
             return False
         log.info("pod preempted", pod=f"{meta.namespace}/{meta.name}", node=node)
-        self.record(preemptor, victim, node)
+        self.record_event(preemptor, victim, node)
         return True
 
-    def record(self, preemptor: Pod, victim: Pod, node: str, suffix: str = "") -> None:
+    def record_event(self, preemptor: Pod, victim: Pod, node: str, suffix: str = "") -> None:
         """Record a victim's Preempted Event."""
         message = f"Preempted by pod {preemptor.metadata.uid} on node {node}{suffix}"
         self._recorder.event(victim, "Normal", "Preempted", message)
 
-    async def _patch(self, pod: Pod, status: Json) -> bool:
+    async def _patch_status(self, pod: Pod, status: Json) -> bool:
         """Patch a pod's status; return True on success, or if the pod no longer exists."""
         meta = pod.metadata
         try:
@@ -154,30 +154,30 @@ class Preemptor:
         informers.of(PodDisruptionBudget).add_handler(self._on_pdb)
 
     def post_filter(
-        self, pod: PodInfo, unschedulable: Unschedulable, profile: Profile, claims: str
+        self, pod: PodInfo, unschedulable: Unschedulable, profile: Profile, dra_text: str
     ) -> Coroutine[Any, Any, frozenset[str]]:
         """Select victims for an unschedulable pod; return the coroutine that evicts them.
 
-        `claims` is what the DRA plugin's PostFilter adds to the message for a pod that stays
+        `dra_text` is what the DRA plugin's PostFilter adds to the message for a pod that stays
         unschedulable. The coroutine returns the uids of pods to requeue.
 
         Kubernetes: `DefaultPreemption.PostFilter`, `Preempt`.
         """
         if not unschedulable.rejections:
             self._nominations.remove(pod.uid)
-            return self._report(pod, unschedulable.message)
+            return self._report_unschedulable(pod, unschedulable.message)
         # This builds the pod's whole message from the reason why preemption does not help.
-        format_declined = partial(declined_message, unschedulable, profile, claims)
+        format_declined = partial(declined_message, unschedulable, profile, dra_text)
         if profile.preemption is None:
-            return self._report(pod, format_declined(""))
+            return self._report_unschedulable(pod, format_declined(""))
         self.attempts += 1
         candidates = self._evaluator.candidates(pod, unschedulable, profile)
         if isinstance(candidates, Declined):
             if not candidates.keeps_nomination:
                 self._nominations.remove(pod.uid)
-            return self._report(pod, format_declined(candidates.message))
+            return self._report_unschedulable(pod, format_declined(candidates.message))
         if pod.uid in self._awaiting_extenders:
-            return self._report(pod, unschedulable.message)
+            return self._report_unschedulable(pod, unschedulable.message)
         cheapest = best(candidates)
         if cheapest.victims and self._extenders.preempts(pod.pod):
             self._awaiting_extenders.add(pod.uid)
@@ -199,18 +199,20 @@ class Preemptor:
             # The pod may have been deleted, or have got a node, during the call; see `_on_pod`.
             if pod.uid not in self._awaiting_extenders or self._evaluator.is_assigned(pod):
                 return frozenset()
-            valid = [
+            still_valid = [
                 current
                 for candidate in accepted
                 if (current := self._evaluator.revalidate(pod, candidate, profile))
             ]
         except (ExtenderError, PluginError) as error:
-            return await self._report(pod, format_declined(str(error)))
+            return await self._report_unschedulable(pod, format_declined(str(error)))
         finally:
             self._awaiting_extenders.discard(pod.uid)
-        if not valid:
-            return await self._report(pod, format_declined("no candidate node for preemption"))
-        cheapest = best(valid)
+        if not still_valid:
+            return await self._report_unschedulable(
+                pod, format_declined("no candidate node for preemption")
+            )
+        cheapest = best(still_valid)
         if not cheapest.victims:
             return frozenset({pod.uid})  # the victims were deleted meanwhile
         return await self._nominate(pod, unschedulable.message, cheapest, profile)
@@ -242,14 +244,14 @@ class Preemptor:
 
         Kubernetes: `prepareCandidate`, `prepareCandidateAsync`.
         """
-        await self._report(pod, message)
+        await self._report_unschedulable(pod, message)
         # A victim that still waits to be bound returns to the queue instead of being deleted.
         requeued = {victim.uid for victim in preemption.victims if self._cancel_binding(victim.uid)}
         self._evaluator.evicted.difference_update(requeued)
         for victim in preemption.victims:
             if victim.uid in requeued:
                 suffix = " (in kube-scheduler memory)."
-                self._evictor.record(pod.pod, victim.pod, preemption.node, suffix)
+                self._evictor.record_event(pod.pod, victim.pod, preemption.node, suffix)
         victims = tuple(victim for victim in preemption.victims if victim.uid not in requeued)
         undeleted = await self._evictor.evict(pod.pod, replace(preemption, victims=victims))
         self._evaluator.evicted.difference_update(victim.uid for victim in undeleted)
@@ -259,7 +261,7 @@ class Preemptor:
             to_retry.add(pod.uid)
         return frozenset(to_retry)
 
-    async def _report(self, pod: PodInfo, message: str) -> frozenset[str]:
+    async def _report_unschedulable(self, pod: PodInfo, message: str) -> frozenset[str]:
         """Report a pod as unschedulable, unless it has a node by now; requeue no pod."""
         if not self._evaluator.is_assigned(pod):
             node = self._nominations.node_of(pod.uid)
@@ -271,18 +273,22 @@ class Preemptor:
 
         Kubernetes: `UpdateNominatedPod`.
         """
-        if new is None or new.spec.node_name or new.metadata.deletion_timestamp is not None:
+        is_deleted = new is None or new.metadata.deletion_timestamp is not None
+        if new is None or new.spec.node_name or is_deleted:
             if (pod := new or old) is not None:
                 self._awaiting_extenders.discard(pod.metadata.uid)
                 self._nominations.remove(pod.metadata.uid)
-                if new is None or new.metadata.deletion_timestamp is not None:
+                if is_deleted:
                     self._evaluator.evicted.discard(pod.metadata.uid)
             return
         nominated = new.status.nominated_node_name
-        if nominated != (old.status.nominated_node_name if old is not None else ""):
+        previously_nominated = old.status.nominated_node_name if old is not None else ""
+        if nominated != previously_nominated:
             info = PodInfo.of(new)
-            # A pod that is being bound already counts on its node, so "" clears its nomination.
-            self._nominations.set(info, "" if self._evaluator.is_assigned(info) else nominated)
+            if self._evaluator.is_assigned(info):  # it is being bound, and counts on its node
+                self._nominations.remove(info.uid)
+            else:
+                self._nominations.set(info, nominated)
 
     def _on_pdb(self, old: PodDisruptionBudget | None, new: PodDisruptionBudget | None) -> None:
         if (pdb := new or old) is not None:

@@ -300,7 +300,7 @@ def test_columnar_scheduling_matches_per_node_plugins(seed: int) -> None:
             unschedulable.append(info)
             assert actual.rejections.keys() == expected.rejections.keys()
             # the reason may differ on nodes with nominated pods
-            nominated = nominations.ahead_of(info)
+            nominated = nominations.nodes_with_pods_ahead(info)
             for name in expected.rejections.keys() - nominated:
                 assert actual.rejections[name] == expected.rejections[name]
             if not nominated:

@@ -15,7 +15,7 @@ from pybernetes.services.scheduler.core.nominations import Nominations
 from pybernetes.services.scheduler.core.plugins.registry import default_profile
 from pybernetes.services.scheduler.core.preemption import Declined, PreemptionEvaluator, best
 from pybernetes.services.scheduler.core.schedule import Assigned, schedule
-from pybernetes.services.scheduler.core.victims import Victims
+from pybernetes.services.scheduler.core.victims import VictimSelector
 from tests.support import generated_clusters as generated
 
 
@@ -71,7 +71,7 @@ class World:
         for node in self.cluster.snapshot():
             lower = [each for each in node.pods.values() if each.priority < pod.priority]
             expected = self.simulate_victims(pod, node, lower)
-            victims = Victims(pod, self.profile, self.cluster, self.nominations)
+            victims = VictimSelector(pod, self.profile, self.cluster, self.nominations)
             excesses = victims.find_excesses(node, lower)
             if isinstance(excesses, Rejection):
                 assert isinstance(expected, Rejection)
@@ -127,7 +127,7 @@ def test_preemption_in_a_large_cluster_finds_a_node_if_one_exists() -> None:
         if world.rng.random() < 0.9:
             continue
         candidate = world.preempting.choose(pod, decision, world.profile)
-        victims = Victims(pod, world.profile, world.cluster, world.nominations)
+        victims = VictimSelector(pod, world.profile, world.cluster, world.nominations)
         candidates = set()
         for each in world.cluster.snapshot():
             lower = [other for other in each.pods.values() if other.priority < pod.priority]

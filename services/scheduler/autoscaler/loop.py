@@ -115,7 +115,7 @@ class Autoscaler:
 
     async def _step(self) -> float:
         """Decide and act once; return how long to rest."""
-        providers = {
+        provider_by_group = {
             group.name: provider for provider in self._providers for group in provider.groups()
         }
         groups = [group for provider in self._providers for group in provider.groups()]
@@ -130,7 +130,7 @@ class Autoscaler:
         if up.added:
             self._observed.changed.set()  # to follow the new nodes, or to retry
         all_adds_succeeded = await write_all(
-            partial(providers[group].add, group, number)
+            partial(provider_by_group[group].add, group, number)
             for group, numbers in up.added.items()
             for number in sorted(numbers)
         )
@@ -138,7 +138,7 @@ class Autoscaler:
         if down is not None:
             evicted = await self._writer.drain(down, self._observed.nodes, now)
             self._unneeded_since |= {pod.spec.node_name: now for pod in evicted}
-            await write_all(partial(self._remove, providers, node) for node in down.remove)
+            await write_all(partial(self._remove, provider_by_group, node) for node in down.remove)
         retry_s = 0 if all_adds_succeeded else RETRY_S
         return max(PAUSE_MIN_S, spent_s * PAUSE_FACTOR, retry_s)
 
@@ -150,7 +150,7 @@ class Autoscaler:
         now_s = timers.source().time()
         simulation = Simulation(observed.cluster, observed.profiles)
         try:
-            starting = self._add_starting(simulation, groups, now)
+            starting = self._simulate_starting_nodes(simulation, groups, now)
             up = scale_up.plan(
                 simulation,
                 observed.pending.values(),
@@ -181,7 +181,7 @@ class Autoscaler:
         self._scan_due_s = now_s + max(DRAIN_SCAN_S, interval_s)
         return up, down
 
-    def _add_starting(
+    def _simulate_starting_nodes(
         self, simulation: Simulation, groups: Sequence[NodeGroup], now: datetime
     ) -> set[str]:
         """Simulate the starting nodes as Ready, and return their names.
@@ -190,15 +190,17 @@ class Autoscaler:
         starting while its Node is missing or not Ready, for at most START_MAX. This also rebuilds
         `_starting_since`.
         """
-        before = self._starting_since
+        previous_starting_since = self._starting_since
         self._starting_since = {}
         starting = set()
         for group in groups:
             for number in group.members:
                 name = group.node_name(number)
                 node = self._observed.nodes.get("", name)
-                started = node.metadata.creation_timestamp if node else before.get(name)
-                since = started or now
+                known_since = (
+                    node.metadata.creation_timestamp if node else previous_starting_since.get(name)
+                )
+                since = known_since or now
                 is_starting = node is None or any(
                     taint.key == well_known.NOT_READY for taint in node.spec.taints
                 )
@@ -207,14 +209,16 @@ class Autoscaler:
                         self._starting_since[name] = since
                 elif is_starting:
                     self._starting_since[name] = since
-                    simulation.add_node(new_node(group, number), self._observed.daemon_pods)
+                    simulation.set_node_with_daemons(
+                        new_node(group, number), self._observed.daemon_pods
+                    )
                     starting.add(name)
                 elif node is not None and not drain_taint(node):
                     # The node has only just become Ready, and may still lack its DaemonSet pods.
-                    simulation.add_node(node, self._observed.daemon_pods)
+                    simulation.set_node_with_daemons(node, self._observed.daemon_pods)
         return starting
 
-    async def _remove(self, providers: dict[str, Provider], node: Node) -> None:
+    async def _remove(self, provider_by_group: dict[str, Provider], node: Node) -> None:
         group, _, number = node.metadata.name.rpartition("-")
-        await providers[group].remove(group, int(number))
+        await provider_by_group[group].remove(group, int(number))
         log.info("removing node", node=node.metadata.name)

@@ -24,7 +24,7 @@ from ..follow.devices import follow_devices
 from ..follow.nodes import follow_nodes
 from ..follow.owners import follow_owners
 from ..follow.volumes import follow_attachments, follow_volumes
-from ..loop import FINISHED
+from ..loop import TERMINAL_PHASES
 from ..profiles import profiles_of
 
 
@@ -52,16 +52,18 @@ class Observed:
         informers.of(Pod).add_handler(self._on_pod)
         informers.of(PodDisruptionBudget).add_handler(self._on_pdb)
         # Each `follow_` function adds informer handlers that keep a part of `cluster` up to date.
-        follow_nodes(informers, cluster, self._wake)
-        follow_volumes(informers, cluster.volumes, on_change=lambda _name: None, wake=self._wake)
+        follow_nodes(informers, cluster, self._signal_change)
+        follow_volumes(
+            informers, cluster.volumes, on_change=lambda _name: None, wake=self._signal_change
+        )
         follow_devices(
             informers,
             cluster.devices,
             on_claim_changed=lambda pod: self._on_pod(pod, pod),
-            wake=self._wake,
+            wake=self._signal_change,
         )
-        follow_owners(informers, cluster.owners, self._wake)
-        follow_attachments(informers, cluster.attachments, self._wake)
+        follow_owners(informers, cluster.owners, self._signal_change)
+        follow_attachments(informers, cluster.attachments, self._signal_change)
 
     async def start(self) -> None:
         """Start the informers, and wait until they hold the whole cluster."""
@@ -83,20 +85,19 @@ class Observed:
             yield Pod(metadata=metadata, spec=replace(template.spec, containers=containers))
 
     def _on_pod(self, old: Pod | None, new: Pod | None) -> None:
-        """File a pod again as gone, bound or pending. `new` is None if it was deleted."""
+        """Record a pod as gone, bound or pending. `new` is None if it was deleted."""
         uid = (new or old or Pod()).metadata.uid
         self.pending.pop(uid, None)
         self.terminating.pop(uid, None)
-        if new is None or new.status.phase in FINISHED:
-            self._wake(self.cluster.remove_pod(uid))
+        if new is None or new.status.phase in TERMINAL_PHASES:
+            self._signal_change(self.cluster.remove_pod(uid))
         elif new.spec.node_name:
             if end := new.metadata.deletion_timestamp:
                 self.terminating[uid] = end
-            self._wake(self.cluster.set_pod(new))
+            self._signal_change(self.cluster.set_pod(new))
         elif new.metadata.deletion_timestamp is None and not is_daemon(new):
             profile = self.profiles.get(scheduler_of(new))
-            # `delay` reports whether a PreEnqueue plugin holds the pod back.
-            if profile is not None and not profile.delay(new):
+            if profile is not None and not profile.held_back_by(new):
                 self.pending[uid] = PodInfo.of(new)
                 self.changed.set()
 
@@ -106,7 +107,7 @@ class Observed:
         elif old is not None:
             del self.pdbs[f"{old.metadata.namespace}/{old.metadata.name}"]
 
-    def _wake(self, changes: frozenset[Change], *, claim: str = "") -> None:
+    def _signal_change(self, changes: frozenset[Change], *, claim: str = "") -> None:
         """Set `changed` if the cluster has changed while pods are pending.
 
         `changes` has the kinds of change, as the methods of `cluster` return them. `claim` is

@@ -27,7 +27,7 @@ from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Conflict, NotFound, TooManyRequests
 from pybernetes.tasks import TaskGroup
 
-from ..core.autoscaling.drain import TAINT, with_taints
+from ..core.autoscaling.drain import DRAIN_TAINT, with_drain_taint, without_drain_taint
 from ..core.autoscaling.scale_down import ScaleDown
 from ..core.autoscaling.scale_up import ScaleUp
 
@@ -72,7 +72,7 @@ class Writer:
     def __init__(self, client: ObjectsClient, recorder: EventRecorder) -> None:
         self._client = client
         self._recorder = recorder
-        self._reported: dict[tuple[str, str], datetime] = {}
+        self._reported_at: dict[tuple[str, str], datetime] = {}
         """When each refusal was recorded, by pod uid and reason."""
 
     def report(self, up: ScaleUp, groups: Sequence[NodeGroup], now: datetime) -> None:
@@ -86,8 +86,8 @@ class Writer:
             if group.name not in up.added:
                 continue
             size = len(group.members)
-            more = len(up.added[group.name])
-            change = f"{group.name} {size}->{size + more} (max: {group.maximum})"
+            new_size = size + len(up.added[group.name])
+            change = f"{group.name} {size}->{new_size} (max: {group.maximum})"
             messages[group.name] = f"pod triggered scale-up: [{{{change}}}]"
             log.info("adding nodes", group=change)
         for pod, group_name in up.triggers[:EVENTS_MAX]:
@@ -96,14 +96,14 @@ class Writer:
     def _report_refusals(self, up: ScaleUp, now: datetime) -> None:
         """Record the refusals that are new, or that were last recorded REPEAT_AFTER ago."""
         refused = {(pod.metadata.uid, reason): pod for pod, reason in up.refused}
-        self._reported = {
+        self._reported_at = {
             key: reported_at
-            for key, reported_at in self._reported.items()
+            for key, reported_at in self._reported_at.items()
             if key in refused and now < reported_at + REPEAT_AFTER
         }
-        unreported = (key for key in refused if key not in self._reported)
+        unreported = (key for key in refused if key not in self._reported_at)
         for key in list(islice(unreported, EVENTS_MAX)):
-            self._reported[key] = now
+            self._reported_at[key] = now
             _, reason = key
             message = f"pod didn't trigger scale-up: {reason}"
             self._recorder.event(refused[key], "Warning", NOT_TRIGGERED, message)
@@ -117,7 +117,7 @@ class Writer:
         await write_all(writes)
         # A status is an annotation that says why a node stays, or that it is being removed.
         await write_all(
-            partial(self._publish, name, status)
+            partial(self._publish_status, name, status)
             for name, status in down.statuses.items()
             if (node := nodes.get("", name))
             and node.metadata.annotations.get(SCALE_DOWN_STATUS) != status
@@ -126,14 +126,14 @@ class Writer:
 
     async def _taint(self, node: Node, now: datetime) -> None:
         """Begin a node's removal: add the autoscaler's NoSchedule taint, with the current time."""
-        taint = msgspec.structs.replace(TAINT, value=str(int(now.timestamp())))
-        await self._set_taints(with_taints(node, taint), workloads_checksum=None)
+        taint = msgspec.structs.replace(DRAIN_TAINT, value=str(int(now.timestamp())))
+        await self._set_taints(with_drain_taint(node, taint), workloads_checksum=None)
         self._recorder.event(node, "Normal", "ScaleDown", "marked the node as toBeDeleted")
 
     async def _untaint(self, node: Node, down: ScaleDown) -> None:
         """Abandon a node's removal: take the autoscaler's taint off, and note the failure."""
-        untainted = with_taints(node)  # keeps only the taints that are not the autoscaler's
-        await self._set_taints(untainted, workloads_checksum=down.workloads)
+        untainted = without_drain_taint(node)
+        await self._set_taints(untainted, workloads_checksum=down.workloads_checksum)
         message = f"the node stays: {down.statuses[node.metadata.name]}"
         self._recorder.event(node, "Warning", "ScaleDownFailed", message)
 
@@ -164,6 +164,6 @@ class Writer:
             evicted.append(pod)
             self._recorder.event(pod, "Normal", "ScaleDown", "deleting pod for node scale down")
 
-    async def _publish(self, name: str, status: str) -> None:
+    async def _publish_status(self, name: str, status: str) -> None:
         patch = {"metadata": {"annotations": {SCALE_DOWN_STATUS: status}}}
         await self._client.patch(Node, name, patch)

@@ -1,8 +1,6 @@
 """The binding cycle: prepares a pod's volumes and devices, then binds it to its node.
 
-Meanwhile the pod is "assumed": the scheduler's cache already counts it on that node. A `Plan` names
-the node, and the PVCs to bind or provision there. In a `Profile`, `volumes` and `devices` are None
-if the respective plugin is disabled.
+Meanwhile the pod is "assumed": the scheduler's cache already counts it on that node.
 """
 
 import asyncio
@@ -18,17 +16,18 @@ from .volumes import VolumeBinder
 class BindingCycle:
     """Binds pods for which the scheduling loop has chosen a node.
 
-    The caller holds one of the `slots`, which limit concurrent bindings. That slot is released
-    while a pod waits for volumes or devices, which can take minutes. For these two steps,
-    `Outcome.BOUND` means that the cycle may continue.
+    `slots` limit the concurrent bindings. The caller acquires a slot before `run`, and releases it
+    afterwards. In between, a pod gives its slot up while it waits for volumes or devices, which can
+    take minutes. If that wait raises or is cancelled, the slot is not acquired again. That is safe,
+    because the scheduling loop then ends too, and its next run creates new slots.
     """
 
     def __init__(
-        self, cluster: Cluster, pods: Binder, volumes: VolumeBinder, reporter: Reporter
+        self, cluster: Cluster, pod_binder: Binder, volume_binder: VolumeBinder, reporter: Reporter
     ) -> None:
-        self.volumes = volumes
-        self.devices = pods.devices
-        self._pods = pods
+        self.volume_binder = volume_binder
+        self.device_binder = pod_binder.device_binder
+        self._pod_binder = pod_binder
         self._cluster = cluster
         self._reporter = reporter
 
@@ -39,52 +38,68 @@ class BindingCycle:
 
         Kubernetes: `bindingCycle`, `RunPreBindPlugins`.
         """
-        outcome, message = await self._bind_volumes(pod, plan, profile, slots)
+        volume_error = await self._bind_volumes(pod, plan, profile, slots)
         # Wait for pending status patches, so that no old failure is written after the binding.
         await self._reporter.flush(pod.uid)
-        if outcome is Outcome.BOUND:
-            outcome, message = await self._bind_devices(pod, plan.node, profile, slots)
-        if outcome is Outcome.BOUND:
-            has_devices = profile.devices is not None
-            outcome, message = await self._pods.bind(pod.pod, plan.node, has_devices=has_devices)
-            if outcome is Outcome.FAILED and has_devices:
-                await self.devices.unreserve(pod.pod)
+        if volume_error is not None:
+            return Outcome.FAILED, volume_error
+
+        device_error = await self._bind_devices_with_conditions(pod, plan.node, profile, slots)
+        if device_error is not None:
+            return Outcome.FAILED, device_error
+
+        # `Binder.bind` first binds any devices that are not bound yet, and then the pod.
+        is_dra_enabled = profile.devices is not None
+        outcome, message = await self._pod_binder.bind(
+            pod.pod, plan.node, binds_devices=is_dra_enabled
+        )
+        if outcome is Outcome.FAILED and is_dra_enabled:
+            await self.device_binder.unreserve(pod.pod)
         return outcome, message
 
     def is_waiting(self, uid: str) -> bool:
         """Whether a pod is waiting for a provisioner or a device driver."""
-        return self.volumes.is_waiting(uid) or self.devices.is_waiting(uid)
+        return self.volume_binder.is_waiting(uid) or self.device_binder.is_waiting(uid)
 
-    def stop_waiting(self, uid: str) -> None:
-        """End the wait of a pod that is no longer assumed."""
-        self.volumes.stop_waiting(uid)
-        self.devices.wake(uid)
+    def wake_pod(self, uid: str) -> None:
+        """Wake a waiting pod, so that its binding fails at once if it is no longer assumed."""
+        self.volume_binder.wake_pod(uid)
+        self.device_binder.wake_pod(uid)
 
     async def _bind_volumes(
         self, pod: PodInfo, plan: Plan, profile: Profile, slots: asyncio.Semaphore
-    ) -> tuple[Outcome, str]:
-        if not plan or profile.volumes is None:  # a plan without PVCs is false
-            return Outcome.BOUND, ""
+    ) -> str | None:
+        """Bind the plan's PVCs and wait for them; return an error message if that fails."""
+        if plan.is_empty or profile.volumes is None:
+            return None
         slots.release()
         try:
-            if profile.nominates_waiting:  # show the chosen node in status.nominatedNodeName
+            if profile.nominates_waiting_pods:
                 await self._reporter.nominate(pod.pod, plan.node)
-            result = await self.volumes.bind(pod.uid, plan, profile.volumes.bind_timeout_seconds)
+            error = await self.volume_binder.bind(
+                pod.uid, plan, profile.volumes.bind_timeout_seconds
+            )
         finally:
             # Whatever the outcome, the cache stops assuming the plan's volume bindings.
             self._cluster.volumes.forget(plan)
         await slots.acquire()
-        return result
+        return error
 
-    async def _bind_devices(
+    async def _bind_devices_with_conditions(
         self, pod: PodInfo, node: str, profile: Profile, slots: asyncio.Semaphore
-    ) -> tuple[Outcome, str]:
+    ) -> str | None:
+        """If a pod's devices have binding conditions, bind the devices and wait until they are met.
+
+        Return an error message if that fails.
+        """
         if profile.devices is None or not self._cluster.devices.has_binding_conditions(pod):
-            return Outcome.BOUND, ""
+            return None
         self._reporter.binding_conditions_pending(pod.pod, node)
         slots.release()
-        if profile.nominates_waiting:
+        if profile.nominates_waiting_pods:
             await self._reporter.nominate(pod.pod, node)
-        error = await self.devices.bind_and_wait(pod.pod, node, profile.devices.binding_timeout_s)
+        error = await self.device_binder.bind_and_wait(
+            pod.pod, node, profile.devices.binding_timeout_s
+        )
         await slots.acquire()
-        return (Outcome.FAILED, DEVICES_FAILED + error) if error else (Outcome.BOUND, "")
+        return DEVICES_FAILED + error if error else None

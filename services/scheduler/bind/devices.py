@@ -2,10 +2,10 @@
 
 PreBind (`bind`) writes the allocations that the scheduler has chosen, and reserves the claims for
 the pod. Unreserve (`unreserve`) takes the reservations back if the binding fails. PostFilter
-(`post_filter`) frees an *obstacle*: a claim whose allocation keeps its own pod unschedulable.
+(`post_filter`) frees a claim whose allocation keeps its own pod unschedulable.
 
-If a pod asks for devices as extended resources, the scheduler creates the claim itself, with the
-name `claim_name(pod)`. Such a claim from an earlier, failed attempt is a *leftover*.
+If a pod asks for devices as extended resources, the scheduler creates the claim itself. Such an
+extended claim from an earlier, failed attempt is a *leftover*.
 
 `cluster.devices` is the scheduler's cache of claims. It also holds the *assumed* allocations, which
 are chosen but not yet written. `apply_write` updates it without waiting for the watch event.
@@ -25,7 +25,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.rules import device_claims
 
 from ..core.cluster import Cluster
-from ..core.devices.extended import claim_name
+from ..core.devices.extended import extended_claim_name
 from ..core.devices.inventory import NOT_AVAILABLE, is_available_on
 from ..core.devices.results import readiness
 from ..core.framework import PodInfo
@@ -44,7 +44,7 @@ class DeviceBinder:
         self._client = client
         self._cluster = cluster
         self._clock = clock
-        self._waiting: dict[str, asyncio.Event] = {}  # by pod uid
+        self._wakeups: dict[str, asyncio.Event] = {}  # by pod uid
 
     async def bind(self, pod: Pod, node: str) -> None:
         """Write the allocations of a pod's ResourceClaims, and reserve them for the pod.
@@ -75,7 +75,7 @@ class DeviceBinder:
         Return "" on success. On failure, release the devices and return the reason.
         """
         uid = pod.metadata.uid
-        wakeup = self._waiting[uid] = asyncio.Event()
+        wakeup = self._wakeups[uid] = asyncio.Event()
         try:
             async with asyncio.timeout(timeout_s) as timeout:
                 await self.bind(pod, node)
@@ -90,7 +90,7 @@ class DeviceBinder:
         except errors.ApiError as error:
             failure = error.message
         finally:
-            del self._waiting[uid]
+            del self._wakeups[uid]
         if failure:
             await self.unreserve(pod, deallocates=True)
         return failure
@@ -135,13 +135,13 @@ class DeviceBinder:
             if live_pod.spec.node_name:
                 return  # a Binding may take effect although its request failed
             for claim in claims:
-                await self._unreserve(claim, pod, deallocates=deallocates)
+                await self._unreserve_claim(claim, pod, deallocates=deallocates)
         except errors.NotFound:
             log.debug("pod or claim deleted before its reservation", pod=meta.name)
         except errors.ApiError as error:  # the removal is retried if a later binding fails too
             log.warning("reservation not removed", pod=meta.name, message=error.message)
 
-    async def _unreserve(self, claim: ResourceClaim, pod: Pod, *, deallocates: bool) -> None:
+    async def _unreserve_claim(self, claim: ResourceClaim, pod: Pod, *, deallocates: bool) -> None:
         while device_claims.is_reserved(claim, pod):
             others = [ref for ref in claim.status.reserved_for if ref.uid != pod.metadata.uid]
             status: Json = {"reservedFor": msgspec.to_builtins(others) or None}
@@ -156,14 +156,14 @@ class DeviceBinder:
 
     def is_waiting(self, uid: str) -> bool:
         """Whether a pod is waiting for device binding conditions."""
-        return uid in self._waiting and not self._waiting[uid].is_set()
+        return uid in self._wakeups and not self._wakeups[uid].is_set()
 
-    def wake(self, uid: str) -> None:
+    def wake_pod(self, uid: str) -> None:
         """Wake a waiting pod, because one of its ResourceClaims changed or the pod was deleted."""
-        if (wakeup := self._waiting.get(uid)) is not None:
+        if (wakeup := self._wakeups.get(uid)) is not None:
             wakeup.set()
 
-    def obstacle(self, pod: PodInfo, unschedulable: Unschedulable) -> ResourceClaim | None:
+    def claim_to_free(self, pod: PodInfo, unschedulable: Unschedulable) -> ResourceClaim | None:
         """Return the claim that PostFilter should free for a pod, if there is one.
 
         That is the pod's leftover claim. Otherwise it is a claim that no other pod has reserved,
@@ -177,28 +177,28 @@ class DeviceBinder:
         return self._cluster.devices.blocking_claim(pod.pod, nodes)
 
     def post_filter_text(
-        self, pod: PodInfo, unschedulable: Unschedulable, obstacle: ResourceClaim | None
+        self, pod: PodInfo, unschedulable: Unschedulable, claim_to_free: ResourceClaim | None
     ) -> str:
         """Return what PostFilter adds to an unschedulable pod's message."""
-        if obstacle is not None:
-            is_leftover = obstacle.metadata.name == claim_name(pod.pod)
+        if claim_to_free is not None:
+            is_leftover = claim_to_free.metadata.name == extended_claim_name(pod.pod)
             return f"{'deletion' if is_leftover else 'deallocation'} of ResourceClaim completed"
-        # `concerns` means that the pod uses DRA. `is_for_all` means that a PreFilter rejected the
-        # pod before any node was tried.
-        has_claims = self._cluster.devices.concerns(pod) and not unschedulable.is_for_all
-        return "still not schedulable" if has_claims else "no new claims to deallocate"
+        were_claims_tried = (
+            self._cluster.devices.are_needed_by(pod) and not unschedulable.is_from_prefilter
+        )
+        return "still not schedulable" if were_claims_tried else "no new claims to deallocate"
 
-    async def post_filter(self, pod: PodInfo, obstacle: ResourceClaim) -> frozenset[str]:
-        """Delete or deallocate a pod's `obstacle`, unless the claim has changed since it was read.
+    async def post_filter(self, pod: PodInfo, claim_to_free: ResourceClaim) -> frozenset[str]:
+        """Delete or deallocate a pod's `claim_to_free`, unless it has changed since it was read.
 
         Return the uids to requeue: the pod's if the write failed, and otherwise none, because the
         claim's watch event then requeues the pod.
 
         Kubernetes: `DynamicResources.PostFilter`.
         """
-        if obstacle.metadata.name == claim_name(pod.pod):
-            return await self._discard(obstacle, pod.uid)
-        return frozenset() if await self._deallocate(obstacle) else frozenset({pod.uid})
+        if claim_to_free.metadata.name == extended_claim_name(pod.pod):
+            return await self._delete_leftover(claim_to_free, pod.uid)
+        return frozenset() if await self._deallocate(claim_to_free) else frozenset({pod.uid})
 
     async def _deallocate(self, claim: ResourceClaim) -> bool:
         """Clear a ResourceClaim's allocation; return whether the write succeeded."""
@@ -208,7 +208,7 @@ class DeviceBinder:
             return False
         return True
 
-    async def _discard(self, claim: ResourceClaim, pod_uid: str) -> frozenset[str]:
+    async def _delete_leftover(self, claim: ResourceClaim, pod_uid: str) -> frozenset[str]:
         """Delete a leftover ResourceClaim. Return the pod's uid, for a requeue, if that fails.
 
         Kubernetes: `deleteClaim`.

@@ -36,20 +36,20 @@ class Binder:
     def __init__(
         self,
         client: ObjectsClient,
-        devices: DeviceBinder,
+        device_binder: DeviceBinder,
         extenders: Extenders,
         rng: random.Random,
     ) -> None:
         self._client = client
         self._extenders = extenders
-        self.devices = devices
+        self.device_binder = device_binder
         self._rng = rng
 
-    async def bind(self, pod: Pod, node: str, *, has_devices: bool = True) -> tuple[Outcome, str]:
+    async def bind(self, pod: Pod, node: str, *, binds_devices: bool = True) -> tuple[Outcome, str]:
         """Bind a pod; return the outcome, and the message on failure.
 
-        The pod's devices are bound first. Then a scheduler extender may bind the pod; if none
-        does, a Binding is created.
+        With `binds_devices`, the pod's devices are bound first. Then a scheduler extender may bind
+        the pod; if none does, a Binding is created.
 
         Kubernetes: `Scheduler.bind`, `RunBindPlugins`.
         """
@@ -58,12 +58,12 @@ class Binder:
         while True:
             error_prefix = DEVICES_FAILED  # names the step that is running, for its error message
             try:
-                if has_devices:
-                    await self.devices.bind(pod, node)
+                if binds_devices:
+                    await self.device_binder.bind(pod, node)
                 error_prefix = ""
                 if not await self._extenders.bind(pod, node):
                     error_prefix = 'running Bind plugin "DefaultBinder": '
-                    await self._create(pod, node)
+                    await self._create_binding(pod, node)
             except (errors.Unavailable, errors.Timeout) as error:
                 wait_s = delay_s(
                     attempt, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S, rng=self._rng
@@ -77,7 +77,7 @@ class Binder:
             attempt += 1
             await asyncio.sleep(wait_s)
 
-    async def _create(self, pod: Pod, node: str) -> None:
+    async def _create_binding(self, pod: Pod, node: str) -> None:
         """Create the pod's Binding. Kubernetes: `DefaultBinder.Bind`."""
         meta = pod.metadata
         binding: Json = {

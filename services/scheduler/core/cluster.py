@@ -120,7 +120,7 @@ class Cluster:
             node is None or size.priority > min_priority or node.has_room(size.requests)
         )
 
-    def users(self, claim: str) -> int:
+    def count_pvc_users(self, claim: str) -> int:
         """Return how many assigned pods use a PVC."""
         return len(self._claim_users.get(claim, ()))
 
@@ -163,7 +163,7 @@ class Cluster:
         node_name = pod.spec.node_name
         old_node_name = self._node_by_pod.get(uid)
         cached = self._nodes[old_node_name].pods[uid] if old_node_name is not None else None
-        is_new = cached is None or old_node_name != node_name or uid in self._assumed
+        is_newly_bound = cached is None or old_node_name != node_name or uid in self._assumed
         self._assumed.discard(uid)
         has_same_metadata = cached is not None and _has_same_metadata(cached.pod, pod)
         # `held_spec` is the spec with the resources that the pod holds during a resize.
@@ -173,21 +173,20 @@ class Cluster:
                 self._nodes[node_name].pods[uid] = replace(cached, pod=pod)
             return frozenset()  # a status-only change, the most frequent event
         info = PodInfo.of(pod)
-        # `weighs_like` is true if both versions affect the scheduling of other pods equally. The
-        # node's totals and counts then stay the same, so only the entry is replaced.
-        if cached is not None and old_node_name == node_name and cached.weighs_like(info):
-            self._nodes[node_name].pods[uid] = info  # typically the confirmation of an assumed pod
+        if cached is not None and old_node_name == node_name and cached.has_same_effect_as(info):
+            # The node's totals stay the same. Typically, the watch has confirmed an assumed pod.
+            self._nodes[node_name].pods[uid] = info
         else:
             if old_node_name != node_name:
                 self.remove_pod(uid)
             self.put(info, node_name)
-        changes = {Change.POD_ADDED} if is_new else set()
-        if cached is not None and (
-            old_node_name != node_name or _has_decreased(cached.requests, info.requests)
-        ):
-            changes.add(Change.POD_REMOVED)  # a move or a shrink frees resources, as a removal does
-        if cached is not None and not has_same_metadata:
-            changes.add(Change.POD_CHANGED)
+        changes = {Change.POD_ADDED} if is_newly_bound else set()
+        if cached is not None:
+            has_moved = old_node_name != node_name
+            if has_moved or _has_decreased(cached.requests, info.requests):
+                changes.add(Change.POD_REMOVED)  # this frees resources, as a removal does
+            if not has_same_metadata:
+                changes.add(Change.POD_CHANGED)
         return frozenset(changes)
 
     def remove_pod(self, uid: str) -> frozenset[Change]:
@@ -242,12 +241,11 @@ class Cluster:
 
         Kubernetes: `AssumePod`, `RunReservePluginsReserve`.
         """
-        has_plan = binds_volumes and pod.claims
-        plan = self.volumes.plan(pod.pod, self._nodes[node]) if has_plan else Plan(node)
+        needs_volumes = binds_volumes and pod.claims
+        plan = self.volumes.plan(pod.pod, self._nodes[node]) if needs_volumes else Plan(node)
         if isinstance(plan, str):  # the reason why the volumes cannot be bound there
             raise ValueError(f"{node} cannot run {pod.uid}: {plan}")
-        # `concerns` is true for a pod that needs DRA devices.
-        if binds_devices and self.devices.concerns(pod):
+        if binds_devices and self.devices.are_needed_by(pod):
             self.devices.assume(pod, self._nodes[node])
         self.volumes.assume(plan)
         self.put(pod, node)

@@ -7,7 +7,6 @@ a preemption; `Nominations.rejection` runs the filter plugins with those pods ta
 """
 
 from collections.abc import Mapping, Sequence
-from operator import mul
 
 import msgspec
 
@@ -18,7 +17,7 @@ from .cluster import Cluster
 from .framework import NodeInfo, PodInfo, Profile, Rejection, scheduler_of
 from .nominations import Nominations
 from .preemption import Declined, Preemption, PreemptionEvaluator
-from .queue import Queued, State
+from .queue import NO_NODES, Queued, State
 from .schedule import Unschedulable
 
 IN_QUEUE = "is in the scheduling queue"
@@ -82,26 +81,29 @@ def _explain(
         from .columns.decide import Columns  # loads NumPy
 
         # `Columns` computes the same as `evaluate_nodes`, but on arrays of all nodes at once.
-        rejections, names, scores = cluster.view(Columns).evaluate(pod, profile, nominations)
+        rejections, feasible_names, scores_by_plugin = cluster.view(Columns).evaluate(
+            pod, profile, nominations
+        )
     else:
-        rejections, names, scores = evaluate_nodes(pod, profile, cluster.snapshot(), nominations)
-    if not names:
+        rejections, feasible_names, scores_by_plugin = evaluate_nodes(
+            pod, profile, cluster.snapshot(), nominations
+        )
+    if not feasible_names:
         # No node is feasible. Without rejections there are no nodes, and so nothing to preempt.
         preemption = (
             evaluator.choose(pod, Unschedulable(rejections), profile) if rejections else None
         )
         return Explanation(rejections, eviction=preemption)
     weights = [weight for _, weight in profile.scores]
-    # `scores` has one list per plugin, so `zip` yields each node with its score from every plugin.
-    # A node's total is the weighted sum of these scores.
-    candidates = [
-        Scored(name, sum(map(mul, weights, node_scores)), node_scores)
-        for name, *node_scores in zip(names, *scores, strict=True)
-    ]
+    candidates = []
+    for index, name in enumerate(feasible_names):
+        node_scores = [plugin_scores[index] for plugin_scores in scores_by_plugin]
+        total = sum(weight * score for weight, score in zip(weights, node_scores, strict=True))
+        candidates.append(Scored(name, total, node_scores))
     return Explanation(
         rejections,
-        sorted(candidates, key=lambda candidate: (-candidate.total, candidate.node)),
-        [(plugin.name, weight) for plugin, weight in profile.scores],
+        candidates=sorted(candidates, key=lambda candidate: (-candidate.total, candidate.node)),
+        scorers=[(plugin.name, weight) for plugin, weight in profile.scores],
     )
 
 
@@ -137,25 +139,24 @@ def skip_reason(pod: Pod, profiles: Mapping[str, Profile]) -> str:
     if profile is None:
         names = ", ".join(profiles)
         return f"uses schedulerName {scheduler_of(pod)}, but this scheduler is {names}"
-    # `delay` returns the PreEnqueue plugin that holds the pod back, such as SchedulingGates.
-    if not pod.spec.node_name and (delay := profile.delay(pod)):
-        plugin, reason = delay
+    if not pod.spec.node_name and (gate := profile.held_back_by(pod)):
+        plugin, reason = gate
         return f"is gated: {reason} ({plugin})"
     return ""
 
 
 def describe_queue_state(queued: Queued, now_s: float) -> str:
     """Describe the queue state of a pending pod."""
-    due_s = max(0.0, queued.due_s - now_s)
+    wait_s = max(0.0, queued.due_s - now_s)
     match queued.state:
         case State.ACTIVE:
             return IN_QUEUE
         case State.IN_FLIGHT:
             return "is being scheduled"
         case State.BACKING_OFF:
-            return f"failed {_times(queued.attempts)} and will be retried in {due_s:.1f} s"
+            return f"failed {_times(queued.attempts)} and will be retried in {wait_s:.1f} s"
         case State.UNSCHEDULABLE:
-            plugins = ", ".join(sorted(filter(None, queued.rejected_by))) or "the lack of nodes"
+            plugins = ", ".join(sorted(queued.rejected_by - {NO_NODES})) or "the lack of nodes"
             text = f"is unschedulable because of {plugins}"
             return f"{text}; it was rejected {_times(queued.attempts)}"
 

@@ -41,7 +41,7 @@ class ExtenderResult:
     rejected: Mapping[str, Rejection]
 
 
-def concerns(extender: Extender, pod: Pod) -> bool:
+def is_interested(extender: Extender, pod: Pod) -> bool:
     """Whether an extender manages any of a pod's resources, or applies to all pods.
 
     Kubernetes: `IsInterested`.
@@ -69,7 +69,7 @@ def parse_rejections(
     extender: Extender, response: Any, sent: Sequence[NodeInfo]
 ) -> dict[str, Rejection]:
     """Parse a filter response into the rejected nodes. Raises ValueError."""
-    fields = _result(response, _FILTER_RESULT)
+    fields = _decode_response(response, _FILTER_RESULT)
     # The response lists the nodes that passed the filter, as names or as whole objects.
     names = fields.get("NodeNames") if extender.node_cache_capable else None
     if names is None:
@@ -128,7 +128,7 @@ def parse_preemptions(
     Kubernetes: `convertToVictims`.
     """
     candidates = []
-    by_node = _result(response, _PREEMPTION_RESULT).get("NodeNameToMetaVictims", {})
+    by_node = _decode_response(response, _PREEMPTION_RESULT).get("NodeNameToMetaVictims", {})
     for node, victims in by_node.items():
         uids = [victim.get("UID", "") for victim in victims.get("Pods", ())]
         if not uids:
@@ -147,11 +147,11 @@ def parse_preemptions(
 
 def is_bound(response: Any) -> bool:
     """Return True for a bind response without an error. Raises ValueError."""
-    _result(response, {"Error": str})
+    _decode_response(response, {"Error": str})
     return True
 
 
-def _result(response: Any, shape: Mapping[str, Any]) -> Json:
+def _decode_response(response: Any, shape: Mapping[str, Any]) -> Json:
     """Decode a response. Raises ValueError if it is malformed, or reports an error."""
     fields: Json = unmarshal(response, shape, folds_case=True)
     if error := fields.get("Error"):

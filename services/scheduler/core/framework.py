@@ -29,7 +29,7 @@ from .settings.arguments import DefaultPreemptionArgs, DynamicResourcesArgs, Vol
 SCORE_MAX = 100
 """Scores are 0 (worst) to 100 before they are weighted."""
 
-DEFAULT_NAME = "default-scheduler"
+DEFAULT_SCHEDULER_NAME = "default-scheduler"
 
 
 class Change(Enum):
@@ -121,7 +121,7 @@ class PodInfo:
         """The pod's priority and requests, as a hashable value."""
         return Size(self.priority, frozenset(self.requests.items()))
 
-    def weighs_like(self, other: "PodInfo") -> bool:
+    def has_same_effect_as(self, other: "PodInfo") -> bool:
         """Whether the two pods have the same effect on the scheduling of others."""
         own_traits = self.priority, self.alike, self.requests, self.counted, self.host_ports
         other_traits = other.priority, other.alike, other.requests, other.counted, other.host_ports
@@ -149,9 +149,7 @@ class NodeInfo:
     """The hostPorts in use."""
 
     def set_node(self, node: Node) -> None:
-        """Update the Node object and the allocatable amounts, which are capped to fit in an
-        int64.
-        """
+        """Update the Node object and the allocatable amounts, capped to fit in an int64."""
         self.node = node
         self.allocatable = capped(resources.amounts(node.status.allocatable))
 
@@ -280,7 +278,7 @@ class Profile:
     prefilters: tuple[PreFilter, ...] = ()
     prescores: tuple[PreScore, ...] = ()
     preenqueues: tuple[PreEnqueue, ...] = ()
-    name: str = DEFAULT_NAME
+    name: str = DEFAULT_SCHEDULER_NAME
     """The `schedulerName` of the pods that use it."""
     preemption: DefaultPreemptionArgs | None = DefaultPreemptionArgs()
     """The preemption settings; None if preemption is disabled."""
@@ -293,12 +291,12 @@ class Profile:
 
     If so, it appears in the messages about unschedulable pods.
     """
-    nominates_waiting: bool = True
+    nominates_waiting_pods: bool = True
     """Whether a pod that waits in PreBind gets a nominatedNodeName."""
     release: Release = DEFAULT
     """The Kubernetes release that the cluster emulates."""
 
-    def delay(self, pod: Pod) -> tuple[str, str] | None:
+    def held_back_by(self, pod: Pod) -> tuple[str, str] | None:
         """Return the name and reason of the PreEnqueue plugin that holds a pod back, or None.
 
         Kubernetes: `runPreEnqueuePlugins`.
@@ -319,7 +317,7 @@ class Profile:
 
 def scheduler_of(pod: Pod) -> str:
     """Return the pod's schedulerName, or the default."""
-    return pod.spec.scheduler_name or DEFAULT_NAME
+    return pod.spec.scheduler_name or DEFAULT_SCHEDULER_NAME
 
 
 def hints_of(profiles: Iterable[Profile]) -> dict[str, frozenset[Change]]:

@@ -17,14 +17,14 @@ class Nominations:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._pods: dict[str, dict[str, PodInfo]] = {}  # by node, then uid
-        self._nodes: dict[str, str] = {}  # by uid
+        self._pods_by_node: dict[str, dict[str, PodInfo]] = {}  # the inner key is the uid
+        self._node_by_uid: dict[str, str] = {}
         self.revision = 0
         """Incremented on every change."""
 
     def node_of(self, uid: str) -> str:
         """Return a pod's nominated node; empty if it has none."""
-        return self._nodes.get(uid, "")
+        return self._node_by_uid.get(uid, "")
 
     def set(self, pod: PodInfo, node: str) -> None:
         """Nominate a pod for a node; an empty `node` clears the nomination.
@@ -34,17 +34,17 @@ class Nominations:
         self.remove(pod.uid)
         if node:
             self.revision += 1
-            self._nodes[pod.uid] = node
-            self._pods.setdefault(node, {})[pod.uid] = pod
+            self._node_by_uid[pod.uid] = node
+            self._pods_by_node.setdefault(node, {})[pod.uid] = pod
 
     def remove(self, uid: str) -> None:
         """Clear a pod's nomination. Kubernetes: `DeleteNominatedPodIfExists`."""
-        node = self._nodes.pop(uid, None)
+        node = self._node_by_uid.pop(uid, None)
         if node is not None:
             self.revision += 1
-            del self._pods[node][uid]
-            if not self._pods[node]:
-                del self._pods[node]
+            del self._pods_by_node[node][uid]
+            if not self._pods_by_node[node]:
+                del self._pods_by_node[node]
 
     def lower_priority_pods(self, pod: PodInfo, node: str) -> list[PodInfo]:
         """Return the lower-priority pods nominated for a node.
@@ -57,11 +57,11 @@ class Nominations:
             if nominee.priority < pod.priority
         ]
 
-    def ahead_of(self, pod: PodInfo) -> list[str]:
+    def nodes_with_pods_ahead(self, pod: PodInfo) -> list[str]:
         """Return the nodes for which other pods of equal or higher priority are nominated."""
         return [
             node
-            for node, pods in self._pods.items()
+            for node, pods in self._pods_by_node.items()
             if any(
                 nominee.priority >= pod.priority and nominee.uid != pod.uid
                 for nominee in pods.values()
@@ -81,7 +81,7 @@ class Nominations:
 
     def _unassigned_nominees(self, node: str) -> Iterator[PodInfo]:
         """Yield the pods nominated for a node that are neither bound nor assumed."""
-        for nominee in self._pods.get(node, {}).values():
+        for nominee in self._pods_by_node.get(node, {}).values():
             if self._cluster.node_of(nominee.uid) is None:
                 yield nominee
 

@@ -80,9 +80,11 @@ class Countable(Protocol):
     candidate victim.
     """
 
-    def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterable[Excess]:
+    def excesses(
+        self, pod: PodInfo, node: NodeInfo, lower_priority_pods: Sequence[PodInfo]
+    ) -> Iterable[Excess]:
         """Yield every excess that keeps a pod off a node; nothing if the pod fits.
 
-        `lower` are the pods that may be evicted. Evicting them must not increase any excess.
+        `lower_priority_pods` may be evicted. Evicting them must not increase any excess.
         """
         ...

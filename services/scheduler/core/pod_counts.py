@@ -44,11 +44,11 @@ class CountQuery:
     with_terminating: bool = True
     """Whether terminating pods count."""
 
-    def matches(self, pod: Pod, namespace: Mapping[str, str]) -> bool:
-        """Whether a pod counts; `namespace` holds the labels of its namespace."""
+    def matches(self, pod: Pod, namespace_labels: Mapping[str, str]) -> bool:
+        """Whether a pod counts, given the labels of its namespace."""
         if not self.with_terminating and pod.metadata.deletion_timestamp is not None:
             return False
-        return all(term.matches(pod, namespace) for term in self.terms)
+        return all(term.matches(pod, namespace_labels) for term in self.terms)
 
     @property
     def only_namespace(self) -> str:
@@ -66,7 +66,7 @@ class Tally(Counter[str]):
 
     touched: set[str] | None = None
     """The domains changed since the array copy was last synced; None if there is no copy."""
-    copy_of: object = None
+    array_copy: object = None
     """The array copy, owned by columns/counts.py."""
 
     def shift(self, domain: str, delta: int) -> None:
@@ -105,7 +105,7 @@ class _PodGroup:
     example: Pod
     nodes: Counter[str] = field(default_factory=Counter)
     """The number of these pods by node."""
-    counted: dict[CountQuery, TalliesByKey] = field(default_factory=dict)
+    tallies_by_query: dict[CountQuery, TalliesByKey] = field(default_factory=dict)
     """The queries that match these pods, each with the same tallies that `PodCounts` caches."""
 
 
@@ -121,7 +121,7 @@ class _PlacedTerms(Generic[K]):
         self._capacity = TERMS_MIN
         self._cache: OrderedDict[Likeness, list[tuple[K, Tally]]] = OrderedDict()
 
-    def count(self, entry: K, node: NodeInfo, delta: int) -> None:
+    def shift(self, entry: K, node: NodeInfo, delta: int) -> None:
         """Add `delta` pods with this term on a node."""
         tally = self._tallies.get(entry)
         if tally is None:
@@ -140,15 +140,15 @@ class _PlacedTerms(Generic[K]):
         matches = self._cache.get(pod.alike)
         if matches is None:
             matches = self._cache[pod.alike] = [
-                (entry, tallies)
-                for entry, tallies in self._tallies.items()
+                (entry, tally)
+                for entry, tally in self._tallies.items()
                 if self._term_of(entry).matches(pod.pod, namespace_labels)
             ]
             if len(self._cache) > QUERIES_MAX:
                 self._cache.popitem(last=False)
-        return ((entry, tallies) for entry, tallies in matches if tallies)
+        return ((entry, tally) for entry, tally in matches if tally)
 
-    def forget_namespaces(self) -> None:
+    def clear_match_cache(self) -> None:
         """Clear the match cache after a namespace's labels changed."""
         self._cache.clear()
 
@@ -181,8 +181,8 @@ class PodCounts:
         self._namespace_labels[name] = labels
         for query in list(self._queries.get(ANY_NAMESPACE, ())):
             self._evict_query(query)
-        self._anti_affinity.forget_namespaces()
-        self._scoring_terms.forget_namespaces()
+        self._anti_affinity.clear_match_cache()
+        self._scoring_terms.clear_match_cache()
         self.revision += 1
         return True
 
@@ -200,24 +200,24 @@ class PodCounts:
     def add_node(self, node: NodeInfo) -> None:
         """Add a node, and count its pods."""
         self._nodes[node.name] = node
-        self._count_node(node, 1)
+        self._shift_node_labels(node, 1)
         for pod in node.pods.values():
             self.add(pod, node)
 
     def remove_node(self, node: NodeInfo) -> None:
         """Remove a node, and uncount its pods."""
-        self._count_node(node, -1)
+        self._shift_node_labels(node, -1)
         for pod in node.pods.values():
             self.remove(pod, node)
         del self._nodes[node.name]
 
     def add(self, pod: PodInfo, node: NodeInfo) -> None:
         """Count a pod on a node."""
-        self._count(pod, node, 1)
+        self._shift_pod(pod, node, 1)
 
     def remove(self, pod: PodInfo, node: NodeInfo) -> None:
         """Uncount a pod; the node must be unchanged since the pod was added."""
-        self._count(pod, node, -1)
+        self._shift_pod(pod, node, -1)
 
     def count_matching(self, query: CountQuery) -> TalliesByKey:
         """Return a query's pod counts per domain. The result is live: the next event changes it."""
@@ -243,12 +243,12 @@ class PodCounts:
         """
         matching = self._scoring_terms.matching(pod, self.labels_of(pod.alike.namespace))
         return [
-            (preference.term.topology_key, tallies, weight)
-            for preference, tallies in matching
+            (preference.term.topology_key, tally, weight)
+            for preference, tally in matching
             if (weight := required_weight if preference.is_required else preference.weight)
         ]
 
-    def _count_node(self, node: NodeInfo, delta: int) -> None:
+    def _shift_node_labels(self, node: NodeInfo, delta: int) -> None:
         self.revision += 1
         for key, value in node.labels.items():
             values = self._node_counts.setdefault(key, Counter())
@@ -256,24 +256,24 @@ class PodCounts:
             if not values[value]:
                 del values[value]
 
-    def _count(self, pod: PodInfo, node: NodeInfo, delta: int) -> None:
+    def _shift_pod(self, pod: PodInfo, node: NodeInfo, delta: int) -> None:
         """Add `delta` to every count that includes the pod."""
         self.revision += 1
         group = self._group_of(pod)
         group.nodes[node.name] += delta
         if not group.nodes[node.name]:
             del group.nodes[node.name]
-        for tallies in group.counted.values():
-            _shift(tallies, node, delta)
+        for tallies in group.tallies_by_query.values():
+            _shift_tallies(tallies, node, delta)
         if not group.nodes:
             groups = self._groups[pod.alike.namespace]
             del groups[pod.alike]
             if not groups:
                 del self._groups[pod.alike.namespace]
         for term in pod.terms.anti_affinity:
-            self._anti_affinity.count(term, node, delta)
+            self._anti_affinity.shift(term, node, delta)
         for preference in pod.terms.scoring_terms:
-            self._scoring_terms.count(preference, node, delta)
+            self._scoring_terms.shift(preference, node, delta)
 
     def _group_of(self, pod: PodInfo) -> _PodGroup:
         """Return a pod's group; a new group is matched against all cached queries."""
@@ -286,22 +286,22 @@ class PodCounts:
             for namespace_key in (namespace, ANY_NAMESPACE):
                 for query, tallies in self._queries.get(namespace_key, {}).items():
                     if query.matches(pod.pod, labels):
-                        group.counted[query] = tallies
+                        group.tallies_by_query[query] = tallies
         return group
 
     def _count_all(self, query: CountQuery) -> TalliesByKey:
         tallies: TalliesByKey = {term.topology_key: Tally() for term in query.terms}
         for namespace, group in self._groups_for(query):
             if query.matches(group.example, self.labels_of(namespace)):
-                group.counted[query] = tallies
+                group.tallies_by_query[query] = tallies
                 for name, count in group.nodes.items():
-                    _shift(tallies, self._nodes[name], count)
+                    _shift_tallies(tallies, self._nodes[name], count)
         return tallies
 
     def _evict_query(self, query: CountQuery) -> None:
         del self._queries[query.only_namespace][query]
         for _, group in self._groups_for(query):
-            group.counted.pop(query, None)
+            group.tallies_by_query.pop(query, None)
 
     def _groups_for(self, query: CountQuery) -> Iterator[tuple[str, _PodGroup]]:
         """Yield the pod groups that a query may match, with their namespaces."""
@@ -317,7 +317,7 @@ def domain_of(node: NodeInfo, topology_key: str) -> str | None:
     return node.name if topology_key == NODE else node.labels.get(topology_key)
 
 
-def _shift(tallies: TalliesByKey, node: NodeInfo, delta: int) -> None:
-    for key, counts in tallies.items():
+def _shift_tallies(tallies: TalliesByKey, node: NodeInfo, delta: int) -> None:
+    for key, tally in tallies.items():
         if (value := domain_of(node, key)) is not None:
-            counts.shift(value, delta)
+            tally.shift(value, delta)

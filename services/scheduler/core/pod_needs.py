@@ -31,7 +31,7 @@ AMOUNT_MAX: Final = 1 << 56
 """Larger amounts are capped, so that 100 times an amount still fits in 64 bits."""
 
 _interned: Final[BoundedCache[tuple[object, ...], Likeness]] = BoundedCache()
-_cache: Final[BoundedCache[bytes, "PodNeeds"]] = BoundedCache()
+_needs_cache: Final[BoundedCache[bytes, "PodNeeds"]] = BoundedCache()
 _encode: Final = msgpack.Encoder().encode
 
 
@@ -42,7 +42,7 @@ class PodNeeds:
     requests: Amounts
     counted: Amounts
     """The requests for scoring, with non-zero defaults for missing ones."""
-    of_containers: Amounts
+    counted_of_containers: Amounts
     """Like `counted`, but without pod-level requests."""
     host_ports: frozenset[HostPort]
 
@@ -56,13 +56,13 @@ def needs_of(spec: PodSpec) -> PodNeeds:
     ]
     key = _encode((len(spec.containers), parts, spec.resources, spec.overhead))
     # `put` returns the value that it stores.
-    return _cache.get(key) or _cache.put(key, _compute_needs(spec))
+    return _needs_cache.get(key) or _needs_cache.put(key, _compute_needs(spec))
 
 
 def _compute_needs(spec: PodSpec) -> PodNeeds:
     requests = resources.requested(spec)
     defaults = resources.DEFAULT_REQUESTS
-    of_containers = resources.requested(replace(spec, resources=None), defaults)
+    counted_of_containers = resources.requested(replace(spec, resources=None), defaults)
     if spec.resources is not None and spec.resources.requests:
         # With pod-level requests, only a resource that nothing requests gets a default.
         defaults = {name: amount for name, amount in defaults.items() if name not in requests}
@@ -70,7 +70,7 @@ def _compute_needs(spec: PodSpec) -> PodNeeds:
     return PodNeeds(
         requests=capped(requests),
         counted=capped(resources.requested(spec, defaults)),
-        of_containers=capped(of_containers),
+        counted_of_containers=capped(counted_of_containers),
         host_ports=occupied_by(port for container in long_running for port in container.ports),
     )
 
@@ -86,7 +86,9 @@ def held_spec(pod: Pod) -> PodSpec:
     # First the pod-level requests, then those of each container.
     if spec.resources is not None and status.resources is not None:
         desired = spec.resources.requests
-        largest = _largest(desired, [status.resources.requests, status.allocated_resources], pod)
+        largest = _largest_requests(
+            desired, [status.resources.requests, status.allocated_resources], pod
+        )
         requests = {name: largest.get(name, "0") for name in desired}
         spec = replace(spec, resources=ResourceRequirements(requests=requests))
     statuses = (*status.init_container_statuses, *status.container_statuses)
@@ -94,13 +96,13 @@ def held_spec(pod: Pod) -> PodSpec:
         return spec
     resized_containers: dict[str, Container] = {}
     for container in (*spec.containers, *filter(resources.is_sidecar, spec.init_containers)):
-        for actual in statuses:
-            if actual.name == container.name and actual.resources is not None:
+        for container_status in statuses:
+            if container_status.name == container.name and container_status.resources is not None:
                 desired = container.resources.requests
-                applied = actual.resources.requests
-                allocated = actual.allocated_resources
+                applied = container_status.resources.requests
+                allocated = container_status.allocated_resources
                 if applied != desired or (allocated and allocated != desired):
-                    largest = _largest(desired, [applied, allocated], pod)
+                    largest = _largest_requests(desired, [applied, allocated], pod)
                     resized_containers[container.name] = replace(
                         container, resources=ResourceRequirements(requests=largest)
                     )
@@ -117,7 +119,7 @@ def held_spec(pod: Pod) -> PodSpec:
     )
 
 
-def _largest(
+def _largest_requests(
     desired: dict[str, str], request_maps: list[dict[str, str]], pod: Pod
 ) -> dict[str, str]:
     """Return each resource's largest request in `request_maps` and, if feasible, in `desired`."""

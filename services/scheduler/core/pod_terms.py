@@ -26,10 +26,10 @@ class Term:
     namespace_selector: Selector = labels.NOTHING
     """Selects additional namespaces."""
 
-    def matches(self, pod: Pod, namespace: Mapping[str, str]) -> bool:
-        """Whether a pod matches; `namespace` holds the labels of its namespace."""
-        is_inside = pod.metadata.namespace in self.namespaces
-        if not is_inside and not self.namespace_selector.matches(namespace):
+    def matches(self, pod: Pod, namespace_labels: Mapping[str, str]) -> bool:
+        """Whether a pod matches, given the labels of its namespace."""
+        is_in_listed_namespace = pod.metadata.namespace in self.namespaces
+        if not is_in_listed_namespace and not self.namespace_selector.matches(namespace_labels):
             return False
         return self.selector.matches(pod.metadata.labels)
 
@@ -105,9 +105,9 @@ def _parse_terms(pod: Pod, affinity: Affinity) -> PodTerms:
                 for weighted in rules.preferred_during_scheduling_ignored_during_execution
             ]
     return PodTerms(
-        _required_terms(pod, pod_affinity),
-        _required_terms(pod, pod_anti_affinity),
-        tuple(preferences),
+        affinity=_required_terms(pod, pod_affinity),
+        anti_affinity=_required_terms(pod, pod_anti_affinity),
+        preferences=tuple(preferences),
     )
 
 

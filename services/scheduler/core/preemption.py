@@ -4,9 +4,9 @@ For each node on which evictions could help, `victims.py` finds a minimal set of
 to evict. Such a node with its victims is a candidate. The search stops when it has enough
 candidates and one of them violates no PDB. The candidate with the lowest `cost` wins.
 
-The search is cut shorter in a large cluster, and for a pod whose victims can only be found by
-rerunning the filter plugins (`Victims.is_slow`). If no node helps, the reasons are counted by node
-for the pod's "0/N nodes are available" message.
+The search stops sooner in a large cluster, and for a pod whose victims can only be found by
+simulation, that is, by rerunning the filter plugins. If no node helps, the nodes are counted by
+reason for the pod's "0/N nodes are available" message.
 
 `PodInfo.pod` and `NodeInfo.node` are the API objects; the latter is None while only the node's pods
 have been observed. `PodInfo.alike` (a `Likeness`) is a pod's namespace, labels and whether it is
@@ -32,12 +32,12 @@ from .nominations import Nominations
 from .plugins.dynamic_resources import DynamicResources
 from .pod_needs import Likeness
 from .schedule import Unschedulable, format_fit_error
-from .victims import Victims
+from .victims import VictimSelector
 
 NAME = "DefaultPreemption"
 PREEMPTED = "preempted before it was bound"
 """The reason given for a victim that had been assigned to a node, but was not bound yet."""
-REASON = "PreemptionByScheduler"
+DISRUPTION_REASON = "PreemptionByScheduler"
 
 NO_VICTIMS = Rejection(NAME, ("No preemption victims found for incoming pod",))
 
@@ -48,9 +48,9 @@ NOT_TRIED = Rejection(NAME, ("node(s) were not tried for preemption this time",)
 RANKED_CANDIDATES_MAX = 20
 """Maximum preemption candidates in a large cluster, where nodes are ranked before any is tried."""
 
-TRIED_MAX = 100
+SIMULATED_NODES_MAX = 100
 """The most nodes to try when victim selection needs slow simulation."""
-SLOW_CANDIDATES_MAX = 10
+SIMULATED_CANDIDATES_MAX = 10
 """The most candidates to find in that case."""
 
 _PRIORITY_MIN = -(1 << 31)
@@ -130,21 +130,21 @@ class PreemptionEvaluator:
             if last_unschedulable is unschedulable:
                 return declined
         node_count = len(unschedulable.rejections)
-        if unschedulable.is_for_all:  # a PreFilter has rejected the pod, whatever the node
+        if unschedulable.is_from_prefilter:  # a PreFilter has rejected the pod, whatever the node
             return Declined(format_fit_error(Counter({NOT_HELPFUL: node_count})))
         unresolvable = sum(
             count for reason, count in unschedulable.counts.items() if reason.is_final
         )
         rejections = Counter({NOT_HELPFUL: unresolvable})
-        victims = Victims(pod, profile, self._cluster, self._nominations)
+        selector = VictimSelector(pod, profile, self._cluster, self._nominations)
         limit = profile.preemption.candidates(node_count - unresolvable)
         if self._cluster.is_large:
             limit = min(limit, RANKED_CANDIDATES_MAX)
-        if victims.is_slow:
-            limit = min(limit, SLOW_CANDIDATES_MAX)
+        if selector.needs_simulation:
+            limit = min(limit, SIMULATED_CANDIDATES_MAX)
         nodes = self._nodes_to_try(pod, unschedulable, profile)
         preemptions = self._search(
-            pod, nodes, victims, rejections, limit=limit, node_count=node_count
+            pod, nodes, selector, rejections, limit=limit, node_count=node_count
         )
         if not preemptions:
             declined = Declined(format_fit_error(rejections))
@@ -156,7 +156,7 @@ class PreemptionEvaluator:
         self,
         pod: PodInfo,
         nodes: Iterable[tuple[NodeInfo, int]],
-        victims: Victims,
+        selector: VictimSelector,
         rejections: Counter[Rejection],
         *,
         limit: int,
@@ -166,25 +166,27 @@ class PreemptionEvaluator:
 
         `nodes` comes from `_nodes_to_try`. Nodes that do not help are counted in `rejections`.
         """
-        pending = self._pending_disruptions()
+        pending_disruptions = self._pending_disruptions()
         preemptions: list[Preemption] = []
-        respects_pdbs = False
+        has_candidate_without_violation = False
         is_protected = dict[Likeness, bool]()
-        for attempts, (node, equivalent_nodes) in enumerate(nodes):
-            if victims.is_slow and attempts == TRIED_MAX:
+        for nodes_tried, (node, equivalent_nodes) in enumerate(nodes):
+            if selector.needs_simulation and nodes_tried == SIMULATED_NODES_MAX:
                 rejections[NOT_TRIED] = node_count - rejections.total()
                 break
             # Beyond the limit, the search continues only for a candidate that violates no PDB.
             has_enough = len(preemptions) >= limit
-            if has_enough and not self._has_unprotected_victim(pod, node, pending, is_protected):
+            if has_enough and not self._has_unprotected_victim(
+                pod, node, pending_disruptions, is_protected
+            ):
                 continue
-            result = self._select_victims(pod, node, victims, pending)
+            result = self._select_victims(pod, node, selector, pending_disruptions)
             if isinstance(result, Rejection):
                 rejections[result] += equivalent_nodes
                 continue
             preemptions.append(result)
-            respects_pdbs |= not result.violations
-            if len(preemptions) >= limit and respects_pdbs:
+            has_candidate_without_violation |= not result.violations
+            if len(preemptions) >= limit and has_candidate_without_violation:
                 break
         return preemptions
 
@@ -244,7 +246,7 @@ class PreemptionEvaluator:
         is_victim = any(
             condition.type == "DisruptionTarget"
             and condition.status == "True"
-            and condition.reason == REASON
+            and condition.reason == DISRUPTION_REASON
             for condition in pod.pod.status.conditions
         )
         return pod.uid in self.evicted or (self.is_terminating(pod) and is_victim)
@@ -254,7 +256,7 @@ class PreemptionEvaluator:
     ) -> Iterator[tuple[NodeInfo, int]]:
         """Yield the nodes to try, each with the number of equivalent nodes that it represents."""
         if self._cluster.is_large:
-            from .columns.potential_nodes import potential_nodes
+            from .columns.potential_nodes import potential_nodes  # loads NumPy
 
             yield from potential_nodes(
                 pod, unschedulable, profile, self._cluster, self._nominations, self._rng
@@ -276,55 +278,60 @@ class PreemptionEvaluator:
         self,
         pod: PodInfo,
         node: NodeInfo,
-        pending: Counter[str],
+        pending_disruptions: Counter[str],
         is_protected: dict[Likeness, bool],
     ) -> bool:
         """Whether the node has a lower-priority pod whose eviction violates no PDB.
 
-        `pending` comes from `_pending_disruptions`. `is_protected` caches the answer for pods that
-        are alike.
+        `is_protected` caches the result for each `Likeness`.
         """
         for other in node.pods.values():
             if other.priority < pod.priority:
                 if other.alike not in is_protected:
-                    is_protected[other.alike] = bool(self.pdbs.violating([other], pending))
+                    is_protected[other.alike] = bool(
+                        self.pdbs.violating([other], pending_disruptions)
+                    )
                 if not is_protected[other.alike]:
                     return True
         return False
 
     def _select_victims(
-        self, pod: PodInfo, node: NodeInfo, victims: Victims, pending: Counter[str]
+        self,
+        pod: PodInfo,
+        node: NodeInfo,
+        selector: VictimSelector,
+        pending_disruptions: Counter[str],
     ) -> Preemption | Rejection:
         """Return the minimal set of victims on a node, or why preemption does not help there.
 
         Kubernetes: `SelectVictimsOnNode`.
         """
-        if min(node.priorities, default=pod.priority) >= pod.priority:
+        lowest_priority = min(node.priorities, default=pod.priority)
+        if lowest_priority >= pod.priority:
             return NO_VICTIMS
         evictable = [other for other in node.pods.values() if other.priority < pod.priority]
         # An excess is something that the node's pods hold too much of for `pod` to fit, such as
         # CPU.
-        excesses = victims.find_excesses(node, evictable)
+        excesses = selector.find_excesses(node, evictable)
         if isinstance(excesses, Rejection):
             return excesses
-        if not self.pdbs and not victims.is_slow:
+        if not self.pdbs and not selector.needs_simulation:
             # A pod that contributes to no excess would be spared anyway, so leave it out early.
             evictable = [
                 other for other in evictable if any(excess.held(other) for excess in excesses)
             ]
-        # `victims.select` spares pods in this order: first those protected by a PDB, then by
+        # `selector.select` spares pods in this order: first those protected by a PDB, then by
         # importance.
         evictable.sort(key=self._importance)
         violating = set()
         if self.pdbs:
-            # `pending` already counts the pods that have been evicted.
+            # `pending_disruptions` already counts the pods that have been evicted.
             uncounted = [other for other in evictable if other.uid not in self.evicted]
-            violating = self.pdbs.violating(uncounted, pending)
-            evictable.sort(key=lambda other: other.uid not in violating)
-        evicted = victims.select(node, evictable, excesses)
-        return Preemption(
-            node.name, tuple(evicted), sum(other.uid in violating for other in evicted)
-        )
+            violating = self.pdbs.violating(uncounted, pending_disruptions)
+            evictable.sort(key=lambda other: 0 if other.uid in violating else 1)
+        victims = selector.select(node, evictable, excesses)
+        violations = sum(victim.uid in violating for victim in victims)
+        return Preemption(node.name, tuple(victims), violations)
 
     def _importance(self, pod: PodInfo) -> tuple[int, float, bool]:
         """Return a sort key: the most important pods first. Kubernetes: `MoreImportantPod`."""
@@ -345,23 +352,22 @@ def _started_s(pod: PodInfo) -> float:
 
 
 def declined_message(
-    unschedulable: Unschedulable, profile: Profile, claims: str, preemption: str
+    unschedulable: Unschedulable, profile: Profile, dra_text: str, preemption_text: str
 ) -> str:
     """Return the message for a pod that no PostFilter plugin helps.
 
-    It reads like "0/3 nodes are available: ... preemption: 0/3 nodes are available: ...". `claims`
-    is the message of the DynamicResources plugin, and `preemption` is the message of preemption.
+    It reads like "0/3 nodes are available: ... preemption: 0/3 nodes are available: ...".
     `profile.deallocates` says whether DynamicResources runs as a PostFilter plugin.
     """
-    texts = [claims] if profile.deallocates else []
-    if profile.deallocates and unschedulable.is_for_all:
+    texts = [dra_text] if profile.deallocates else []
+    if profile.deallocates and unschedulable.is_from_prefilter:
         names = [plugin.name for plugin in profile.prefilters]
         earlier = takewhile(lambda name: name != DynamicResources.name, names)
         if not unschedulable.plugins.isdisjoint(earlier):
             # In Kubernetes an earlier PreFilter's rejection leaves the DRA plugin without its
             # state, so its PostFilter fails with this text, and preemption does not run.
             texts = ["not found"]
-            preemption = ""
-    if preemption:
-        texts.append(f"preemption: {preemption}")
+            preemption_text = ""
+    if preemption_text:
+        texts.append(f"preemption: {preemption_text}")
     return f"{unschedulable.message} {', '.join(texts)}".rstrip()

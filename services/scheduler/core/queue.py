@@ -64,9 +64,11 @@ The pods that it rejects are grouped by their resource requests (`Size`), so tha
 whole group for which there is still no room.
 """
 
-FAILURE = "ScheduleAttemptFailure"
+FAILURE_EVENT = "ScheduleAttemptFailure"
 """The `event` metric label of a pod that is requeued after a failed attempt."""
-_EVENTS = {change: "".join(word.title() for word in change.name.split("_")) for change in Change}
+_EVENT_BY_CHANGE = {
+    change: "".join(word.title() for word in change.name.split("_")) for change in Change
+}
 """The `event` metric label of each change of the cluster, such as "NodeAdded" for NODE_ADDED."""
 
 
@@ -88,12 +90,12 @@ class Queued:
     """A pending pod and its scheduling attempts."""
 
     pod: PodInfo
-    number: int
+    sequence: int
     """The pod's sequence number, in order of arrival or of the last failure."""
     arrived_s: float = 0.0
     popped_s: float = 0.0
     """When the last attempt began."""
-    wakes: int | None = None
+    wake_count_at_pop: int | None = None
     """How often `wake` had been called when the last attempt began.
 
     If the queue's count differs afterwards, the attempt saw outdated state. A change of the pod
@@ -122,16 +124,16 @@ class SchedulingQueue:
         self._pods: dict[str, Queued] = {}
         """All pending pods, by UID."""
         self._active: list[tuple[int, int, str]] = []
-        """A heap of (-priority, number, UID). Stale entries stay in it, and are skipped."""
+        """A heap of (-priority, sequence, UID). Stale entries stay in it, and are skipped."""
         self._timers: list[tuple[float, int, str]] = []
-        """A heap of (due time, number, UID). Stale entries stay in it, and are skipped."""
+        """A heap of (due time, sequence, UID). Stale entries stay in it, and are skipped."""
         self._unschedulable: dict[RejectionKey, dict[str, Queued]] = {}
         """The unschedulable pods, by what rejected them and then by UID."""
         self._woken: OrderedDict[str, Queued] = OrderedDict()
         """The pods in backoff that `pop` may take early, by UID."""
         self._next_early_pop_s = 0.0
-        self._arrivals = 0
-        self._wakes = 0
+        self._last_sequence = 0
+        self._wake_count = 0
         """Counts the calls of `wake`, to detect a change of the cluster during an attempt."""
         self.incoming: Counter[tuple[str, str]] = Counter()
         """The number of pods added to each sub-queue, by (sub-queue, event)."""
@@ -176,13 +178,13 @@ class SchedulingQueue:
         """
         queued = self._pods.get(pod.uid)
         if queued is None:
-            queued = self._pods[pod.uid] = Queued(pod, self._next_number(), arrived_s=now_s)
+            queued = self._pods[pod.uid] = Queued(pod, self._next_sequence(), arrived_s=now_s)
             self._activate(queued, "PodAdd")
             return
         is_unchanged = _has_same_requirements(queued.pod, pod)
         queued.pod = pod
         if not is_unchanged:
-            queued.wakes = None
+            queued.wake_count_at_pop = None
             if queued.state is State.UNSCHEDULABLE:
                 self._activate(queued, "PodUpdate")
 
@@ -208,14 +210,14 @@ class SchedulingQueue:
             queued.state = State.IN_FLIGHT
             queued.attempts += 1
             queued.popped_s = now_s
-            queued.wakes = self._wakes
+            queued.wake_count_at_pop = self._wake_count
         return queued
 
     def _pop_active(self) -> Queued | None:
         while self._active:
-            _, number, uid = heapq.heappop(self._active)
+            _, sequence, uid = heapq.heappop(self._active)
             queued = self._pods.get(uid)
-            if queued is not None and queued.number == number and queued.state is State.ACTIVE:
+            if queued is not None and queued.sequence == sequence and queued.state is State.ACTIVE:
                 return queued
         return None
 
@@ -229,14 +231,15 @@ class SchedulingQueue:
         queued = self._pods.get(uid)
         if queued is None:
             return
-        if queued.wakes != self._wakes:
-            self.failed(uid, now_s)
+        is_attempt_outdated = queued.wake_count_at_pop != self._wake_count
+        if is_attempt_outdated:
+            self.back_off(uid, now_s)
             self._woken[uid] = queued
             return
-        queued.number = self._next_number()
+        queued.sequence = self._next_sequence()
         queued.rejected_by = plugins or frozenset({NO_NODES})
         queued.backoff_until_s = now_s + self._backoff.after(queued.attempts)
-        self._set_waiting(queued, State.UNSCHEDULABLE, now_s + UNSCHEDULABLE_MAX_S, FAILURE)
+        self._set_waiting(queued, State.UNSCHEDULABLE, now_s + UNSCHEDULABLE_MAX_S, FAILURE_EVENT)
         size = queued.pod.size
         queued.rejection_keys = tuple(
             (name, size if name == FIT_PLUGIN else None) for name in queued.rejected_by
@@ -244,13 +247,13 @@ class SchedulingQueue:
         for key in queued.rejection_keys:
             self._unschedulable.setdefault(key, {})[uid] = queued
 
-    def failed(self, uid: str, now_s: float) -> None:
+    def back_off(self, uid: str, now_s: float) -> None:
         """Requeue a pod, to be retried after its backoff without waiting for an event."""
         queued = self._pods.get(uid)
         if queued is not None:
-            queued.number = self._next_number()
+            queued.sequence = self._next_sequence()
             due_s = now_s + self._backoff.after(queued.attempts)
-            self._set_waiting(queued, State.BACKING_OFF, due_s, FAILURE)
+            self._set_waiting(queued, State.BACKING_OFF, due_s, FAILURE_EVENT)
 
     def wake(
         self,
@@ -267,9 +270,9 @@ class SchedulingQueue:
 
         Kubernetes: `MoveAllToActiveOrBackoffQueue`.
         """
-        self._wakes += 1
+        self._wake_count += 1
         # The metric takes one label, so of several changes the alphabetically first is used.
-        event = min((_EVENTS[change] for change in changes), default="")
+        event = min((_EVENT_BY_CHANGE[change] for change in changes), default="")
         for queued in self._affected_pods(changes, has_room):
             if claim and claim not in (*queued.pod.claims, *queued.pod.device_claims):
                 continue
@@ -286,12 +289,12 @@ class SchedulingQueue:
             return min(due_s, self._next_early_pop_s)
         return due_s
 
-    def _next_number(self) -> int:
-        self._arrivals += 1
-        return self._arrivals
+    def _next_sequence(self) -> int:
+        self._last_sequence += 1
+        return self._last_sequence
 
     def _next_timer_s(self) -> float | None:
-        while self._timers and not self._is_current(self._timers[0]):
+        while self._timers and not self._is_current_timer(self._timers[0]):
             heapq.heappop(self._timers)
         if not self._timers:
             return None
@@ -309,7 +312,7 @@ class SchedulingQueue:
         for (name, size), pods in self._unschedulable.items():
             if not changes.isdisjoint(self._hints[name]) and (size is None or has_room(size)):
                 affected |= pods
-        return sorted(affected.values(), key=lambda queued: (-queued.pod.priority, queued.number))
+        return sorted(affected.values(), key=lambda queued: (-queued.pod.priority, queued.sequence))
 
     def _activate_due(self, now_s: float) -> None:
         """Activate the pods whose timers have expired.
@@ -330,29 +333,29 @@ class SchedulingQueue:
         queued.rejection_keys = ()
 
     def _activate(self, queued: Queued, event: str) -> None:
-        """Make a pod active, ordered by priority and then by number.
+        """Make a pod active, ordered by priority and then by sequence.
 
         Kubernetes: `moveToActiveQ`, `PrioritySort.Less`.
         """
         self._unindex(queued)
         queued.state = State.ACTIVE
         self.incoming[State.ACTIVE.value, event] += 1
-        heapq.heappush(self._active, (-queued.pod.priority, queued.number, queued.pod.uid))
+        heapq.heappush(self._active, (-queued.pod.priority, queued.sequence, queued.pod.uid))
 
     def _set_waiting(self, queued: Queued, state: State, due_s: float, event: str) -> None:
         self._unindex(queued)
         queued.state = state
         self.incoming[state.value, event] += 1
         queued.due_s = due_s
-        heapq.heappush(self._timers, (due_s, queued.number, queued.pod.uid))
+        heapq.heappush(self._timers, (due_s, queued.sequence, queued.pod.uid))
 
-    def _is_current(self, timer: tuple[float, int, str]) -> bool:
+    def _is_current_timer(self, timer: tuple[float, int, str]) -> bool:
         """Whether a heap entry still describes its pod's wait."""
-        due_s, number, uid = timer
+        due_s, sequence, uid = timer
         queued = self._pods.get(uid)
         return (
             queued is not None
-            and queued.number == number
+            and queued.sequence == sequence
             and queued.due_s == due_s
             and queued.state in (State.BACKING_OFF, State.UNSCHEDULABLE)
         )

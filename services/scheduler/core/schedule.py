@@ -36,21 +36,21 @@ class ByNode(Mapping[str, V]):
         return self._names
 
     @abstractmethod
-    def at(self, index: int) -> V:
+    def value_at(self, index: int) -> V:
         """Return the value of the node at an index."""
 
     def counts(self) -> Counter[V]:
         """Return how many nodes have each value."""
-        return Counter(map(self.at, range(len(self))))
+        return Counter(map(self.value_at, range(len(self))))
 
     def where(self, predicate: Callable[[V], bool]) -> Iterator[str]:
         """Yield the names of the nodes whose value satisfies the predicate."""
-        return (name for index, name in enumerate(self.names) if predicate(self.at(index)))
+        return (name for index, name in enumerate(self.names) if predicate(self.value_at(index)))
 
     def __getitem__(self, name: str) -> V:
         if self._indexes is None:
             self._indexes = {node: index for index, node in enumerate(self.names)}
-        return self.at(self._indexes[name])
+        return self.value_at(self._indexes[name])
 
     def __iter__(self) -> Iterator[str]:
         return iter(self.names)
@@ -66,7 +66,7 @@ class SameForAll(ByNode[V]):
         super().__init__(names)
         self._value = value
 
-    def at(self, index: int) -> V:
+    def value_at(self, index: int) -> V:
         return self._value
 
     def counts(self) -> Counter[V]:
@@ -87,7 +87,7 @@ class Unschedulable:
 
     rejections: Mapping[str, Rejection]
     """The filter rejections by node name."""
-    is_for_all: bool = False
+    is_from_prefilter: bool = False
     """Whether a PreFilter rejected the pod, regardless of the node."""
 
     @property
@@ -105,7 +105,7 @@ class Unschedulable:
     @property
     def message(self) -> str:
         """The FitError message, as Kubernetes words it."""
-        return format_fit_error(self.counts, is_for_all=self.is_for_all)
+        return format_fit_error(self.counts, is_from_prefilter=self.is_from_prefilter)
 
     def resolvable_nodes(self) -> Iterator[str]:
         """Yield the nodes whose rejection preemption might resolve."""
@@ -114,12 +114,12 @@ class Unschedulable:
         return (name for name, rejection in self.rejections.items() if not rejection.is_final)
 
 
-def format_fit_error(counts: Counter[Rejection], *, is_for_all: bool = False) -> str:
+def format_fit_error(counts: Counter[Rejection], *, is_from_prefilter: bool = False) -> str:
     """Format Kubernetes' FitError message: each reason with its number of nodes."""
     total = counts.total()
     if not total:
         return "no nodes available to schedule pods"
-    if is_for_all:
+    if is_from_prefilter:
         only_rejection = next(iter(counts))
         return f"0/{total} nodes are available: {', '.join(only_rejection.reasons)}."
     by_reason: Counter[str] = Counter()
@@ -137,33 +137,41 @@ def schedule(
     nodes: Sequence[NodeInfo],
     profile: Profile,
     rng: random.Random,
-    rejection: Callable[[PodInfo, NodeInfo, Profile], Rejection | None] | None = None,
+    run_filters: Callable[[PodInfo, NodeInfo, Profile], Rejection | None] | None = None,
 ) -> Assigned | Unschedulable:
     """Pick the best feasible node; `rng` breaks ties, so that equal nodes fill evenly.
 
-    `rejection` is the function that runs the filters on one node; by default `first_rejection`.
+    `run_filters` checks one node; the default is `first_rejection`.
 
     Kubernetes: `schedulePod`, `findNodesThatFitPod`, `findNodesThatPassFilters`,
     `RunPreFilterPlugins`.
     """
-    run_filters = rejection or first_rejection
+    run_filters = run_filters or first_rejection
     for prefilter in profile.prefilters:
-        if rejected := prefilter.prefilter(pod):
-            return Unschedulable({node.name: rejected for node in nodes}, is_for_all=True)
+        if rejection := prefilter.prefilter(pod):
+            return Unschedulable({node.name: rejection for node in nodes}, is_from_prefilter=True)
     # A pod's node affinity may list nodes by name, as a DaemonSet's does. Only those can fit.
-    named = named_nodes(pod, profile)
+    pinned_node_names = named_nodes(pod, profile)
     rejections = {}
     for node in nodes:
-        if named and node.name not in named:
+        if pinned_node_names and node.name not in pinned_node_names:
             rejections[node.name] = NOT_NAMED
-        elif rejected := run_filters(pod, node, profile):
-            rejections[node.name] = rejected
+        elif rejection := run_filters(pod, node, profile):
+            rejections[node.name] = rejection
     feasible = [node for node in nodes if node.name not in rejections]
     if not feasible:
         return Unschedulable(rejections)
     totals = total_scores(pod, feasible, profile)
-    best = max(totals.values())
-    return Assigned(rng.choice([name for name, score in totals.items() if score == best]), totals)
+    return Assigned(_select_node(totals, rng), totals)
+
+
+def _select_node(totals: Mapping[str, int], rng: random.Random) -> str:
+    """Return the node with the highest total score; `rng` breaks ties.
+
+    Kubernetes: `selectHost`.
+    """
+    highest = max(totals.values())
+    return rng.choice([name for name, score in totals.items() if score == highest])
 
 
 def first_rejection(pod: PodInfo, node: NodeInfo, profile: Profile) -> Rejection | None:

@@ -1,6 +1,6 @@
 """Selects a minimal set of preemption victims on one node.
 
-All pods of lower priority (`lower`) start out as victims. Each is then reprieved, in order, if the
+All pods of lower priority start out as victims. Each is then reprieved, in order, if the
 incoming pod still fits beside it.
 
 Most plugins can report an `Excess`: by how much a limit is exceeded, and how much of it each pod
@@ -39,7 +39,7 @@ class _Filter:
     """Whether the plugin's result can change when pods are removed."""
 
 
-class Victims:
+class VictimSelector:
     """Selects victims for one preemptor; the cluster must not change meanwhile."""
 
     def __init__(
@@ -61,67 +61,75 @@ class Victims:
         simulated = (
             entry for entry in self._filters if entry.depends_on_pods and entry.excesses is None
         )
-        self._simulated = replace(profile, filters=tuple(entry.plugin for entry in simulated))
+        self._simulated_profile = replace(
+            profile, filters=tuple(entry.plugin for entry in simulated)
+        )
         """The profile with only the filters that need simulation."""
 
     @property
-    def is_slow(self) -> bool:
+    def needs_simulation(self) -> bool:
         """Whether any filter needs simulation."""
-        return bool(self._simulated.filters)
+        return bool(self._simulated_profile.filters)
 
-    def find_excesses(self, node: NodeInfo, lower: Sequence[PodInfo]) -> Rejection | list[Excess]:
-        """Return the node's excesses, or the rejection if evicting all of `lower` would not help.
+    def find_excesses(
+        self, node: NodeInfo, lower_priority_pods: Sequence[PodInfo]
+    ) -> Rejection | list[Excess]:
+        """Return the node's excesses, or the rejection if evicting all these pods would not help.
 
         Pods that are nominated for the node ahead of the preemptor count as running there. As in
         Kubernetes, the filters must also pass without them, since they may never arrive.
         """
         if not (ahead := self._nominations.pods_ahead(self._pod, node)):
-            return self._excesses(node, lower)
+            return self._current_excesses(node, lower_priority_pods)
         with self._cluster.with_pods(ahead, node.name):
-            with_nominated = self._excesses(node, lower)
+            with_nominated = self._current_excesses(node, lower_priority_pods)
         if isinstance(with_nominated, Rejection):
             return with_nominated
-        without_nominated = self._excesses(node, lower)
+        without_nominated = self._current_excesses(node, lower_priority_pods)
         return without_nominated if isinstance(without_nominated, Rejection) else with_nominated
 
     def select(
-        self, node: NodeInfo, lower: Sequence[PodInfo], excesses: Sequence[Excess]
+        self, node: NodeInfo, lower_priority_pods: Sequence[PodInfo], excesses: Sequence[Excess]
     ) -> list[PodInfo]:
-        """Return the victims; earlier pods in `lower` are reprieved first.
+        """Return the victims; earlier pods in `lower_priority_pods` are reprieved first.
 
         Kubernetes: `SelectVictimsOnNode`.
         """
-        if not self.is_slow:
-            return _reprieve(lower, excesses, can_stay=lambda other: True)
-        with self._cluster.without_pods(lower, node.name):
+        if not self.needs_simulation:
+            return _reprieve(lower_priority_pods, excesses, try_to_keep=lambda other: True)
+        with self._cluster.without_pods(lower_priority_pods, node.name):
 
-            def can_stay(other: PodInfo) -> bool:
+            def try_to_keep(other: PodInfo) -> bool:
                 """Put a pod back, and leave it on the node if the preemptor still fits."""
                 self._cluster.put(other, node.name)
-                if self._nominations.rejection(self._pod, node, self._simulated) is None:
+                if self._nominations.rejection(self._pod, node, self._simulated_profile) is None:
                     return True
                 self._cluster.unassign(other.uid)
                 return False
 
-            return _reprieve(lower, excesses, can_stay)
+            return _reprieve(lower_priority_pods, excesses, try_to_keep)
 
-    def _excesses(self, node: NodeInfo, lower: Sequence[PodInfo]) -> Rejection | list[Excess]:
+    def _current_excesses(
+        self, node: NodeInfo, lower_priority_pods: Sequence[PodInfo]
+    ) -> Rejection | list[Excess]:
         """Like `find_excesses`, for the pods that the cache has on the node at this moment."""
         all_excesses: list[Excess] = []
         for entry in self._filters:
             plugin = entry.plugin
             if entry.excesses is not None:
-                excesses = list(entry.excesses(self._pod, node, lower))
+                excesses = list(entry.excesses(self._pod, node, lower_priority_pods))
                 # An excess is unresolvable if all lower pods together hold less than must be freed.
                 if unresolvable := [
-                    excess for excess in excesses if sum(map(excess.held, lower)) < excess.amount
+                    excess
+                    for excess in excesses
+                    if sum(map(excess.held, lower_priority_pods)) < excess.amount
                 ]:
                     return _merged_rejection(unresolvable)
                 all_excesses += excesses
             elif rejection := plugin.filter(self._pod, node):
                 if not entry.depends_on_pods:
                     return rejection
-                with self._cluster.without_pods(lower, node.name):
+                with self._cluster.without_pods(lower_priority_pods, node.name):
                     if rejection := plugin.filter(self._pod, node):
                         return rejection
         return all_excesses
@@ -138,7 +146,7 @@ def _merged_rejection(excesses: Sequence[Excess]) -> Rejection:
 
 
 def _reprieve(
-    pods: Sequence[PodInfo], excesses: Sequence[Excess], can_stay: Callable[[PodInfo], bool]
+    pods: Sequence[PodInfo], excesses: Sequence[Excess], try_to_keep: Callable[[PodInfo], bool]
 ) -> list[PodInfo]:
     """Reprieve each pod that can stay, in order; return the rest as victims."""
     if len(excesses) == 1:  # fast path for the common case: three times faster
@@ -147,7 +155,7 @@ def _reprieve(
         victims = []
         for pod in pods:
             pod_share = excess.held(pod)
-            if pod_share <= slack and can_stay(pod):
+            if pod_share <= slack and try_to_keep(pod):
                 slack -= pod_share
             else:
                 victims.append(pod)
@@ -158,7 +166,7 @@ def _reprieve(
     for pod in pods:
         amounts = [excess.held(pod) for excess in excesses]
         # The pod must fit into the slack of every excess, and then uses up its share of each.
-        if all(map(operator.le, amounts, slacks)) and can_stay(pod):
+        if all(map(operator.le, amounts, slacks)) and try_to_keep(pod):
             slacks = [*map(operator.sub, slacks, amounts)]
         else:
             victims.append(pod)

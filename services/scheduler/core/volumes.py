@@ -42,8 +42,13 @@ class Plan:
     provisions: tuple[PersistentVolumeClaim, ...] = ()
     """The PVCs to provision on the node."""
 
+    @property
+    def is_empty(self) -> bool:
+        """Whether there is nothing to bind or provision."""
+        return not (self.bindings or self.provisions)
+
     def __bool__(self) -> bool:
-        return bool(self.bindings or self.provisions)
+        return not self.is_empty
 
     @property
     def claims(self) -> tuple[PersistentVolumeClaim, ...]:
@@ -60,9 +65,9 @@ class Volumes:
         self.volumes: dict[str, PersistentVolume] = {}
         self.classes: dict[str, StorageClass] = {}
         self.capacity = StorageCapacity()
-        self._free: dict[str, dict[str, PersistentVolume]] = {}
+        self._free_pvs: dict[str, dict[str, PersistentVolume]] = {}
         """The PVs without a `claimRef`, by StorageClass and then by PV name."""
-        self._reserved: dict[str, dict[str, PersistentVolume]] = {}
+        self._prebound_pvs: dict[str, dict[str, PersistentVolume]] = {}
         """The PVs with a `claimRef`, by that PVC's namespace/name and then by PV name."""
         self._assumed_pvc_by_pv: dict[str, str] = {}
         self._assumed_pv_by_pvc: dict[str, str] = {}
@@ -97,7 +102,7 @@ class Volumes:
 
         Kubernetes: `podHasPVCs`, `GetPodVolumeClaims`.
         """
-        for name, is_ephemeral in _claim_names(pod):
+        for name, is_ephemeral in _pvc_references(pod):
             pvc = self.claims.get(f"{pod.metadata.namespace}/{name}")
             if pvc is None:
                 if is_ephemeral:
@@ -116,7 +121,7 @@ class Volumes:
                 meta = pod.metadata
                 text = f"PVC {pvc.metadata.namespace}/{name} was not created for pod"
                 return f"{text} {meta.namespace}/{meta.name} (pod is not owner)"
-        if any(not self._is_delayed(pvc) for pvc in self._unbound_claims(pod)):
+        if any(not self._waits_for_consumer(pvc) for pvc in self._unbound_claims(pod)):
             return "pod has unbound immediate PersistentVolumeClaims"
         return ""
 
@@ -125,7 +130,7 @@ class Volumes:
 
         Kubernetes: `FindPodVolumes`, `checkBoundClaims`.
         """
-        for pvc in self._claims(pod):
+        for pvc in self._claims_of(pod):
             if volume_rules.is_bound(pvc):
                 volume = self.volumes.get(pvc.spec.volume_name)
                 if volume is None:
@@ -147,7 +152,7 @@ class Volumes:
         provisions = []
         for pvc in sorted(self._unbound_claims(pod), key=volume_rules.requested):
             pv = self._prebound_volume(pvc)
-            selected_node = self._node_of(pvc)
+            selected_node = self._selected_node(pvc)
             if pv is not None:
                 if not matches_node_affinity(pv, node):
                     return NO_MATCH
@@ -172,25 +177,25 @@ class Volumes:
         """
         by_class: dict[str, tuple[Decimal, Decimal]] = {}
         for volume, pvc in plan.bindings:
-            name = volume_rules.class_of(volume)
-            used, size = by_class.get(name, (0, 0))
-            by_class[name] = (
-                used + volume_rules.requested(pvc),
-                size + volume_rules.capacity(volume),
+            class_name = volume_rules.class_of(volume)
+            requested_total, available = by_class.get(class_name, (0, 0))
+            by_class[class_name] = (
+                requested_total + volume_rules.requested(pvc),
+                available + volume_rules.capacity(volume),
             )
         if plan.bindings:
             return by_class.values()
         for pvc in plan.provisions:
-            name = volume_rules.class_of(pvc)
+            class_name = volume_rules.class_of(pvc)
             requested = volume_rules.requested(pvc)
-            if (free := self.capacity.free(self.classes[name], requested, node)) is not None:
-                used, _ = by_class.get(name, (0, 0))
-                by_class[name] = used + requested, free
+            if (free := self.capacity.free(self.classes[class_name], requested, node)) is not None:
+                requested_total, _ = by_class.get(class_name, (0, 0))
+                by_class[class_name] = requested_total + requested, free
         return by_class.values()
 
-    def bound(self, pod: Pod) -> Iterator[PersistentVolume | None]:
+    def bound_volumes(self, pod: Pod) -> Iterator[PersistentVolume | None]:
         """Yield the PVs of a pod's bound PVCs; None for a PV that does not exist."""
-        for pvc in self._claims(pod):
+        for pvc in self._claims_of(pod):
             if volume_rules.is_bound(pvc):
                 yield self.volumes.get(pvc.spec.volume_name)
 
@@ -268,13 +273,13 @@ class Volumes:
 
     def exclusive_claims(self, pod: Pod) -> Iterator[str]:
         """Yield a pod's ReadWriteOncePod PVCs."""
-        for pvc in self._claims(pod):
+        for pvc in self._claims_of(pod):
             if READ_WRITE_ONCE_POD in pvc.spec.access_modes:
                 yield key_of(pvc)
 
     def volumes_of(self, pod: Pod) -> Iterator[PersistentVolume]:
         """Yield the PVs that a pod's PVCs already name."""
-        for pvc in self._claims(pod):
+        for pvc in self._claims_of(pod):
             if (pv := self.volumes.get(pvc.spec.volume_name)) is not None:
                 yield pv
 
@@ -287,7 +292,7 @@ class Volumes:
         Kubernetes: `filterAttachableVolumes`.
         """
         drivers: dict[str, str] = {}
-        for pvc in self._claims(pod):
+        for pvc in self._claims_of(pod):
             if pvc.spec.volume_name in self.volumes:
                 drivers |= self.drivers_by_name((pvc.spec.volume_name,))
             elif (storage_class := self.classes.get(volume_rules.class_of(pvc))) is not None:
@@ -303,20 +308,21 @@ class Volumes:
             if volume is not None and (csi := volume.spec.csi) is not None
         }
 
-    def _claims(self, pod: Pod) -> Iterator[PersistentVolumeClaim]:
-        for name in dict(_claim_names(pod)):  # two volumes may name the same PVC
+    def _claims_of(self, pod: Pod) -> Iterator[PersistentVolumeClaim]:
+        is_ephemeral_by_name = dict(_pvc_references(pod))  # two volumes may name the same PVC
+        for name in is_ephemeral_by_name:
             if (pvc := self.claims.get(f"{pod.metadata.namespace}/{name}")) is not None:
                 yield pvc
 
     def _unbound_claims(self, pod: Pod) -> Iterator[PersistentVolumeClaim]:
-        return (pvc for pvc in self._claims(pod) if not volume_rules.is_bound(pvc))
+        return (pvc for pvc in self._claims_of(pod) if not volume_rules.is_bound(pvc))
 
-    def _is_delayed(self, pvc: PersistentVolumeClaim) -> bool:
+    def _waits_for_consumer(self, pvc: PersistentVolumeClaim) -> bool:
         """Whether an unbound PVC has the binding mode WaitForFirstConsumer."""
         storage_class = self.classes.get(volume_rules.class_of(pvc))
         return volume_rules.waits_for_consumer(pvc, storage_class) and not pvc.spec.volume_name
 
-    def _node_of(self, pvc: PersistentVolumeClaim) -> str:
+    def _selected_node(self, pvc: PersistentVolumeClaim) -> str:
         """Return a PVC's selected node, which may have been chosen for another pod."""
         annotations: Mapping[str, str] = pvc.metadata.annotations
         return self._assumed_node_by_pvc.get(key_of(pvc)) or annotations.get(
@@ -329,14 +335,14 @@ class Volumes:
         if (assumed := self.volumes.get(self._assumed_pv_by_pvc.get(key, ""))) is not None:
             return assumed
         return volume_rules.best_match(
-            pvc, self._reserved.get(key, {}).values(), only_reserved=True
+            pvc, self._prebound_pvs.get(key, {}).values(), only_reserved=True
         )
 
     def _best_free_volume(
         self, pvc: PersistentVolumeClaim, node: NodeInfo, taken: Mapping[str, object]
     ) -> PersistentVolume | None:
         """Return the best available PV, except those `taken` by the pod's other PVCs."""
-        free = self._free.get(volume_rules.class_of(pvc), {})
+        free = self._free_pvs.get(volume_rules.class_of(pvc), {})
         available = [
             free[name] for name in free if name not in taken and name not in self._assumed_pvc_by_pv
         ]
@@ -364,8 +370,8 @@ class Volumes:
         """Return a PV's index and key: unbound PVs by StorageClass, the others by PVC."""
         ref = volume.spec.claim_ref
         if ref is None:
-            return self._free, volume_rules.class_of(volume)
-        return self._reserved, f"{ref.namespace}/{ref.name}"
+            return self._free_pvs, volume_rules.class_of(volume)
+        return self._prebound_pvs, f"{ref.namespace}/{ref.name}"
 
 
 def matches_node_affinity(volume: PersistentVolume, node: NodeInfo) -> bool:
@@ -380,7 +386,7 @@ def key_of(pvc: PersistentVolumeClaim) -> str:
     return f"{pvc.metadata.namespace}/{pvc.metadata.name}"
 
 
-def _claim_names(pod: Pod) -> Iterator[tuple[str, bool]]:
+def _pvc_references(pod: Pod) -> Iterator[tuple[str, bool]]:
     """Yield the name of each of a pod's PVCs, and whether it is ephemeral."""
     for volume in pod.spec.volumes:
         if name := volume_rules.claim_name(pod, volume):

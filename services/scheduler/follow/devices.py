@@ -13,6 +13,9 @@ from ..core.framework import Change, Wake
 
 DEVICES = (ResourceClaim, DeviceClass, ResourceSlice, DeviceTaintRule)
 
+_EVERY_POOL = ""
+"""The index key of the DeviceTaintRules that name no pool."""
+
 
 def follow_devices(
     informers: Informers, devices: Devices, on_claim_changed: Callable[[Pod], None], wake: Wake
@@ -68,7 +71,7 @@ def _follow_slices(informers: Informers, devices: Devices, wake: Wake) -> None:
     rules.add_index("pool name", _pools_of)
 
     def update(resource_slice: ResourceSlice) -> None:
-        pools = ("", resource_slice.spec.pool.name)  # "" finds the rules for every pool
+        pools = (_EVERY_POOL, resource_slice.spec.pool.name)
         pool_rules = [rule for pool in pools for rule in rules.by_index("pool name", pool)]
         devices.set_slice(with_rule_taints(resource_slice, pool_rules))
 
@@ -83,7 +86,7 @@ def _follow_slices(informers: Informers, devices: Devices, wake: Wake) -> None:
         if old is not None and new is not None and old.spec == new.spec:
             return
         for pool in {pool for rule in (old, new) if rule for pool in _pools_of(rule)}:
-            affected = slices.by_index("pool name", pool) if pool else slices.list()
+            affected = slices.list() if pool == _EVERY_POOL else slices.by_index("pool name", pool)
             for resource_slice in affected:
                 update(resource_slice)
         if old is not None:  # a new rule only adds taints, which helps no waiting pod
@@ -94,6 +97,6 @@ def _follow_slices(informers: Informers, devices: Devices, wake: Wake) -> None:
 
 
 def _pools_of(rule: DeviceTaintRule) -> tuple[str, ...]:
-    """Return the pool that a rule selects; "" stands for every pool."""
+    """Return a rule's index keys: the pool that it selects, or none if it has no selector."""
     selector = rule.spec.device_selector
-    return () if selector is None else (selector.pool or "",)
+    return () if selector is None else (selector.pool or _EVERY_POOL,)

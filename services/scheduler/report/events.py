@@ -23,13 +23,13 @@ class Reporter:
         self._client = client
         self._recorder = recorder
         self._clock = clock
-        self._patches: dict[str, set[asyncio.Event]] = {}
+        self._patches_in_flight: dict[str, set[asyncio.Event]] = {}
         """By pod UID, a signal for each status patch in flight. It is set when the request ends."""
 
     async def flush(self, uid: str) -> None:
         """Wait for a pod's status patches, so that no old failure is written after its binding."""
-        while uid in self._patches:
-            patch_done = next(iter(self._patches[uid]))
+        while uid in self._patches_in_flight:
+            patch_done = next(iter(self._patches_in_flight[uid]))
             await patch_done.wait()
 
     def scheduled(self, pod: Pod, node: str) -> None:
@@ -44,12 +44,18 @@ class Reporter:
         self._record_event(pod, "Normal", "BindingConditionsPending", text)
 
     async def failed(
-        self, pod: Pod, reason: str, message: str, *, nominated: str = "", is_stale: bool = False
+        self,
+        pod: Pod,
+        reason: str,
+        message: str,
+        *,
+        nominated: str = "",
+        may_be_nominated: bool = False,
     ) -> None:
         """Record FailedScheduling, and set the PodScheduled condition with `reason`.
 
-        `nominated` is the new nominatedNodeName: empty clears it. `is_stale` means that the
-        field may have been written since `pod` was read.
+        `nominated` is the new nominatedNodeName: empty clears it. `may_be_nominated` means that
+        the field may have been written since `pod` was read.
 
         Kubernetes: `handleSchedulingFailure`, `updatePod`.
         """
@@ -58,23 +64,23 @@ class Reporter:
         note = message if len(message) <= NOTE_MAX else f"{message[: NOTE_MAX - 4]} ..."
         self._record_event(pod, "Warning", "FailedScheduling", note)
         status = self._unscheduled_patch(pod, reason, message)
-        if is_stale or nominated != pod.status.nominated_node_name:
+        if may_be_nominated or nominated != pod.status.nominated_node_name:
             status["nominatedNodeName"] = nominated or None
         if status:
-            await self._patch(pod, status)
+            await self._patch_status(pod, status)
 
     async def nominate(self, pod: Pod, node: str) -> None:
         """Set a pod's nominatedNodeName, after the reports of its earlier attempts."""
         await self.flush(pod.metadata.uid)
-        await self._patch(pod, {"nominatedNodeName": node})
+        await self._patch_status(pod, {"nominatedNodeName": node})
 
-    async def _patch(self, pod: Pod, status: Json) -> None:
+    async def _patch_status(self, pod: Pod, status: Json) -> None:
         name = f"{pod.metadata.namespace}/{pod.metadata.name}"
         uid = pod.metadata.uid
         done = asyncio.Event()
         # The UID keeps the patch from applying to a new pod of the same name.
         patch = {"metadata": {"uid": uid}, "status": status}
-        self._patches.setdefault(uid, set()).add(done)
+        self._patches_in_flight.setdefault(uid, set()).add(done)
         try:
             await self._client.patch(
                 Pod,
@@ -90,9 +96,9 @@ class Reporter:
             log.warning("condition not set", pod=name, message=error.message)
         finally:
             done.set()
-            self._patches[uid].remove(done)
-            if not self._patches[uid]:
-                del self._patches[uid]
+            self._patches_in_flight[uid].remove(done)
+            if not self._patches_in_flight[uid]:
+                del self._patches_in_flight[uid]
 
     def _record_event(self, pod: Pod, type_: str, reason: str, message: str) -> None:
         self._recorder.event(pod, type_, reason, message, component=pod.spec.scheduler_name)

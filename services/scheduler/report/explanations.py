@@ -62,7 +62,11 @@ class Explainer:
         queued = self._queue.find(uid)
         node_name = self._cluster.node_of(uid) or ""
         if node_name:
-            state = "is being bound" if self._cluster.is_assumed(uid) else _since(pod)
+            state = (
+                "is being bound"
+                if self._cluster.is_assumed(uid)
+                else _describe_scheduled_since(pod)
+            )
         elif queued is None:
             state = ""
         elif is_standby and queued.state is State.ACTIVE:
@@ -102,7 +106,7 @@ class _Servicer(pb_grpc.SchedulingServicer):
         return _reply(node, state, explanation)
 
 
-def _since(pod: Pod) -> str:
+def _describe_scheduled_since(pod: Pod) -> str:
     """Describe when a pod was scheduled."""
     for condition in pod.status.conditions:
         is_scheduled = condition.type == "PodScheduled" and condition.status == "True"

@@ -7,9 +7,7 @@ During a drain, the node is tainted but still counts as a topology domain. A str
 constraint may therefore reject a pod's replacement until the node has been removed. Such pods are
 evicted last and together, and must then fit in whichever order the scheduler takes them.
 
-`group_by_kind` groups similar pods. `simulation.place` puts a pod on a node and returns the node's
-name, or "" if none fits. It also deletes from the list of candidates the nodes that cannot take a
-similar pod, which is why each group gets its own copy of that list.
+`place_and_prune` shortens its list of candidates, so each group of similar pods gets its own copy.
 """
 
 from collections.abc import Sequence
@@ -23,9 +21,9 @@ from pybernetes.contracts.node_autoscaling import TO_BE_DELETED
 from pybernetes.primitives.dataclass import dataclass
 
 from ..framework import NodeInfo, PodInfo
-from .simulation import Simulation, group_by_kind, workload_pods
+from .simulation import Simulation, group_similar_pods, workload_pods
 
-TAINT: Final = Taint(key=TO_BE_DELETED, effect="NoSchedule")
+DRAIN_TAINT: Final = Taint(key=TO_BE_DELETED, effect="NoSchedule")
 
 
 @dataclass(slots=True)
@@ -44,9 +42,20 @@ def drain_taint(node: Node) -> Taint | None:
     return next((taint for taint in node.spec.taints if taint.key == TO_BE_DELETED), None)
 
 
-def with_taints(node: Node, *own: Taint) -> Node:
-    """Return the node with `own` in place of the autoscaler's taint; other taints stay."""
-    taints = (*(taint for taint in node.spec.taints if taint.key != TO_BE_DELETED), *own)
+def with_drain_taint(node: Node, taint: Taint = DRAIN_TAINT) -> Node:
+    """Return the node with this taint in place of any earlier drain taint."""
+    return _replace_taints(node, (*_other_taints(node), taint))
+
+
+def without_drain_taint(node: Node) -> Node:
+    return _replace_taints(node, _other_taints(node))
+
+
+def _other_taints(node: Node) -> tuple[Taint, ...]:
+    return tuple(taint for taint in node.spec.taints if taint.key != TO_BE_DELETED)
+
+
+def _replace_taints(node: Node, taints: tuple[Taint, ...]) -> Node:
     return structs.replace(node, spec=structs.replace(node.spec, taints=taints))
 
 
@@ -59,47 +68,50 @@ def predict(simulation: Simulation, node: NodeInfo, targets: Sequence[str]) -> D
     # All pods start in `last`. Each that fits elsewhere is then transferred to `moving`.
     drain = Drain(last=workload_pods(node))
     if drain.last:
-        simulation.set_node(with_taints(node.node, TAINT))
+        simulation.set_node(with_drain_taint(node.node))
     # Repeat while any pod moves: it may attract another by affinity, or reduce a skew.
     while _move_fitting_pods(simulation, drain, targets):
         pass
     simulation.remove_node(node)
-    pod_groups = group_by_kind(map(_without_node, drain.last))
+    pod_groups = group_similar_pods(map(_without_node, drain.last))
     # Each group of the last pods must fit even if all the others get to a node first.
     for similar_pods in pod_groups:
-        checkpoint = simulation.mark()
+        checkpoint = simulation.checkpoint()
         candidate_nodes = list(targets)
         rivals = [pod for other in pod_groups if other is not similar_pods for pod in other]
         for pod in similar_pods:
             # A pod with pod affinity counts as not fitting: the room for its group depends on where
             # the scheduler puts the group's first pod.
-            if pod.terms.affinity or not simulation.place(pod, candidate_nodes, beside=rivals):
+            if pod.terms.affinity or not simulation.place_and_prune(
+                pod, candidate_nodes, beside=rivals
+            ):
                 return pod
         simulation.undo(checkpoint)
     # They all fit. Place them for good, to learn which nodes receive them.
     for similar_pods in pod_groups:
         candidate_nodes = list(targets)
-        drain.receivers.update(simulation.place(pod, candidate_nodes) for pod in similar_pods)
+        for pod in similar_pods:
+            drain.receivers.add(simulation.place_and_prune(pod, candidate_nodes) or "")
     return drain
 
 
 def _move_fitting_pods(simulation: Simulation, drain: Drain, targets: Sequence[str]) -> bool:
     """Move the pods of `drain.last` that fit elsewhere now; return whether there were any."""
-    pod_groups = group_by_kind(drain.last)
-    count = len(drain.last)
+    pod_groups = group_similar_pods(drain.last)
+    count_before = len(drain.last)
     drain.last = []
     for similar_pods in pod_groups:
         candidate_nodes = list(targets)
         for pod in similar_pods:
-            checkpoint = simulation.mark()
+            checkpoint = simulation.checkpoint()
             simulation.remove_pod(pod)
-            if name := simulation.place(_without_node(pod), candidate_nodes):
+            if name := simulation.place_and_prune(_without_node(pod), candidate_nodes):
                 drain.moving.append(pod)
                 drain.receivers.add(name)
             else:
                 simulation.undo(checkpoint)
                 drain.last.append(pod)
-    return len(drain.last) < count
+    return len(drain.last) < count_before
 
 
 def _without_node(info: PodInfo) -> PodInfo:

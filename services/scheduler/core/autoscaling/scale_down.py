@@ -5,7 +5,7 @@
        └────────────────given up────────────────┘
 
 A node is unneeded while it has no `_reason_to_stay` and a simulation finds room for its pods
-elsewhere. It is draining while it has TAINT, the autoscaler's NoSchedule taint. The drain is given
+elsewhere. It is draining while it has DRAIN_TAINT, a NoSchedule taint. The drain is given
 up as soon as the node is needed again or the evictions stall. The node then gets the annotation
 SCALE_DOWN_FAILED, and keeps its pods until the workloads change. So with unchanged workloads each
 node is drained at most once, and the cluster reaches a fixed point.
@@ -19,7 +19,7 @@ the nodes that get those pods. A node's `workload_pods` are those that would nee
 but daemons and terminating pods.
 
 The `scale_up` plan describes the pending pods. Its `placed` pods fit on existing nodes. No new node
-would help its `refused` pods, and `stuck` has one of each kind of these.
+would help its `refused` pods, and `stuck` has one of each group of similar ones.
 """
 
 import zlib
@@ -47,7 +47,7 @@ from pybernetes.rules.taints import tolerates
 from ..cluster import Cluster
 from ..disruption_budgets import PdbIndex
 from ..framework import NodeInfo, PodInfo
-from .drain import TAINT, Drain, drain_taint, predict, with_taints
+from .drain import DRAIN_TAINT, Drain, drain_taint, predict, with_drain_taint
 from .scale_up import ScaleUp, competing_pod
 from .simulation import DaemonPods, Simulation, controller_of, is_daemon, owner_uid, workload_pods
 
@@ -78,7 +78,7 @@ class ScaleDown:
     """By node: when it became unneeded, or when its drain last made progress."""
     taint: list[Node] = field(default_factory=list)
     untaint: list[Node] = field(default_factory=list)
-    workloads: str = ""
+    workloads_checksum: str = ""
     """A checksum of the workloads, to store as SCALE_DOWN_FAILED on the nodes of `untaint`."""
     evict: list[Pod] = field(default_factory=list)
     remove: list[Node] = field(default_factory=list)
@@ -111,8 +111,8 @@ def plan(
     """
     cluster = simulation.cluster
     result = ScaleDown()
-    volumes = dict(_local_volumes(cluster.volumes.volumes.values()))
-    workloads_checksum = cache(partial(_checksum, cluster, scale_up, pdbs))
+    local_pvs = dict(_local_volumes(cluster.volumes.volumes.values()))
+    workloads_checksum = cache(partial(_workloads_checksum, cluster, scale_up, pdbs))
     nodes: dict[str, Node] = {}
     candidates: list[_Candidate] = []
     for group, number, info, node in _existing_members(cluster, groups):
@@ -122,7 +122,7 @@ def plan(
             result.statuses[name] = f"it is part of its group's minimum of {group.minimum}"
         elif name in scale_up.awaited:
             result.statuses[name] = "it is starting, or pending pods need it"
-        elif reason := _reason_to_stay(info, node, volumes, pdbs, policy, workloads_checksum):
+        elif reason := _reason_to_stay(info, node, local_pvs, pdbs, policy, workloads_checksum):
             result.statuses[name] = reason
         else:
             rank = _removal_rank(info, node)
@@ -130,17 +130,16 @@ def plan(
 
     # Simulate the candidates' drains, and take the next step for each node that can go.
     order = [candidate.name for candidate in sorted(candidates)]
-    rival_of = (
-        partial(competing_pod, simulation, scale_up, groups, daemon_pods)
-        if scale_up.stuck
-        else None
-    )
-    is_draining = False
-    for name, pods, drain in _find_unneeded(simulation, order, pdbs, rival_of, result.statuses):
+    competing_pod_for = None
+    if scale_up.stuck:
+        competing_pod_for = partial(competing_pod, simulation, scale_up, groups, daemon_pods)
+    unneeded = _find_unneeded(simulation, order, pdbs, competing_pod_for, result.statuses)
+    is_any_draining = False
+    for name, pods, drain in unneeded:
         node = nodes[name]
         timer_start = since.get(name, now)
         is_due = (now - timer_start).total_seconds() >= policy.delay_s
-        must_wait = is_draining and bool(drain.receivers)  # pods move off one node at a time
+        must_wait = is_any_draining and bool(drain.receivers)  # pods move off one node at a time
         if taint := drain_taint(node):
             progress_at = _continue_drain(
                 node, taint, pods, drain, scale_up, pdbs, result, progress_at=timer_start, now=now
@@ -149,11 +148,11 @@ def plan(
                 continue  # given up: without an entry in `since`, it is untainted below
             timer_start = progress_at
             result.statuses[name] = DRAINING
-            is_draining = True
+            is_any_draining = True
         elif is_due and not must_wait:
             result.taint.append(node)
             result.statuses[name] = DRAINING
-            is_draining = True
+            is_any_draining = True
             timer_start = now
         else:
             result.statuses[name] = _unneeded_status(policy)
@@ -161,7 +160,7 @@ def plan(
 
     kept = (node for name, node in nodes.items() if name not in result.since)
     result.untaint = [node for node in kept if drain_taint(node)]
-    result.workloads = workloads_checksum() if result.untaint else ""
+    result.workloads_checksum = workloads_checksum() if result.untaint else ""
     return result
 
 
@@ -186,11 +185,11 @@ def _continue_drain(
 
     Returns when the drain last made progress, or None if it has stalled and is given up.
     """
-    if any(_is_ending(pod, now) and _is_replaced_later(pod) for pod in pods):
+    if any(_is_terminating_in_time(pod, now) and _is_replaced_only_once_gone(pod) for pod in pods):
         return now  # waiting for a pod to end is not a stall
-    if now - progress_at > STALL_MAX and (left := _evictable_pods(pods)):
+    if now - progress_at > STALL_MAX and (remaining := _evictable_pods(pods)):
         limit = f"{STALL_MAX.total_seconds():.0f} s"
-        status = f"pod {_namespaced_name(left[0])} could not be evicted within {limit}"
+        status = f"pod {_namespaced_name(remaining[0])} could not be evicted within {limit}"
         result.statuses[node.metadata.name] = status
         return None
     if drain.moving or drain.last:
@@ -221,7 +220,7 @@ def _removal_rank(info: NodeInfo, node: Node) -> int:
 def _reason_to_stay(
     info: NodeInfo,
     node: Node,
-    volumes: Mapping[str, str],
+    local_pv_by_node: Mapping[str, str],
     pdbs: PdbIndex,
     policy: Policy,
     workloads_checksum: Callable[[], str],
@@ -229,8 +228,8 @@ def _reason_to_stay(
     """Return why a node must stay, whether or not its pods fit elsewhere; "" if it need not."""
     if node.metadata.annotations.get(SCALE_DOWN_DISABLED) == "true":
         return f"it has the annotation {SCALE_DOWN_DISABLED}"
-    if info.name in volumes:
-        return f"it holds the local PersistentVolume {volumes[info.name]}"
+    if info.name in local_pv_by_node:
+        return f"it holds the local PersistentVolume {local_pv_by_node[info.name]}"
     pods = workload_pods(info)
     taint = drain_taint(node)
     if pods and _utilization(info) >= policy.threshold:
@@ -242,8 +241,8 @@ def _reason_to_stay(
             return f"pod {pod_name} has the annotation {SAFE_TO_EVICT}=false"
         if safe_to_evict != "true" and controller_of(pod.pod) is None:
             return f"pod {pod_name} has no controller that would replace it"
-        if tolerates(pod.pod.spec.tolerations, TAINT):
-            return f"pod {pod_name} tolerates the taint {TAINT.key}, so it could return"
+        if tolerates(pod.pod.spec.tolerations, DRAIN_TAINT):
+            return f"pod {pod_name} tolerates the taint {DRAIN_TAINT.key}, so it could return"
         created_at = pod.pod.metadata.creation_timestamp
         if taint and _seconds_since_taint(taint, created_at) >= TAINT_MIN_S:
             return f"pod {pod_name} was put on it during the drain"
@@ -252,8 +251,8 @@ def _reason_to_stay(
         for key in pdbs.of(pod):
             if not _allows_eviction(pdbs[key], pod.pod):
                 return f"PodDisruptionBudget {key} allows no eviction of pod {pod_name}"
-    failed = node.metadata.annotations.get(SCALE_DOWN_FAILED)
-    if pods and failed and failed == workloads_checksum():
+    checksum_at_failure = node.metadata.annotations.get(SCALE_DOWN_FAILED)
+    if pods and checksum_at_failure and checksum_at_failure == workloads_checksum():
         return "its last drain was given up, and the workloads have not changed since"
     return ""
 
@@ -267,13 +266,13 @@ def _find_unneeded(
     simulation: Simulation,
     order: Sequence[str],
     pdbs: PdbIndex,
-    rival_of: Callable[[str], Pod | None] | None,
+    competing_pod_for: Callable[[str], Pod | None] | None,
     statuses: dict[str, str],
 ) -> Iterator[tuple[str, list[Pod], Drain]]:
     """Yield each node of `order` that can go, with its pods and its predicted drain.
 
-    For every other node of `order`, write into `statuses` why it stays. `rival_of` returns a
-    Pending pod that would take the room that a node's pods need, if any.
+    For every other node of `order`, write into `statuses` why it stays. `competing_pod_for` returns
+    a Pending pod that would take the room that a node's pods need, if any.
     """
     cluster = simulation.cluster
     candidates = set(order)
@@ -288,26 +287,30 @@ def _find_unneeded(
         if name in receivers:
             statuses[name] = "it is needed for the pods of other underused nodes"
             continue
-        mark = simulation.mark()
+        checkpoint = simulation.checkpoint()
         pods = [pod_info.pod for pod_info in info.pods.values()]
-        is_started = drain_taint(info.node) is not None
-        # Look for a rival at two moments: here, when the pods are evicted but not yet replaced, and
+        is_draining = drain_taint(info.node) is not None
+        # Look for a competitor twice: here, when the pods are evicted but not yet replaced, and
         # below, after the whole drain.
-        early_rival = None
-        if rival_of:
-            simulation.set_node(with_taints(info.node, TAINT))
+        early_competitor = None
+        if competing_pod_for:
+            simulation.set_node(with_drain_taint(info.node))
             for pod_info in workload_pods(info):
                 simulation.remove_pod(pod_info)
-            early_rival = rival_of(name)
-            simulation.undo(mark)
+            early_competitor = competing_pod_for(name)
+            simulation.undo(checkpoint)
         drain = predict(simulation, info, targets)
         if isinstance(drain, PodInfo):  # `predict` returns the pod for which it found no room
             statuses[name] = f"pod {_namespaced_name(drain.pod)} fits on no other node"
-        elif not is_started and pdbs.violating(drain.last, terminating=Counter()):
+        elif not is_draining and pdbs.violating(drain.last, terminating=Counter()):
             statuses[name] = (
                 "its pods would have to move together, which a PodDisruptionBudget forbids"
             )
-        elif drain.receivers and rival_of and (pod := early_rival or rival_of(name)):
+        elif (
+            drain.receivers
+            and competing_pod_for
+            and (pod := early_competitor or competing_pod_for(name))
+        ):
             statuses[name] = (
                 f"the Pending pod {_namespaced_name(pod)} would compete with its pods for a node"
             )
@@ -315,10 +318,10 @@ def _find_unneeded(
             receivers |= drain.receivers
             yield name, pods, drain
             continue  # its drain stays in the simulation, for the nodes that follow
-        simulation.undo(mark)
+        simulation.undo(checkpoint)
 
 
-def _is_replaced_later(pod: Pod) -> bool:
+def _is_replaced_only_once_gone(pod: Pod) -> bool:
     """Whether a pod's replacement is created only once it has ended; a ReplicaSet does not wait."""
     owner = controller_of(pod)
     return owner is not None and owner.kind != "ReplicaSet" and not is_daemon(pod)
@@ -345,15 +348,15 @@ def _finish_drain(
 
     They are evicted only after all other pods have ended, because those may rely on them.
     """
-    ending = [pod for pod in pods if _is_ending(pod, now)]
+    terminating = [pod for pod in pods if _is_terminating_in_time(pod, now)]
     daemons = _evictable_pods(pods)
-    if all(map(is_daemon, ending)):
+    if all(map(is_daemon, terminating)):
         result.evict += daemons
-    if not ending and not daemons and _seconds_since_taint(taint, now) >= TAINT_MIN_S:
+    if not terminating and not daemons and _seconds_since_taint(taint, now) >= TAINT_MIN_S:
         result.remove.append(node)
 
 
-def _is_ending(pod: Pod, now: datetime) -> bool:
+def _is_terminating_in_time(pod: Pod, now: datetime) -> bool:
     """Whether a pod is terminating, and has not outlasted its grace period by too much."""
     end = pod.metadata.deletion_timestamp
     return end is not None and now < end + TERMINATION_MAX
@@ -366,18 +369,19 @@ def _evictable_pods(pods: Iterable[Pod]) -> list[Pod]:
         for pod in pods
         if pod.metadata.deletion_timestamp is None
         and well_known.MIRROR_POD not in pod.metadata.annotations
-        and not tolerates(pod.spec.tolerations, TAINT)
+        and not tolerates(pod.spec.tolerations, DRAIN_TAINT)
     ]
 
 
-def _checksum(cluster: Cluster, scale_up: ScaleUp, pdbs: PdbIndex) -> str:
+def _workloads_checksum(cluster: Cluster, scale_up: ScaleUp, pdbs: PdbIndex) -> str:
     """Return a checksum of the PDBs, and of the number of pods of each controller."""
     # Daemons do not count. A terminating pod counts only if its replacement has to wait for it.
     pods = [
         pod
         for node in cluster.snapshot()
         for pod in (info.pod for info in node.pods.values())
-        if _is_replaced_later(pod) or not (is_daemon(pod) or pod.metadata.deletion_timestamp)
+        if _is_replaced_only_once_gone(pod)
+        or not (is_daemon(pod) or pod.metadata.deletion_timestamp)
     ]
     pods += (pod for pod, _ in scale_up.refused)
     counts = Counter(map(owner_uid, pods))

@@ -5,15 +5,11 @@ pods that are about to go. So no node is added for a pod that only waits for a t
 room. Each pod takes the first of these that fits:
 
 1. a node that exists, or that an earlier pod has added;
-2. a node that is being drained for a scale-down, which is then "taken back";
+2. a node that is being drained for a scale-down, whose drain is then given up;
 3. a new node of a node group. The nodes of a group are numbered.
 
-Each attempt is made in the simulation, after a `mark` to which `undo` returns if it fails. Pods are
-of one "kind" if the scheduler's filters treat them alike, such as a workload's replicas.
-
-`Simulation.put` assigns a pod to a node unchecked. `Simulation.place` assigns it to one of several
-nodes that passes the filters, and returns that node's name, or "". The `workload_pods` of a node
-are its pods that neither belong to a DaemonSet nor are terminating.
+Pods are "similar" if the scheduler's filters treat them alike, such as a workload's replicas. The
+`workload_pods` of a node are its pods that neither belong to a DaemonSet nor are terminating.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -26,8 +22,8 @@ from pybernetes.contracts.node_groups import NodeGroup
 from pybernetes.primitives.dataclass import dataclass
 
 from ..framework import PodInfo
-from .drain import drain_taint, with_taints
-from .simulation import DaemonPods, Simulation, group_by_kind, new_node, workload_pods
+from .drain import drain_taint, without_drain_taint
+from .simulation import DaemonPods, Simulation, group_similar_pods, new_node, workload_pods
 
 GROUP_IS_FULL: Final = "max node group size reached"
 ENDS_SOON: Final = timedelta(seconds=30)
@@ -48,7 +44,7 @@ class ScaleUp:
     refused: list[tuple[Pod, str]] = field(default_factory=list)
     """The unschedulable pods that no new node helps, and why."""
     stuck: list[PodInfo] = field(default_factory=list)
-    """The first pod of each kind that no new node helps."""
+    """One pod from each group of similar pods that no new node helps."""
     awaited: set[str] = field(default_factory=set)
     """The names of the nodes that pending pods need, which scale-down must therefore keep."""
     placed: list[Pod] = field(default_factory=list)
@@ -77,8 +73,8 @@ def plan(
     `terminating` has the end of each terminating pod's grace period, by uid. Raises PluginError.
     """
     cluster = simulation.cluster
-    kinds = group_by_kind(pending)
-    if not kinds:
+    pod_groups = group_similar_pods(pending)
+    if not pod_groups:
         return ScaleUp()
     left_out_pods = [
         pod
@@ -96,14 +92,14 @@ def plan(
             if not workload_pods(info):
                 simulation.remove_node(info)
     packing = _Packing(simulation, groups, daemon_pods, draining)
-    for kind in kinds:
-        packing.place(kind)
+    for similar_pods in pod_groups:
+        packing.place(similar_pods)
     # Restore the nodes and pods that were left out: scale-down uses the same simulation.
     for node, pods in draining.values():
         simulation.set_node(node)
         left_out_pods += pods
     for pod in left_out_pods:
-        simulation.put(pod, pod.pod.spec.node_name)
+        simulation.assign_unchecked(pod, pod.pod.spec.node_name)
     return packing.result
 
 
@@ -112,24 +108,24 @@ def competing_pod(
     up: ScaleUp,
     groups: Sequence[NodeGroup],
     daemon_pods: DaemonPods,
-    removed: str,
+    removed_node: str,
 ) -> Pod | None:
     """Return a stuck pod that would fit, or get a node, after the simulated removal of a node.
 
-    `up` is the result of `plan`, and `removed` names the node. Such a pod would compete with the
-    replacements of the node's pods, or bring the node back. None means that there is no such pod.
+    `up` is the result of `plan`. Such a pod would compete with the replacements of the node's
+    pods, or bring the node back.
     """
     # The removed node still counts as a member of its group, so make room for one more.
     groups = [
-        replace(group, maximum=group.maximum + 1) if group.has(removed) else group
+        replace(group, maximum=group.maximum + 1) if group.has(removed_node) else group
         for group in groups
     ]
-    result = ScaleUp({group: set(numbers) for group, numbers in up.added.items()})
-    mark = simulation.mark()
+    result = ScaleUp(added={group: set(numbers) for group, numbers in up.added.items()})
+    checkpoint = simulation.checkpoint()
     packing = _Packing(simulation, groups, daemon_pods, draining={}, result=result)
     for stuck_pod in up.stuck:
         packing.place([stuck_pod])
-    simulation.undo(mark)
+    simulation.undo(checkpoint)
     helped = result.placed or [pod for pod, _ in result.triggers]
     return helped[0] if helped else None
 
@@ -144,29 +140,31 @@ class _Packing:
     draining: _Draining
     result: ScaleUp = field(default_factory=ScaleUp)
 
-    def place(self, kind: Sequence[PodInfo]) -> None:
-        """Place pods of one kind.
+    def place(self, similar_pods: Sequence[PodInfo]) -> None:
+        """Place a group of similar pods.
 
         Nodes may be added for all of them as soon as the scheduler has marked one as unschedulable.
         So a large workload need not wait until the scheduler has tried every replica.
         """
         simulation = self.simulation
         result = self.result
-        may_add_node = any(is_unschedulable(info.pod) for info in kind)
+        may_add_node = any(is_unschedulable(info.pod) for info in similar_pods)
         candidates = [node.name for node in simulation.cluster.snapshot()]
-        refusal = ""  # once set, it holds for the remaining pods of the kind too
-        for pod in kind:
+        refusal = ""  # once set, it holds for the remaining pods too
+        for pod in similar_pods:
             if nominated := pod.pod.status.nominated_node_name:
-                simulation.put(pod, nominated)
+                simulation.assign_unchecked(pod, nominated)
                 result.awaited.add(nominated)
                 continue
             if not refusal:
-                name = simulation.place(pod, candidates) or self._take_back(pod, candidates)
+                name = simulation.place_and_prune(pod, candidates)
+                if name is None:
+                    name = self._place_on_draining_node(pod, candidates)
                 if name:
                     result.awaited.add(name)
                     result.placed.append(pod.pod)
                 elif may_add_node:
-                    refusal = self._add_node(pod, candidates)
+                    refusal = self._add_node_or_refuse(pod, candidates)
                     if refusal:
                         result.stuck.append(pod)
                 else:
@@ -174,24 +172,23 @@ class _Packing:
             if refusal and is_unschedulable(pod.pod):
                 result.refused.append((pod.pod, refusal))
 
-    def _take_back(self, pod: PodInfo, candidates: list[str]) -> str:
-        """Put a pod on a draining node, which joins `candidates`; return its name, or ""."""
+    def _place_on_draining_node(self, pod: PodInfo, candidates: list[str]) -> str | None:
+        """Put a pod on a draining node, which joins `candidates`; return its name, or None."""
         simulation = self.simulation
         for name, (node, pods) in self.draining.items():
             if name in self.result.awaited or not any(group.has(name) for group in self.groups):
                 continue
-            mark = simulation.mark()
+            checkpoint = simulation.checkpoint()
             for resident in pods:
-                simulation.put(resident, name)
-            untainted = with_taints(node)  # without the taint that drains it
-            simulation.add_node(untainted, self.daemon_pods)
-            if simulation.place(pod, [name]):
+                simulation.assign_unchecked(resident, name)
+            simulation.set_node_with_daemons(without_drain_taint(node), self.daemon_pods)
+            if simulation.place_and_prune(pod, [name]):
                 candidates.append(name)
                 return name
-            simulation.undo(mark)
-        return ""
+            simulation.undo(checkpoint)
+        return None
 
-    def _add_node(self, pod: PodInfo, candidates: list[str]) -> str:
+    def _add_node_or_refuse(self, pod: PodInfo, candidates: list[str]) -> str:
         """Put a pod on a new node of the first group that fits it, and return "".
 
         If no group can add such a node, return why.
@@ -203,21 +200,21 @@ class _Packing:
             added = result.added.get(group.name, set())
             problems = set[str]()
             for number in group.next_numbers(added):  # the lowest free number in each zone
-                mark = simulation.mark()
-                node = simulation.add_node(new_node(group, number), self.daemon_pods)
-                rejected = simulation.rejection(pod, node)
-                if rejected is None and not group.is_full(added):
-                    simulation.put(pod, node.name)
+                checkpoint = simulation.checkpoint()
+                node = simulation.set_node_with_daemons(new_node(group, number), self.daemon_pods)
+                rejection = simulation.rejection(pod, node)
+                if rejection is None and not group.is_full(added):
+                    simulation.assign_unchecked(pod, node.name)
                     result.added.setdefault(group.name, added).add(number)
                     result.triggers.append((pod.pod, group.name))
                     candidates.append(node.name)
                     return ""
-                simulation.undo(mark)
-                if rejected is None:
+                simulation.undo(checkpoint)
+                if rejection is None:
                     problems.add(f"{GROUP_IS_FULL} ({group.maximum})")
                     result.awaited.update(self._empty_nodes_in_zone(group, number))
                 else:
-                    problems.update(rejected.reasons)
+                    problems.update(rejection.reasons)
             reasons.append(f'group "{group.name}": {", ".join(sorted(problems))}')
         return "; ".join(reasons) or "there is no node group"
 

@@ -3,7 +3,7 @@
 `Codes` numbers the domains (such as zones) from 1, and the array is indexed by those codes.
 `Codes.lookup` returns -1 for a domain that no node is in.
 
-This module caches the array in `tally.copy_of`. While `tally.touched` is a set, the tally adds
+This module caches the array in `tally.array_copy`. While `tally.touched` is a set, the tally adds
 to it each domain whose count changes, so that only those counts have to be copied again.
 """
 
@@ -32,10 +32,10 @@ Such a tally is cheap to convert, so its array is not cached.
 
 def counts_by_domain(tally: Tally, codes: Codes) -> Ints:
     """Return the pod count by domain code; code 0, for nodes without the label, counts none."""
-    copy = tally.copy_of
+    copy = tally.array_copy
     touched = tally.touched
     if SPARSE_RATIO * len(tally) < len(codes):
-        tally.copy_of = tally.touched = None
+        tally.array_copy = tally.touched = None
         counts = np.zeros(len(codes), np.int64)
         for domain, count in tally.items():
             if (code := codes.lookup(domain)) > 0:
@@ -44,7 +44,7 @@ def counts_by_domain(tally: Tally, codes: Codes) -> Ints:
     # Start a new array if there is none, or if it is for other codes or has become too short.
     if not isinstance(copy, _Copy) or copy.codes is not codes or len(copy.counts) < len(codes):
         counts = np.zeros(2 * len(codes), np.int64)  # with room for new domains
-        copy = tally.copy_of = _Copy(codes, counts)
+        copy = tally.array_copy = _Copy(codes, counts)
         touched = tally.touched = set(tally)  # so that every count is copied below
     for domain in touched or ():
         if (code := codes.lookup(domain)) > 0:

@@ -32,8 +32,8 @@ from ..schedule import Assigned, SameForAll, Unschedulable
 from .form import form_of
 from .nominated import reserved_amounts
 from .resources import FitForm
-from .results import FilterResults, Rejections, Totals
-from .table import Ints, Scores, Table
+from .results import FEASIBLE, FilterResults, Rejections, Totals
+from .table import NO_ROW, Ints, Scores, Table
 from .unschedulable_cache import UnschedulableCache
 
 FEASIBLE_NODES_MIN = 100
@@ -54,7 +54,7 @@ class Columns:
 
     def __init__(self, cluster: Cluster) -> None:
         self.table = cluster.view(Table)
-        self._cache = UnschedulableCache(cluster)
+        self._unschedulable_cache = UnschedulableCache(cluster)
         # Each plugin with its form, by the plugin's `id`. Holding the plugin keeps that id valid.
         self._forms: dict[int, tuple[object, Any]] = {}
 
@@ -68,13 +68,16 @@ class Columns:
         table = self.table
         table.refresh()
         # An equivalent pod may already have been found unschedulable.
-        self._cache.check(nominations)  # clears the cache if the cluster or nominations changed
+        self._unschedulable_cache.clear_if_outdated(nominations)
         nominated_node = nominations.node_of(pod.uid)
-        if not nominated_node and (cached := self._cache.get(pod, profile)) is not None:
+        if (
+            not nominated_node
+            and (cached := self._unschedulable_cache.get(pod, profile)) is not None
+        ):
             return cached
         for prefilter in profile.prefilters:
             if rejection := prefilter.prefilter(pod):
-                return Unschedulable(SameForAll(table.names, rejection), is_for_all=True)
+                return Unschedulable(SameForAll(table.names, rejection), is_from_prefilter=True)
 
         # Step 1: filter all rows at once.
         filtered = FilterResults(len(table))
@@ -87,7 +90,7 @@ class Columns:
         rows = filtered.feasible
 
         # Step 2: filter node by node, beginning with the node that the pod is nominated for.
-        nominated_row = table.row(nominated_node)  # -1 if there is no such node
+        nominated_row = table.row(nominated_node)
         fits_nominated_node = nominated_row in rows and not _first_rejection(
             pod, table.nodes[nominated_row], per_node_filters
         )
@@ -105,13 +108,13 @@ class Columns:
                 and not nominated_node
                 and all(map(self._form, profile.prefilters))
             ):
-                self._cache.put(pod, profile, unschedulable)
+                self._unschedulable_cache.put(pod, profile, unschedulable)
             return unschedulable
 
         # Step 3: score.
         totals = self._totals(pod, profile, rows)
-        best = np.flatnonzero(totals == totals.max())
-        best_row = rows[best[rng.randrange(len(best))]]
+        best_indexes = np.flatnonzero(totals == totals.max())
+        best_row = rows[best_indexes[rng.randrange(len(best_indexes))]]
         return Assigned(table.names[best_row], Totals(table.names, rows, totals))
 
     def evaluate(
@@ -123,13 +126,13 @@ class Columns:
         """
         self.table.refresh()
         filtered = FilterResults(len(self.table))
-        per_node = self._filter_vectorised(pod, profile.filters, filtered)
+        per_node_filters = self._filter_vectorised(pod, profile.filters, filtered)
         vectorised_codes_end = len(filtered.reasons)
         self._filter_nominated(pod, profile, nominations, filtered)
         rows = filtered.feasible
-        if per_node:
-            rows = self._filter_per_node(pod, rows, per_node, filtered, len(rows))
-            self._fix_reason_order(pod, per_node, filtered, vectorised_codes_end)
+        if per_node_filters:
+            rows = self._filter_per_node(pod, rows, per_node_filters, filtered, len(rows))
+            self._fix_reason_order(pod, per_node_filters, filtered, vectorised_codes_end)
         by_plugin = self._scores(pod, profile, rows) if len(rows) else ()
         scores = [np.broadcast_to(plugin_scores, len(rows)).tolist() for plugin_scores in by_plugin]
         return filtered.by_name(self.table.names), [self.table.names[row] for row in rows], scores
@@ -138,7 +141,7 @@ class Columns:
         self, pod: PodInfo, filters: Sequence[Filter], filtered: FilterResults
     ) -> list[_PerNodeFilter]:
         """Run the vectorised filters; return the filters that must still run per node."""
-        per_node = []
+        per_node_filters = []
         for plugin in filters:
             form = self._form(plugin)
             last_code_before = len(filtered.reasons) - 1
@@ -151,15 +154,15 @@ class Columns:
                 # nodes.
                 is_rechecked = getattr(form, "is_rechecked_per_node", False)
                 last_code = last_code_before if is_rechecked else len(filtered.reasons) - 1
-                per_node.append(_PerNodeFilter(plugin, last_earlier_code=last_code))
-        return per_node
+                per_node_filters.append(_PerNodeFilter(plugin, last_earlier_code=last_code))
+        return per_node_filters
 
     def _filter_nominated(
         self, pod: PodInfo, profile: Profile, nominations: Nominations, filtered: FilterResults
     ) -> None:
         """Reject nodes on which the pod would take resources reserved for nominated pods."""
-        # Only other pods of equal or higher priority are "ahead of" this one.
-        nominated_node_names = nominations.ahead_of(pod)
+        # Only other pods of equal or higher priority are ahead of this one.
+        nominated_node_names = nominations.nodes_with_pods_ahead(pod)
         if not nominated_node_names:
             return
 
@@ -174,7 +177,7 @@ class Columns:
             if isinstance(form, FitForm):
                 form.reject_with_reserved(reserved, pod, self.table, filtered, check)
         for row in map(self.table.row, nominated_node_names):
-            if row < 0 or filtered.codes[row]:
+            if row == NO_ROW or filtered.codes[row] != FEASIBLE:
                 continue  # the node is gone, or is already rejected and keeps its reason
             if rejection := check(pod, self.table.nodes[row]):
                 filtered.reject_one(row, rejection)
@@ -193,15 +196,15 @@ class Columns:
             return rows
         rows = np.roll(rows, rng.randrange(len(rows)))
         order = np.argsort(-self._vectorised_totals(pod, profile, rows), kind="stable")
-        best = np.zeros(len(rows), np.bool_)
-        best[order[: FEASIBLE_NODES_MIN // 2]] = True
-        return np.concatenate((rows[best], rows[~best]))
+        is_best = np.zeros(len(rows), np.bool_)
+        is_best[order[: FEASIBLE_NODES_MIN // 2]] = True
+        return np.concatenate((rows[is_best], rows[~is_best]))
 
     def _filter_per_node(
         self,
         pod: PodInfo,
         rows: Ints,
-        per_node: Sequence[_PerNodeFilter],
+        per_node_filters: Sequence[_PerNodeFilter],
         filtered: FilterResults,
         limit: int,
     ) -> Ints:
@@ -211,7 +214,7 @@ class Columns:
         """
         feasible: list[int] = []
         for row in rows.tolist():
-            if rejection := _first_rejection(pod, self.table.nodes[row], per_node):
+            if rejection := _first_rejection(pod, self.table.nodes[row], per_node_filters):
                 filtered.reject_one(row, rejection)
                 continue
             feasible.append(row)
@@ -222,7 +225,7 @@ class Columns:
     def _fix_reason_order(
         self,
         pod: PodInfo,
-        per_node: Sequence[_PerNodeFilter],
+        per_node_filters: Sequence[_PerNodeFilter],
         filtered: FilterResults,
         vectorised_codes_end: int,
     ) -> None:
@@ -232,11 +235,11 @@ class Columns:
         first, so A never saw the nodes that B rejected. A is run on them here, and its reason
         replaces B's. The codes below `vectorised_codes_end` are those of vectorised filters.
         """
-        for entry in per_node:
-            later = (filtered.codes > entry.last_earlier_code) & (
+        for entry in per_node_filters:
+            is_rejected_later = (filtered.codes > entry.last_earlier_code) & (
                 filtered.codes < vectorised_codes_end
             )
-            for row in np.flatnonzero(later).tolist():
+            for row in np.flatnonzero(is_rejected_later).tolist():
                 if rejection := entry.plugin.filter(pod, self.table.nodes[row]):
                     filtered.reject_one(row, rejection)
 
@@ -247,7 +250,8 @@ class Columns:
             self._scores(pod, profile, rows), profile.scores, strict=True
         ):
             # A form may return one int as the score of all rows. Adding a 0 would waste time.
-            if not isinstance(scores, int) or scores:
+            is_zero_for_all = isinstance(scores, int) and scores == 0
+            if not is_zero_for_all:
                 totals += weight * scores
         return totals
 
@@ -287,9 +291,9 @@ class Columns:
 
 
 def _first_rejection(
-    pod: PodInfo, node: NodeInfo, per_node: Sequence[_PerNodeFilter]
+    pod: PodInfo, node: NodeInfo, per_node_filters: Sequence[_PerNodeFilter]
 ) -> Rejection | None:
-    for entry in per_node:
+    for entry in per_node_filters:
         if rejection := entry.plugin.filter(pod, node):
             return rejection
     return None

@@ -21,7 +21,7 @@ from ..pod_counts import NODE, Tally
 from .counts import counts_by_domain, counts_by_node
 from .kinds import GroupedForm
 from .nodes import selected_by
-from .results import FilterResults
+from .results import FEASIBLE, FilterResults
 from .table import Codes, Flags, Ints, Table
 
 
@@ -45,11 +45,11 @@ class DomainCounter:
     def __init__(self, taints: TaintToleration) -> None:
         self._taints = GroupedForm(taints)  # runs the plugin once per distinct set of taints
 
-    def pods(
+    def count_pods(
         self,
         pod: PodInfo,
         spec: TopologySpreadConstraint,
-        keys: set[str],
+        required_labels: set[str],
         table: Table,
         tally: Tally,
         *,
@@ -58,11 +58,11 @@ class DomainCounter:
         """Return the matching pods per domain, and which domains are eligible for the pod.
 
         Both arrays are indexed by domain code. `tally` counts the pods by node if `is_by_node`,
-        and otherwise by domain. A node that lacks any label in `keys` is not eligible.
+        and otherwise by domain.
         """
         domains, codes = table.domains(spec.topology_key)
         is_counted: Flags = domains > 0  # one boolean per node
-        for key in keys - {spec.topology_key}:
+        for key in required_labels - {spec.topology_key}:
             other_domains, _ = table.domains(key)
             is_counted = is_counted & (other_domains > 0)
         if spec.node_affinity_policy != "Ignore" and restricts_nodes(pod):
@@ -70,7 +70,7 @@ class DomainCounter:
         if spec.node_taints_policy == "Honor":
             filtered = FilterResults(len(table))
             self._taints.reject(pod, table, filtered)  # stores a rejection code for each node
-            is_tolerated = filtered.codes == 0  # 0 means "not rejected"
+            is_tolerated = filtered.codes == FEASIBLE
             is_counted = is_counted & is_tolerated
         is_eligible = np.bincount(domains[is_counted], minlength=len(codes)) > 0
         if not is_by_node:
@@ -79,17 +79,19 @@ class DomainCounter:
         pods = np.bincount(domains[is_counted], weights=per_node[is_counted], minlength=len(codes))
         return pods.astype(np.int64), is_eligible
 
-    def eligible(
+    def eligible_domains(
         self,
         pod: PodInfo,
         spec: TopologySpreadConstraint,
-        keys: set[str],
+        required_labels: set[str],
         table: Table,
-        on_nodes: Tally,
+        pods_by_node: Tally,
     ) -> tuple[_DomainCounts, int, tuple[int, ...]]:
         """Return the pods per domain, the number of eligible domains, and the two lowest counts."""
         table.refresh()  # catches up with the changes of nodes and pods
-        pods, is_eligible = self.pods(pod, spec, keys, table, on_nodes, is_by_node=True)
+        pods, is_eligible = self.count_pods(
+            pod, spec, required_labels, table, pods_by_node, is_by_node=True
+        )
         counts = pods[is_eligible]
         fewest = np.partition(counts, 1)[:2] if len(counts) > 1 else counts
         _, codes = table.domains(spec.topology_key)

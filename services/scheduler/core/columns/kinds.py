@@ -46,7 +46,7 @@ class GroupedForm:
 
     def __init__(self, plugin: ByKind) -> None:
         self._plugin: Any = plugin  # a Filter, a Score, or both
-        self._with_pods = bool(plugin.wakes_on & _POD_CHANGES)
+        self._depends_on_pods = bool(plugin.wakes_on & _POD_CHANGES)
         """Whether a node's key may depend on its pods, and must be recomputed when they change."""
         self._filter_results: OrderedDict[Hashable, _Results] = OrderedDict()
         self._score_results: OrderedDict[Hashable, _Results] = OrderedDict()
@@ -58,7 +58,7 @@ class GroupedForm:
         """
         pod_key = self._plugin.pod_key(pod)
         if pod_key is not None:  # None means that the filter does not tell the nodes apart
-            groups, results = self._results(pod_key, table, self._filter_results)
+            groups, results = self._groups_and_results(pod_key, table, self._filter_results)
 
             def reason_index(node: NodeInfo) -> int:
                 if (rejection := self._plugin.filter(pod, node)) is None:
@@ -75,14 +75,17 @@ class GroupedForm:
 
         If all get the same score, return that number instead of an array.
         """
-        groups, results = self._results(self._plugin.pod_key(pod), table, self._score_results)
-        raw = _values_by_node(groups, results, table, lambda node: self._plugin.score(pod, node))[
-            rows
-        ]
-        if (raw == raw[0]).all():
-            return self._normalise([int(raw[0])])[0]
-        distinct, positions = np.unique(raw, return_inverse=True)
-        normalised: Ints = np.array(self._normalise(distinct.tolist()), np.int64)
+        groups, results = self._groups_and_results(
+            self._plugin.pod_key(pod), table, self._score_results
+        )
+        all_raw = _values_by_node(
+            groups, results, table, lambda node: self._plugin.score(pod, node)
+        )
+        raw_scores = all_raw[rows]
+        if (raw_scores == raw_scores[0]).all():
+            return self._normalise([int(raw_scores[0])])[0]
+        distinct_scores, positions = np.unique(raw_scores, return_inverse=True)
+        normalised: Ints = np.array(self._normalise(distinct_scores.tolist()), np.int64)
         return normalised[positions]
 
     def _normalise(self, distinct_scores: list[int]) -> list[int]:
@@ -90,13 +93,15 @@ class GroupedForm:
         by_name = self._plugin.normalise({str(score): score for score in distinct_scores})
         return [int(by_name[str(score)]) for score in distinct_scores]
 
-    def _results(
+    def _groups_and_results(
         self, pod_key: Hashable, table: Table, cache: OrderedDict[Hashable, _Results]
     ) -> tuple[Ints, _Results]:
         """Return each node's group, and the cached results for a pod key."""
         # The table numbers the distinct node keys, and caches that column under `self`. When it
         # renumbers them, it returns a new `Codes` object, which makes the cached results invalid.
-        groups, codes = table.coded(self, self._plugin.node_key, with_pods=self._with_pods)
+        groups, codes = table.coded_column(
+            self, self._plugin.node_key, with_pods=self._depends_on_pods
+        )
         results = cache.get(pod_key)
         if results is None or results.codes is not codes:
             results = _Results(codes, values=np.zeros(0, np.int64), reasons=[None])

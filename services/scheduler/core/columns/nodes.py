@@ -41,19 +41,21 @@ class NodeAffinityForm:
 
     def __init__(self, added: NodeAffinity | None) -> None:
         """`added` is the profile's addedAffinity, which applies to all pods."""
-        self._added = added
+        self._added_affinity = added
 
     def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
         """Reject nodes that do not match the pod's node selector and affinity."""
-        if self._added is not None:
-            filtered.reject(~allowed_by(self._added, table), ENFORCED_AFFINITY_MISMATCH)
+        if self._added_affinity is not None:
+            filtered.reject(~allowed_by(self._added_affinity, table), ENFORCED_AFFINITY_MISMATCH)
         if restricts_nodes(pod):
             filtered.reject(~selected_by(pod.pod, table), AFFINITY_MISMATCH)
         return True
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
         """Return the normalised weights of the preferred terms that each node matches."""
-        affinities = [rules for rules in (self._added, affinity_of(pod.pod)) if rules is not None]
+        affinities = [
+            rules for rules in (self._added_affinity, affinity_of(pod.pod)) if rules is not None
+        ]
         if not affinities:
             return 0  # a single number is the score of every node
         total = np.zeros(len(rows), np.int64)
@@ -109,10 +111,10 @@ def _match_requirement(requirement: NodeSelectorRequirement, key: str, table: Ta
     value_codes, codes = table.domains(key)
     match requirement.operator:
         case "In" | "NotIn":
-            inside = np.zeros(len(table), np.bool_)
+            has_listed_value = np.zeros(len(table), np.bool_)
             for value in requirement.values:
-                inside |= value_codes == codes.lookup(value)
-            return inside if requirement.operator == "In" else ~inside
+                has_listed_value |= value_codes == codes.lookup(value)
+            return has_listed_value if requirement.operator == "In" else ~has_listed_value
         case "Exists" | "DoesNotExist":
             has_label: Flags = value_codes > 0
             return has_label if requirement.operator == "Exists" else ~has_label

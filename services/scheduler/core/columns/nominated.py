@@ -12,7 +12,7 @@ from pybernetes.rules.pod_resources import PODS
 
 from ..framework import PodInfo
 from ..nominations import Nominations
-from .table import Ints, Table
+from .table import NO_ROW, Ints, Table
 
 
 def reserved_amounts(pod: PodInfo, table: Table, nominations: Nominations) -> Callable[[str], Ints]:
@@ -23,8 +23,8 @@ def reserved_amounts(pod: PodInfo, table: Table, nominations: Nominations) -> Ca
     """
     nominees = [
         (row, nominee)
-        for node_name in nominations.ahead_of(pod)
-        if (row := table.row(node_name)) >= 0  # -1 if the table has no such node
+        for node_name in nominations.nodes_with_pods_ahead(pod)
+        if (row := table.row(node_name)) != NO_ROW
         for nominee in nominations.pods_ahead(pod, table.nodes[row])
     ]
 

@@ -21,7 +21,7 @@ from ..plugins.node_resources import NodeResourcesFit
 from ..schedule import Unschedulable
 from .nominated import reserved_amounts
 from .results import Rejections
-from .table import Ints, Table
+from .table import NO_ROW, Ints, Table
 
 Amounts = Mapping[str, Ints]
 """Per resource that the pod requests, one amount per node."""
@@ -50,26 +50,28 @@ def potential_nodes(
     shortfall_of_all_nodes = _shortfall(_checked_requests(pod, profile), pod, table, nominations)
     shortfall = {name: amounts[rows] for name, amounts in shortfall_of_all_nodes.items()}
     freed = {name: np.zeros(len(rows), np.int64) for name in (PODS, *shortfall)}
-    remaining = np.ones(len(rows), np.bool_)
+    is_still_short = np.ones(len(rows), np.bool_)
     for priority in sorted(level for level in cluster.priorities if level < pod.priority):
         requested = {name: _requested_at(table, priority, name)[rows] for name in freed}
         for name, amounts in requested.items():
             freed[name] += amounts
-        newly_fitting = remaining & (requested[PODS] > 0)
+        newly_fitting = is_still_short & (requested[PODS] > 0)
         for name, amounts in shortfall.items():
             newly_fitting &= amounts <= freed[name]
-        remaining &= ~newly_fitting
+        is_still_short &= ~newly_fitting
         indexes = np.flatnonzero(newly_fitting)
         order = np.argsort(_estimate_victims(shortfall, freed, requested)[indexes], kind="stable")
         for index in indexes[order].tolist():
             yield table.nodes[rows[index]], 1
-    hopeless_rows = rows[remaining]
+    hopeless_rows = rows[is_still_short]
     # Group these by a bit mask: whether a node has victims, and which resources stay short.
-    groups = (freed[PODS] > 0).astype(np.int64)
+    failure_masks = (freed[PODS] > 0).astype(np.int64)
     for name, amounts in shortfall.items():
-        groups = 2 * groups + (amounts > freed[name])  # appends one bit
-    _, first, counts = np.unique(groups[remaining], return_index=True, return_counts=True)
-    for index, count in zip(first.tolist(), counts.tolist(), strict=True):
+        failure_masks = 2 * failure_masks + (amounts > freed[name])  # appends one bit
+    _, first_indexes, counts = np.unique(
+        failure_masks[is_still_short], return_index=True, return_counts=True
+    )
+    for index, count in zip(first_indexes.tolist(), counts.tolist(), strict=True):
         yield table.nodes[hopeless_rows[index]], count
 
 
@@ -77,11 +79,11 @@ def _resolvable_rows(unschedulable: Unschedulable, table: Table) -> Ints:
     """Return the rows of nodes whose rejection preemption might resolve."""
     rejections = unschedulable.rejections
     # Rejections that are arrays over this table's list of nodes can be filtered directly. Otherwise
-    # each node is looked up; a negative row means that the table lacks it.
+    # each node is looked up.
     if isinstance(rejections, Rejections) and rejections.names is table.names:
         return rejections.rows(lambda reason: not reason.is_final)
     rows = map(table.row, unschedulable.resolvable_nodes())
-    return np.array([row for row in rows if row >= 0], np.int64)
+    return np.array([row for row in rows if row != NO_ROW], np.int64)
 
 
 def _checked_requests(pod: PodInfo, profile: Profile) -> dict[str, int]:

@@ -20,7 +20,7 @@ from ..plugins.balanced_allocation import HALF, BalancedAllocation
 from ..plugins.node_resources import NodeResourcesFit, interpolate, scored_requests
 from ..settings.arguments import ScoringStrategy
 from .nominated import nothing_reserved
-from .results import FilterResults
+from .results import FEASIBLE, FilterResults
 from .table import Flags, Floats, Ints, Scores, Table
 
 _LAST_BIT = 62
@@ -36,7 +36,9 @@ class FitForm:
     def __init__(self, plugin: NodeResourcesFit, strategy: ScoringStrategy) -> None:
         self._plugin = plugin
         self._strategy = strategy
-        self._extended = [resource.name for resource in strategy.resources if "/" in resource.name]
+        self._extended_resources = [
+            resource.name for resource in strategy.resources if "/" in resource.name
+        ]
         self._score_by_percent: Ints | None = None
         """The score for each utilization percentage, with RequestedToCapacityRatio."""
         if (ratio := strategy.requested_to_capacity_ratio) is not None:
@@ -68,20 +70,20 @@ class FitForm:
         # Each node gets a mask with a bit for each resource that it lacks. For a pod that requests
         # CPU and then memory, bit 1 is the pod count, bit 2 CPU and bit 3 memory. Bit 0 is set if a
         # request exceeds even the allocatable amount.
-        insufficient = np.zeros(len(table), np.int64)
+        shortage_masks = np.zeros(len(table), np.int64)
         is_any_short = False
         for bit, (name, amount) in enumerate({PODS: 1, **pod.requests}.items(), 1):
             if amount > 0 and not self._plugin.ignores(name):
                 allocatable = table.allocatable(name)
-                short = amount + reserved(name) > allocatable - table.requested(name)
+                is_short = amount + reserved(name) > allocatable - table.requested(name)
                 if name in self._plugin.devices:  # DRA may provide it on nodes that have none
-                    short &= allocatable > 0
-                if short.any():
+                    is_short &= allocatable > 0
+                if is_short.any():
                     is_any_short = True
-                    insufficient |= short.astype(np.int64) << min(bit, _LAST_BIT)
-                    insufficient |= short & (amount > allocatable)
+                    shortage_masks |= is_short.astype(np.int64) << min(bit, _LAST_BIT)
+                    shortage_masks |= is_short & (amount > allocatable)
         if is_any_short:
-            _reject_by_mask(insufficient, pod, table, filtered, check)
+            _reject_by_mask(shortage_masks, pod, table, filtered, check)
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
         """Return the weighted average of the resources' scores."""
@@ -91,7 +93,9 @@ class FitForm:
         score_node = partial(self._plugin.score, pod)
         # Extended resources that Dynamic Resource Allocation (DRA) provides are scored node by
         # node.
-        if any(scored.get(name) and table.is_backed_by_dra(name) for name in self._extended):
+        if any(
+            scored.get(name) and table.is_backed_by_dra(name) for name in self._extended_resources
+        ):
             return table.compute_per_node(score_node, rows)
         # The first argument is the cache key. `score_node` is used if only a few nodes have
         # changed.
@@ -103,7 +107,7 @@ class FitForm:
         `amounts` has the pod's request for each scored resource.
         """
         total = np.zeros(len(rows), np.int64)
-        weights = np.zeros(len(rows), np.int64)
+        weight_sums = np.zeros(len(rows), np.int64)
         for resource, requested in zip(self._strategy.resources, amounts, strict=True):
             if not requested and resource.name not in ALWAYS_SCORED:
                 continue
@@ -117,12 +121,12 @@ class FitForm:
             if self._score_by_percent is not None:
                 weight[score == 0] = 0
             total += score * weight
-            weights += weight
+            weight_sums += weight
         if self._score_by_percent is not None:
             # This strategy rounds to the nearest integer: t / w + 1/2 is (2t + w) / 2w.
-            total = 2 * total + weights
-            weights = 2 * weights
-        scores: Ints = total // np.maximum(weights, 1)
+            total = 2 * total + weight_sums
+            weight_sums = 2 * weight_sums
+        scores: Ints = total // np.maximum(weight_sums, 1)
         return scores
 
     def _resource_score(self, used: Ints, allocatable: Ints) -> Ints:
@@ -135,19 +139,19 @@ class FitForm:
 
 
 def _reject_by_mask(
-    insufficient: Ints,
+    shortage_masks: Ints,
     pod: PodInfo,
     table: Table,
     filtered: FilterResults,
     check: Callable[[PodInfo, NodeInfo], Rejection | None],
 ) -> None:
     """Reject each node whose mask is not 0, calling `check` once for each distinct mask."""
-    insufficient[filtered.codes > 0] = 0  # an earlier plugin has rejected these nodes
-    if not insufficient.any():
+    shortage_masks[filtered.codes != FEASIBLE] = 0  # an earlier plugin has rejected these nodes
+    if not shortage_masks.any():
         return
     # Group the nodes by mask. For [0, 4, 8, 4], `masks` is [0, 4, 8], `first_rows` is [0, 1, 2],
     # and `codes`, each node's index in `masks`, is [0, 1, 2, 1].
-    masks, first_rows, codes = np.unique(insufficient, return_index=True, return_inverse=True)
+    masks, first_rows, codes = np.unique(shortage_masks, return_index=True, return_inverse=True)
     reasons = [check(pod, table.nodes[row]) for row in first_rows[masks > 0].tolist()]
     # `reject_each` takes each node's index in a list whose entry 0 means "not rejected". If no node
     # has the mask 0, shift the indexes past that entry.
@@ -161,7 +165,7 @@ class BalancedForm:
     def __init__(self, plugin: BalancedAllocation) -> None:
         self._plugin = plugin
         self._resources = plugin.resources
-        self._extended = [name for name in plugin.resources if "/" in name]
+        self._extended_resources = [name for name in plugin.resources if "/" in name]
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
         """Score nodes by how balanced their resource utilization is; 100 is even."""
@@ -170,7 +174,10 @@ class BalancedForm:
             return 0
         vectorised = partial(self._compute_scores, requested, table)
         score_node = partial(self._plugin.score, pod)
-        if any(pod.requests.get(name) and table.is_backed_by_dra(name) for name in self._extended):
+        if any(
+            pod.requests.get(name) and table.is_backed_by_dra(name)
+            for name in self._extended_resources
+        ):
             return table.compute_per_node(score_node, rows)
         return table.vectorised_column((self, requested), vectorised, score_node)[rows]
 
@@ -223,5 +230,5 @@ def _deviation(shares: Sequence[tuple[Flags, Floats]]) -> Floats:
     mean = total / np.maximum(count, 1)
     for has_resource, share in shares:
         squares += np.where(has_resource, (share - mean) * (share - mean), 0.0)
-    of_two = np.maximum(highest - lowest, 0.0) / 2
-    return np.where(count > 2, np.sqrt(squares / np.maximum(count, 1)), of_two)
+    deviation_of_two = np.maximum(highest - lowest, 0.0) / 2
+    return np.where(count > 2, np.sqrt(squares / np.maximum(count, 1)), deviation_of_two)

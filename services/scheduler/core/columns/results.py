@@ -2,7 +2,7 @@
 
 `Rejections` and `Totals` present them as mappings by node name, without building a dictionary.
 Their base class `ByNode` keeps the node names in `_names`, and gets the value for `names[index]`
-from `at(index)`. `Flags` and `Ints` are NumPy arrays of booleans and integers.
+from `value_at(index)`. `Flags` and `Ints` are NumPy arrays of booleans and integers.
 """
 
 from collections import Counter
@@ -13,6 +13,9 @@ import numpy as np
 from ..framework import Rejection
 from ..schedule import ByNode
 from .table import Flags, Ints
+
+FEASIBLE = 0
+"""The rejection code of a node that no filter has rejected."""
 
 
 class FilterResults:
@@ -26,11 +29,11 @@ class FilterResults:
         """
         self.reasons: list[Rejection | None] = [None]
 
-    def reject(self, rows: Flags, rejection: Rejection) -> None:
+    def reject(self, is_rejected: Flags, rejection: Rejection) -> None:
         """Reject the flagged nodes with one reason."""
-        if rows.any():
+        if is_rejected.any():
             self.reasons.append(rejection)
-            self.codes[rows & (self.codes == 0)] = len(self.reasons) - 1
+            self.codes[is_rejected & (self.codes == FEASIBLE)] = len(self.reasons) - 1
 
     def reject_each(self, codes: Ints, reasons: Sequence[Rejection | None]) -> None:
         """Reject nodes with a non-zero code, each with the reason at that index.
@@ -39,8 +42,8 @@ class FilterResults:
         shifted to follow those of the earlier filters.
         """
         if len(reasons) > 1 and codes.any():
-            new = (codes > 0) & (self.codes == 0)
-            self.codes[new] = codes[new] + (len(self.reasons) - 1)
+            is_newly_rejected = (codes > 0) & (self.codes == FEASIBLE)
+            self.codes[is_newly_rejected] = codes[is_newly_rejected] + (len(self.reasons) - 1)
             self.reasons.extend(reasons[1:])
 
     def reject_one(self, row: int, rejection: Rejection) -> None:
@@ -61,7 +64,7 @@ class FilterResults:
     @property
     def feasible(self) -> Ints:
         """The rows of the nodes that are not rejected."""
-        return np.flatnonzero(self.codes == 0)
+        return np.flatnonzero(self.codes == FEASIBLE)
 
 
 class Rejections(ByNode[Rejection]):
@@ -72,7 +75,7 @@ class Rejections(ByNode[Rejection]):
         self._codes = filtered.codes
         self._reasons = filtered.reasons
 
-    def at(self, index: int) -> Rejection:
+    def value_at(self, index: int) -> Rejection:
         rejection = self._reasons[int(self._codes[index])]
         assert rejection is not None
         return rejection
@@ -101,9 +104,7 @@ class Totals(ByNode[int]):
     """The total score of each feasible node, as a mapping by node name."""
 
     def __init__(self, names: Sequence[str], rows: Ints, totals: Ints) -> None:
-        """Take the names of all nodes, the rows of the feasible ones, and a total for each such
-        row.
-        """
+        """`names` lists all nodes. `rows` are the feasible ones, and `totals` their scores."""
         super().__init__(names)
         self._rows = rows
         self._totals = totals
@@ -116,5 +117,5 @@ class Totals(ByNode[int]):
             self._feasible_names = [self._names[row] for row in self._rows.tolist()]
         return self._feasible_names
 
-    def at(self, index: int) -> int:
+    def value_at(self, index: int) -> int:
         return int(self._totals[index])

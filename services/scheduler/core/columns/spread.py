@@ -38,13 +38,13 @@ class PodTopologySpreadForm:
 
         Always returns True, which tells the caller that no check per node is left.
         """
-        if not self._plugin.needs_labels(pod):
-            return True  # only the system's default constraints apply, which never reject
+        if self._plugin.uses_system_defaults(pod):
+            return True  # they never reject a node
         constraints = self._plugin.constraints(pod, "DoNotSchedule")
-        keys = {constraint.key for constraint in constraints}
+        required_labels = {constraint.key for constraint in constraints}
         for constraint in constraints:
             domains, _ = table.domains(constraint.key)
-            pods, is_eligible = self._count_pods(pod, constraint, keys, table)
+            pods, is_eligible = self._count_pods(pod, constraint, required_labels, table)
             counts = pods[is_eligible]
             has_min_domains = len(counts) >= (constraint.spec.min_domains or 1)
             minimum = int(counts.min()) if has_min_domains else 0
@@ -64,15 +64,15 @@ class PodTopologySpreadForm:
         constraints = self._plugin.constraints(pod, "ScheduleAnyway")
         if not constraints:
             return 0  # a single number is the score of every node
-        required_keys = set[str]()
-        if self._plugin.needs_labels(pod):  # false for the system's default constraints
-            required_keys = {constraint.key for constraint in constraints}
+        required_labels = set[str]()
+        if not self._plugin.uses_system_defaults(pod):
+            required_labels = {constraint.key for constraint in constraints}
         domains = {}
         for constraint in constraints:
             all_domains, _ = table.domains(constraint.key)
             domains[constraint.key] = all_domains[rows]
         is_scored = np.ones(len(rows), np.bool_)
-        for key in required_keys:
+        for key in required_labels:
             is_scored &= domains[key] > 0
         scores = np.zeros(len(rows), np.int64)
         if not is_scored.any():
@@ -84,12 +84,12 @@ class PodTopologySpreadForm:
             node_domains = domains[constraint.key]
             if constraint.key == HOSTNAME:
                 domain_count = int(is_scored.sum())
-                tally = self._plugin.count(pod, constraint.selector, NODE)
+                tally = self._plugin.count_matching(pod, constraint.selector, NODE)
                 pods = counts_by_node(tally, NODE, table)[rows]
             else:
                 # Count the distinct domains among the scored nodes.
                 domain_count = int(np.count_nonzero(np.bincount(node_domains[is_scored])))
-                pods_by_domain, _ = self._count_pods(pod, constraint, required_keys, table)
+                pods_by_domain, _ = self._count_pods(pod, constraint, required_labels, table)
                 pods = pods_by_domain[node_domains]
             # Kubernetes: `scoreForCount`, with `topologyNormalizingWeight` as the logarithm.
             penalty = pods * math.log(domain_count + 2) + constraint.spec.max_skew - 1
@@ -106,14 +106,15 @@ class PodTopologySpreadForm:
         return scores
 
     def _count_pods(
-        self, pod: PodInfo, constraint: Constraint, keys: set[str], table: Table
+        self, pod: PodInfo, constraint: Constraint, required_labels: set[str], table: Table
     ) -> tuple[Ints, Flags]:
-        """Return the matching pods per domain, and which domains are eligible for the pod.
-
-        `keys` are the topology labels that a node must have to be eligible.
-        """
+        """Return the matching pods per domain, and which domains are eligible for the pod."""
         # If only some nodes of a domain may be eligible, the pods must be counted by node.
-        is_limited = self._plugin.is_limited(pod, constraint, keys)
-        tally = self._plugin.count(pod, constraint.selector, NODE if is_limited else constraint.key)
+        may_exclude_nodes = self._plugin.may_exclude_nodes(pod, constraint, required_labels)
+        tally = self._plugin.count_matching(
+            pod, constraint.selector, NODE if may_exclude_nodes else constraint.key
+        )
         counter = self._plugin.domain_counter
-        return counter.pods(pod, constraint.spec, keys, table, tally, is_by_node=is_limited)
+        return counter.count_pods(
+            pod, constraint.spec, required_labels, table, tally, is_by_node=may_exclude_nodes
+        )

@@ -35,6 +35,9 @@ COLUMNS_MAX = 500
 CHANGES_MIN = 1000
 """The minimum number of row changes kept, for updating columns incrementally."""
 
+NO_ROW = -1
+"""The row of a node that is not in the table."""
+
 FEW_ROWS = 8
 """Up to this many rows are computed faster one by one than with array operations."""
 
@@ -53,7 +56,7 @@ class Codes:
     def __len__(self) -> int:
         return len(self._by_value)
 
-    def of(self, value: Hashable) -> int:
+    def assign(self, value: Hashable) -> int:
         """Return a value's code, assigning a new one if needed."""
         return self._by_value.setdefault(value, len(self._by_value))
 
@@ -67,7 +70,7 @@ class Codes:
 
 @dataclass(slots=True)
 class _Column:
-    rows: Ints
+    values: Ints
     """The value for each row. The array can be longer than the table."""
     position: int
     """The change log position up to which the column is current."""
@@ -98,8 +101,7 @@ class Table:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        # The cluster adds the name of each node that changes to this collection; `refresh` empties
-        # it.
+        # The cluster adds the name of each node that changes to this set; `refresh` empties it.
         self._changed_nodes = cluster.track_changed_nodes()
         self.names: list[str] = []
         """Node names by row index.
@@ -108,13 +110,13 @@ class Table:
         """
         self.nodes: list[NodeInfo] = []
         """Nodes by row index."""
-        self._rows: dict[str, int] = {}
-        self._sources: list[object] = []  # the Node object from which each row was read
-        self._resources: dict[str, int] = {}  # each resource's second index in `_amounts`
+        self._row_by_name: dict[str, int] = {}
+        self._node_objects: list[object] = []  # the Node object from which each row was read
+        self._resource_indexes: dict[str, int] = {}  # each resource's second index in `_amounts`
         # Indexed by kind of amount, resource and row. The last two axes double when they are full.
         self._amounts: Ints = np.zeros((3, 8, 128), np.int64)
-        self._node_changes = _Changes([])  # the rows whose Node has changed
-        self._pod_changes = _Changes([])  # the rows whose Node or pods have changed
+        self._node_changes = _Changes([])
+        self._node_or_pod_changes = _Changes([])
         self._columns: OrderedDict[Hashable, _Column] = OrderedDict()
         self._codes: dict[Hashable, Codes] = {}
 
@@ -122,13 +124,13 @@ class Table:
         return len(self.names)
 
     def row(self, name: str) -> int:
-        """Return the row of a node; -1 if there is none."""
-        return self._rows.get(name, -1)
+        """Return the row of a node, or `NO_ROW`."""
+        return self._row_by_name.get(name, NO_ROW)
 
     def other_than(self, names: Iterable[str]) -> Flags:
         """Return which nodes have none of these names."""
         others = np.ones(len(self), np.bool_)
-        others[[self._rows[name] for name in names if name in self._rows]] = False
+        others[[self._row_by_name[name] for name in names if name in self._row_by_name]] = False
         return others
 
     def allocatable(self, resource: str) -> Ints:
@@ -144,9 +146,7 @@ class Table:
         return self._amount(_COUNTED, resource)
 
     def is_backed_by_dra(self, resource: str) -> bool:
-        """Whether Dynamic Resource Allocation also provides a resource; the table omits its
-        devices.
-        """
+        """Whether DRA devices also provide a resource. The table does not count those."""
         return resource in self._cluster.devices.extended
 
     def column(
@@ -178,7 +178,7 @@ class Table:
 
         `compute_one`, which must give the same results, is used if only a few rows have changed.
         """
-        changes = self._pod_changes if with_pods else self._node_changes
+        changes = self._node_or_pod_changes if with_pods else self._node_changes
         column = self._columns.get(key)
         if column is None or column.position < changes.start:
             # The column is new, or the log no longer reaches back to it: compute every row.
@@ -187,21 +187,21 @@ class Table:
                 evicted_key, _ = self._columns.popitem(last=False)
                 self._codes.pop(evicted_key, None)
         elif column.position < changes.end:
-            if len(column.rows) < len(self):
-                column.rows = _grow(column.rows, len(self))
+            if len(column.values) < len(self):
+                column.values = _grow(column.values, len(self))
             size = len(self)
             changed = set(changes.rows[column.position - changes.start :])
             rows = [row for row in changed if row < size]  # the others have been removed
             if compute_one is not None and len(rows) <= FEW_ROWS:
                 for row in rows:
-                    column.rows[row] = compute_one(self.nodes[row])
+                    column.values[row] = compute_one(self.nodes[row])
             else:
-                column.rows[rows] = compute(np.array(rows, np.int64))
+                column.values[rows] = compute(np.array(rows, np.int64))
             column.position = changes.end
         self._columns.move_to_end(key)
-        return column.rows[: len(self)]
+        return column.values[: len(self)]
 
-    def coded(
+    def coded_column(
         self, key: Hashable, compute: Callable[[NodeInfo], Hashable], *, with_pods: bool = False
     ) -> tuple[Ints, Codes]:
         """Like `column`, for values that are not numbers.
@@ -213,61 +213,65 @@ class Table:
         if codes is None or len(codes) > 2 * len(self) + CHANGES_MIN:
             codes = self._codes[key] = Codes()
             self._columns.pop(key, None)
-        return self.column(key, lambda node: codes.of(compute(node)), with_pods=with_pods), codes
+        column = self.column(key, lambda node: codes.assign(compute(node)), with_pods=with_pods)
+        return column, codes
 
     def domains(self, topology_key: str) -> tuple[Ints, Codes]:
         """Return each node's topology domain, as codes."""
-        return self.coded(("place", topology_key), lambda node: domain_of(node, topology_key))
+        return self.coded_column(
+            ("place", topology_key), lambda node: domain_of(node, topology_key)
+        )
 
     def refresh(self) -> None:
         """Apply the node and pod changes since the last refresh."""
-        is_copied = False
+        are_names_copied = False
         for name in self._changed_nodes:
             node = self._cluster.node(name)
-            row = self._rows.get(name)
+            row = self._row_by_name.get(name)
             # `node` is the scheduler's NodeInfo, and `node.node` its Node object, which may be
             # missing.
             exists = node is not None and node.node is not None
-            is_added_or_removed = exists != (row is not None)
-            if is_added_or_removed and not is_copied:
+            has_row = row is not None
+            is_added_or_removed = exists != has_row
+            if is_added_or_removed and not are_names_copied:
                 self.names = self.names.copy()  # earlier results still refer to the old list
-                is_copied = True
+                are_names_copied = True
             if node is not None and exists:
                 self._update_row(node)
             elif row is not None:
-                self._remove(name, row)
+                self._remove_row(name, row)
         self._changed_nodes.clear()
 
-    def _remove(self, name: str, row: int) -> None:
+    def _remove_row(self, name: str, row: int) -> None:
         """Remove a row by moving the last row into its position."""
-        del self._rows[name]
+        del self._row_by_name[name]
         last = self.nodes.pop()
-        self._sources[row] = None  # makes `_update_row` log the row as a changed Node
+        self._node_objects[row] = None  # makes `_update_row` log the row as a changed Node
         self.names.pop()
-        self._sources.pop()
+        self._node_objects.pop()
         if last.name != name:
-            self._rows[last.name] = row
+            self._row_by_name[last.name] = row
             self.names[row] = last.name
             self.nodes[row] = last
             self._update_row(last)
 
     def _update_row(self, node: NodeInfo) -> None:
         """Copy a node's amounts into its row, which is added if needed, and log the change."""
-        row = self._rows.setdefault(node.name, len(self.nodes))
+        row = self._row_by_name.setdefault(node.name, len(self.nodes))
         if row == len(self.nodes):
             self.names.append(node.name)
             self.nodes.append(node)
-            self._sources.append(None)
+            self._node_objects.append(None)
             if row == self._amounts.shape[2]:
                 self._amounts = np.concatenate(
                     (self._amounts, np.zeros_like(self._amounts)), axis=2
                 )
         keep = max(len(self), CHANGES_MIN)
-        if self._sources[row] is not node.node or self.nodes[row] is not node:
-            self._sources[row] = node.node
+        if self._node_objects[row] is not node.node or self.nodes[row] is not node:
+            self._node_objects[row] = node.node
             self.nodes[row] = node
             self._node_changes.add(row, keep)
-        self._pod_changes.add(row, keep)
+        self._node_or_pod_changes.add(row, keep)
         self._amounts[:, :, row] = 0
         requested = {**node.requested, PODS: len(node.pods)}
         # The order is that of _ALLOCATABLE, _REQUESTED and _COUNTED.
@@ -277,13 +281,13 @@ class Table:
                 self._amounts[kind, index, row] = min(amount, AMOUNT_MAX)
 
     def _resource_index(self, name: str) -> int:
-        index = self._resources.setdefault(name, len(self._resources))
+        index = self._resource_indexes.setdefault(name, len(self._resource_indexes))
         if index == self._amounts.shape[1]:
             self._amounts = np.concatenate((self._amounts, np.zeros_like(self._amounts)), axis=1)
         return index
 
     def _amount(self, kind: int, resource: str) -> Ints:
-        index = self._resources.get(resource)
+        index = self._resource_indexes.get(resource)
         if index is None:
             return np.zeros(len(self), np.int64)
         amounts: Ints = self._amounts[kind, index, : len(self)]

@@ -24,7 +24,7 @@ class UnschedulableCache:
         self._results: dict[Hashable, Unschedulable] = {}
         self._revisions: Hashable = None
 
-    def check(self, nominations: Nominations) -> None:
+    def clear_if_outdated(self, nominations: Nominations) -> None:
         """Clear the cache if nodes, pod counts, owners or nominations have changed.
 
         Call it before `get`. A nomination reserves room on a node for a pod that has preempted

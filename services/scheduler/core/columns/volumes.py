@@ -39,7 +39,7 @@ class VolumeBindingForm:
         """
         if not pod.claims:
             return True
-        for volume in self._volumes.bound(pod.pod):
+        for volume in self._volumes.bound_volumes(pod.pod):
             if volume is None:  # the PVC's PV does not exist, so no node fits
                 filtered.reject(np.ones(len(table), np.bool_), _MISSING_VOLUME)
                 break

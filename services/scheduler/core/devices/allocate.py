@@ -10,8 +10,8 @@ A request is a list of alternatives, each a `ClassRequest`: one for `exactly`, s
 takes its place in the list, and is raised only if the search gets that far.
 
 `Usage` holds what other claims have already been allocated, and `Chosen` holds this search's picks.
-A request's `count` is None for allocationMode All. A request that `is_admin` (adminAccess) may also
-get devices that are in use.
+A request's `count` is None for allocationMode All. A request with adminAccess may also get devices
+that are in use.
 
 Source: structured/internal/incubating/allocator_incubating.go.
 """
@@ -40,7 +40,7 @@ BACKTRACKS_MAX = 10_000
 
 TIMED_OUT = "timed out trying to allocate devices"
 CANNOT_ALLOCATE = "cannot allocate all claims"
-INVALID = "invalid resource pools were encountered"
+INVALID_POOLS = "invalid resource pools were encountered"
 
 
 class AllocationError(PluginError):
@@ -101,11 +101,11 @@ class _Search:
         self._claims = claims
         self._node = node
         self._usage = usage
-        self._pools = pools.at(node)
+        self._pools = pools.reachable_from(node)
         """The pools that the node can reach, each paired with its groups of ResourceSlices."""
         self.backtracks_left = 0
-        self._candidates: dict[tuple[int, str], Sequence[Candidate | SelectorError]] = {}
-        """The results of `_devices`, by claim index and request name."""
+        self._candidates_cache: dict[tuple[int, str], Sequence[Candidate | SelectorError]] = {}
+        """The results of `_candidates_for`, by claim index and request name."""
         self._selected_ids: Sequence[frozenset[DeviceId]] | None = None
         self._equivalence_keys: dict[DeviceId, tuple[object, ...]] = {}
         self.chosen = Chosen(claims, [pool for pool, _ in self._pools], usage)
@@ -114,7 +114,9 @@ class _Search:
     def failure_reason(self) -> str:
         """The reason why no allocation was found."""
         return (
-            INVALID if any(pool.content.is_invalid for pool, _ in self._pools) else CANNOT_ALLOCATE
+            INVALID_POOLS
+            if any(pool.content.is_invalid for pool, _ in self._pools)
+            else CANNOT_ALLOCATE
         )
 
     def run(self) -> bool:
@@ -124,18 +126,18 @@ class _Search:
     def _has_enough_candidates(self) -> bool:
         """Check each request by its number of candidates alone. Raises AllocationError."""
         for claim_index, pending in enumerate(self._claims):
-            minimum = 0
+            devices_needed = 0
             for request in pending.requests:
                 counts = []  # how many devices each satisfiable alternative needs
                 for class_request in request:
                     count = self._device_count(claim_index, class_request)
-                    if count <= len(self._devices(claim_index, class_request)):
+                    if count <= len(self._candidates_for(claim_index, class_request)):
                         counts.append(count)
                 if not counts:
                     return False
-                minimum += min(counts)
-            if minimum > RESULTS_MAX:
-                text = f"claim {pending.key}: number of requested devices {minimum}"
+                devices_needed += min(counts)
+            if devices_needed > RESULTS_MAX:
+                text = f"claim {pending.key}: number of requested devices {devices_needed}"
                 raise AllocationError(f"{text} exceeds the claim limit of {RESULTS_MAX}")
         return True
 
@@ -174,12 +176,12 @@ class _Search:
         """Choose `count` devices from index `start` on, such that `allocate_rest` succeeds."""
         if not count:
             return allocate_rest()
-        candidates = self._devices(claim_index, class_request)
-        failed: set[tuple[object, ...]] = set()  # the equivalence keys that led to no solution
+        candidates = self._candidates_for(claim_index, class_request)
+        failed_keys: set[tuple[object, ...]] = set()  # the equivalence keys that led to no solution
         # Stop where too few candidates remain to reach `count`.
         for index in range(start, len(candidates) - count + 1):
             candidate = self._require_device(claim_index, class_request, candidates[index])
-            if failed and self._equivalence_key(candidate) in failed:
+            if failed_keys and self._equivalence_key(candidate) in failed_keys:
                 continue
             allocated = self.chosen.evaluate(claim_index, class_request, candidate)
             if allocated is None:  # taken, tainted, exhausted, or in conflict with a constraint
@@ -193,37 +195,41 @@ class _Search:
             self.backtracks_left -= 1
             if self.backtracks_left <= 0:
                 raise _OutOfBudget
-            if not class_request.is_admin:  # equivalence is only defined for free devices
-                failed.add(self._equivalence_key(candidate))
+            if not class_request.has_admin_access:  # equivalence is only defined for free devices
+                failed_keys.add(self._equivalence_key(candidate))
         return False
 
     def _device_count(self, claim_index: int, class_request: ClassRequest) -> int:
         """Return how many devices a request needs; mode All needs at least one."""
         if class_request.count is not None:
             return class_request.count
-        return len(self._devices(claim_index, class_request)) or 1
+        return len(self._candidates_for(claim_index, class_request)) or 1
 
-    def _devices(
+    def _candidates_for(
         self, claim_index: int, class_request: ClassRequest
     ) -> Sequence[Candidate | SelectorError]:
         """Return the candidate devices that match a request, in order."""
         key = claim_index, class_request.name
-        if key not in self._candidates:
+        if key not in self._candidates_cache:
             if class_request.count is None:
-                self._candidates[key] = [*self._all_matching(claim_index, class_request)]
+                self._candidates_cache[key] = [*self._all_matching(claim_index, class_request)]
             else:
-                lists = [
+                candidates_by_group = [
                     candidates
                     for group in self._slice_groups()
                     if (candidates := self._candidates_in(group, class_request))
                 ]
-                self._candidates[key] = lists[0] if len(lists) == 1 else [*chain(*lists)]
-        return self._candidates[key]
+                self._candidates_cache[key] = (
+                    candidates_by_group[0]
+                    if len(candidates_by_group) == 1
+                    else [*chain(*candidates_by_group)]
+                )
+        return self._candidates_cache[key]
 
     def _candidates_in(
         self, group: SliceGroup, class_request: ClassRequest
     ) -> Sequence[Candidate | SelectorError]:
-        if class_request.is_admin:
+        if class_request.has_admin_access:
             return group.selected(class_request.selectors, self._node)
         return group.free(class_request.selectors, self._node, self._usage)
 

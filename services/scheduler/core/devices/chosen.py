@@ -6,8 +6,8 @@ other, as `matchAttribute` does. A device that allows multiple allocations has *
 which each allocation takes a *share*. A pool has *shared counters*, on which several devices draw,
 such as the partitions of one GPU.
 
-A `claim` here is an index into the pod's ResourceClaims. A `Candidate` is a device with its ID,
-which is (driver, pool, device name). `Usage` holds what is already allocated to other pods.
+A `Candidate` is a device with its ID, which is (driver, pool, device name). `Usage` holds what is
+already allocated to other pods.
 """
 
 from collections.abc import Mapping, Sequence
@@ -60,7 +60,7 @@ class Chosen:
         self.allocated: list[list[AllocatedDevice]] = [[] for _ in claims]
 
     def evaluate(
-        self, claim: int, request: ClassRequest, candidate: Candidate
+        self, claim_index: int, request: ClassRequest, candidate: Candidate
     ) -> AllocatedDevice | None:
         """Return the allocation of a device to a request; None if it is not possible.
 
@@ -69,15 +69,15 @@ class Chosen:
         device = candidate.device
         holders = self._holders.get(candidate.id, ())
         # With adminAccess, a request may get a device that is in use, unless its own claim has it.
-        if request.is_admin:
-            if claim in holders:
+        if request.has_admin_access:
+            if claim_index in holders:
                 return None
         elif holders or self._usage.is_exclusive(candidate.id):
             return None
         if not _is_tolerated(candidate, request):
             return None
-        for constraint in self._constraints[claim]:
-            if constraint.concerns(request) and not constraint.allows(candidate):
+        for constraint in self._constraints[claim_index]:
+            if constraint.applies_to(request) and not constraint.allows(candidate):
                 return None
         used = self._used_capacity(candidate.id)
         share = capacity.consumption(device, request.capacity, used or {})
@@ -92,32 +92,32 @@ class Chosen:
             return None
         return AllocatedDevice(request, candidate, share if is_shared else None, counters)
 
-    def add(self, claim: int, allocated: AllocatedDevice) -> None:
-        device = allocated.candidate.id
-        for constraint in self._constraints[claim]:
-            if constraint.concerns(allocated.request):
+    def add(self, claim_index: int, allocated: AllocatedDevice) -> None:
+        device_id = allocated.candidate.id
+        for constraint in self._constraints[claim_index]:
+            if constraint.applies_to(allocated.request):
                 constraint.add(allocated.candidate)
-        self.allocated[claim].append(allocated)
+        self.allocated[claim_index].append(allocated)
         if allocated.share is None:
-            self._holders.setdefault(device, []).append(claim)
+            self._holders.setdefault(device_id, []).append(claim_index)
         else:
-            self._shares.setdefault(device, []).append(allocated.share)
-        driver, pool, _ = device
-        self._count((driver, pool), allocated.counters, sign=1)
+            self._shares.setdefault(device_id, []).append(allocated.share)
+        driver, pool, _ = device_id
+        self._consume_counters((driver, pool), allocated.counters, sign=1)
 
-    def undo(self, claim: int) -> None:
+    def undo(self, claim_index: int) -> None:
         """Undo the last choice for a ResourceClaim."""
-        allocated = self.allocated[claim].pop()
-        device = allocated.candidate.id
-        for constraint in self._constraints[claim]:
-            if constraint.concerns(allocated.request):
+        allocated = self.allocated[claim_index].pop()
+        device_id = allocated.candidate.id
+        for constraint in self._constraints[claim_index]:
+            if constraint.applies_to(allocated.request):
                 constraint.undo()
         if allocated.share is None:
-            self._holders[device].pop()
+            self._holders[device_id].pop()
         else:
-            self._shares[device].pop()
-        driver, pool, _ = device
-        self._count((driver, pool), allocated.counters, sign=-1)
+            self._shares[device_id].pop()
+        driver, pool, _ = device_id
+        self._consume_counters((driver, pool), allocated.counters, sign=-1)
 
     def equivalence_key(self, candidate: Candidate) -> tuple[object, ...]:
         """Return a key that is equal for free devices that are interchangeable, selectors aside.
@@ -140,10 +140,10 @@ class Chosen:
             counters = driver, pool, msgspec.json.encode(device.consumes_counters)
         return device.taints, attributes, capacities, counters
 
-    def _used_capacity(self, device: DeviceId) -> dict[str, Decimal] | None:
+    def _used_capacity(self, device_id: DeviceId) -> dict[str, Decimal] | None:
         """Return the consumed capacity of a shared device; None if it is unallocated."""
-        shares = self._shares.get(device)
-        before = self._usage.consumed(device)
+        shares = self._shares.get(device_id)
+        before = self._usage.consumed(device_id)
         if not shares:
             return before
         used = dict(before or {})
@@ -166,7 +166,7 @@ class Chosen:
             for key, amount in counters.items()
         )
 
-    def _count(self, pool_id: PoolId, counters: Counters, sign: int) -> None:
+    def _consume_counters(self, pool_id: PoolId, counters: Counters, sign: int) -> None:
         """Add `counters` to what the choices consume of a pool; with `sign` -1, subtract them."""
         in_use = self._counters.setdefault(pool_id, {}) if counters else {}
         for key, amount in counters.items():

@@ -24,7 +24,7 @@ class Constraint:
         self._attribute = constraint.match_attribute or constraint.distinct_attribute or ""
         self._values: list[Any] = []
 
-    def concerns(self, request: ClassRequest) -> bool:
+    def applies_to(self, request: ClassRequest) -> bool:
         """Whether the constraint applies to a request."""
         return request.is_among(self._requests)
 

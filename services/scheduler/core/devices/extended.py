@@ -23,7 +23,7 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules import device_claims
 from pybernetes.rules.pod_resources import Amounts
 
-IMPLICIT = "deviceclass.resource.kubernetes.io/"
+IMPLICIT_PREFIX = "deviceclass.resource.kubernetes.io/"
 """The prefix of a DeviceClass's implicit extended resource name."""
 
 RequestMapping = ContainerExtendedResourceRequest
@@ -71,7 +71,7 @@ class ExtendedClaim:
     mappings: tuple[RequestMapping, ...]
 
 
-def claim_name(pod: Pod) -> str:
+def extended_claim_name(pod: Pod) -> str:
     """Return the ResourceClaim's name; it is deterministic, so that retries create only one."""
     return f"{pod.metadata.name[:200]}-extended-resources-{pod.metadata.uid[:8]}"
 
@@ -84,7 +84,9 @@ def claim_for(pod: Pod, classes: Mapping[str, DeviceClass]) -> ExtendedClaim:
     requests: list[DeviceRequest] = []
     mappings: list[RequestMapping] = []
     for resource, device_class in classes.items():
-        resource_requests, resource_mappings = _requests(pod, resource, device_class.metadata.name)
+        resource_requests, resource_mappings = _requests_and_mappings(
+            pod, resource, device_class.metadata.name
+        )
         requests += resource_requests
         mappings += resource_mappings
     requests.sort(key=lambda request: request.name)
@@ -94,7 +96,7 @@ def claim_for(pod: Pod, classes: Mapping[str, DeviceClass]) -> ExtendedClaim:
     )
     claim = ResourceClaim(
         metadata=ObjectMeta(
-            name=claim_name(pod),
+            name=extended_claim_name(pod),
             namespace=meta.namespace,
             uid=f"extended-{meta.uid}",
             annotations={device_claims.EXTENDED_CLAIM: "true"},
@@ -105,7 +107,7 @@ def claim_for(pod: Pod, classes: Mapping[str, DeviceClass]) -> ExtendedClaim:
     return ExtendedClaim(claim, tuple(mappings))
 
 
-def _requests(
+def _requests_and_mappings(
     pod: Pod, resource: str, class_name: str
 ) -> tuple[list[DeviceRequest], list[RequestMapping]]:
     """Return the device requests for one resource, and which containers use each.
@@ -120,30 +122,30 @@ def _requests(
     long_running: dict[int, DeviceRequest] = {}  # by container index, init containers first
     mappings: list[RequestMapping] = []
     for index, container in enumerate([*init_containers, *pod.spec.containers]):
-        amount = _amount(container, resource)
+        amount = _requested_amount(container, resource)
         is_long_running = index >= len(init_containers) or container.restart_policy == "Always"
         if amount and is_long_running:
-            long_running[index] = _request(index, container, resource, class_name, amount)
+            long_running[index] = _device_request(index, container, resource, class_name, amount)
             mappings.append(_mapping(container, resource, long_running[index].name))
     extra: DeviceRequest | None = None
     needing_extra: list[Container] = []
     for index, container in enumerate(init_containers):
-        remaining = 0 if index in long_running else _amount(container, resource)
+        shortfall = 0 if index in long_running else _requested_amount(container, resource)
         for later_index, request in long_running.items():
-            if remaining > 0 and later_index > index and request.exactly is not None:
-                remaining -= request.exactly.count
+            if shortfall > 0 and later_index > index and request.exactly is not None:
+                shortfall -= request.exactly.count
                 mappings.append(_mapping(container, resource, request.name))
-        if remaining > 0:
+        if shortfall > 0:
             needing_extra.append(container)
-            if extra is None or remaining > _count(extra):
-                extra = _request(index, container, resource, class_name, remaining)
+            if extra is None or shortfall > _device_count(extra):
+                extra = _device_request(index, container, resource, class_name, shortfall)
     if extra is None:
         return [*long_running.values()], mappings
     mappings += [_mapping(container, resource, extra.name) for container in needing_extra]
     return [extra, *long_running.values()], mappings
 
 
-def _request(
+def _device_request(
     index: int, container: Container, resource: str, class_name: str, count: int
 ) -> DeviceRequest:
     position = sorted(container.resources.requests if container.resources else ()).index(resource)
@@ -153,7 +155,7 @@ def _request(
     return DeviceRequest(name=f"container-{index}-request-{position}", exactly=exactly)
 
 
-def _count(request: DeviceRequest) -> int:
+def _device_count(request: DeviceRequest) -> int:
     return request.exactly.count if request.exactly is not None else 0
 
 
@@ -163,13 +165,13 @@ def _mapping(container: Container, resource: str, request: str) -> RequestMappin
     )
 
 
-def _amount(container: Container, resource: str) -> int:
+def _requested_amount(container: Container, resource: str) -> int:
     requests = container.resources.requests if container.resources else {}
     return quantity.value(requests[resource]) if resource in requests else 0
 
 
 def _resource_names(device_class: DeviceClass) -> Iterator[str]:
-    yield f"{IMPLICIT}{device_class.metadata.name}"
+    yield f"{IMPLICIT_PREFIX}{device_class.metadata.name}"
     if device_class.spec.extended_resource_name:
         yield device_class.spec.extended_resource_name
 

@@ -27,11 +27,11 @@ from ..framework import NodeInfo, PodInfo
 from ..selectors import matches
 from .allocate import allocate
 from .chosen import AllocatedDevice
-from .extended import ExtendedResources, claim_name
+from .extended import ExtendedResources, extended_claim_name
 from .needs import Needs
 from .pools import Pools
 from .requests import PendingClaim, expressions, resolve_claim
-from .results import allocation
+from .results import build_allocation
 from .slices import Candidate
 from .usage import Usage
 
@@ -54,7 +54,7 @@ class Devices:
         """The devices that exist: the ResourceSlices, grouped by driver and pool."""
         self._usage = Usage()
         """The devices that are allocated, exclusively or in shares."""
-        self._counted: dict[str, AllocationResult] = {}
+        self._allocations_in_usage: dict[str, AllocationResult] = {}
         """The written and assumed allocations that `_usage` includes, by ResourceClaim uid."""
         self._assumed: dict[str, tuple[str, AllocationResult]] = {}
         """The pod's uid and the assumed allocation, by ResourceClaim uid."""
@@ -125,7 +125,7 @@ class Devices:
                 return f"{text} {meta.namespace}/{meta.name} (Pod is not owner)"
         return ""
 
-    def concerns(self, info: PodInfo) -> bool:
+    def are_needed_by(self, info: PodInfo) -> bool:
         """Whether a pod has ResourceClaims or DRA-backed extended resources."""
         return bool(info.device_claims or self.extended.classes_for(info.requests))
 
@@ -176,7 +176,7 @@ class Devices:
         selectors = (expressions(device_class.spec.selectors), ())
         usage = self._usage
         ids = []
-        for _, slice_groups in self._pools.at(node):
+        for _, slice_groups in self._pools.reachable_from(node):
             for slice_group in slice_groups:
                 selected = slice_group.selected(selectors, node)
                 # A result that is not a `Candidate` device is a selector's evaluation error.
@@ -189,11 +189,11 @@ class Devices:
     def find(self, needs: Needs, node: NodeInfo) -> list[list[AllocatedDevice]] | str:
         """Choose a node's devices for each unallocated ResourceClaim, or return why that fails.
 
-        This reserves nothing. `needs.at(node)` returns the claims to allocate. They include an
-        extended claim if the pod requests extended resources that the node does not advertise.
+        This reserves nothing. The claims include an extended claim if the pod requests extended
+        resources that the node does not advertise.
         """
         allocations: list[list[AllocatedDevice]] | str = []
-        if pending := needs.at(node):
+        if pending := needs.claims_to_allocate_on(node):
             allocations = allocate(
                 claims=pending,
                 node=node,
@@ -217,26 +217,28 @@ class Devices:
         allocations = self.find(needs, node) if isinstance(needs, Needs) else needs
         if isinstance(needs, str) or isinstance(allocations, str):
             raise ValueError(f"{node.name} cannot run {info.uid}: {allocations}")
-        for pending, allocated in zip(needs.at(node), allocations, strict=True):
-            uid = pending.claim.metadata.uid
-            result = allocation(pending.claim, allocated, node.name, self._release)
-            self._assumed[uid] = info.uid, result
-            self._set_usage(uid, result)
+        for pending, allocated in zip(needs.claims_to_allocate_on(node), allocations, strict=True):
+            claim_uid = pending.claim.metadata.uid
+            result = build_allocation(pending.claim, allocated, node.name, self._release)
+            self._assumed[claim_uid] = info.uid, result
+            self._set_usage(claim_uid, result)
             if pending.mappings:  # only an extended claim has them
                 self._to_create[info.uid] = pending
 
     def forget(self, pod_uid: str) -> bool:
         """Drop a pod's assumed allocations; return whether it had any."""
         self._to_create.pop(pod_uid, None)
-        uids = [uid for uid, (owner, _) in self._assumed.items() if owner == pod_uid]
-        for uid in uids:
-            del self._assumed[uid]
-            self._set_usage(uid, None)
-        return bool(uids)
+        claim_uids = [
+            claim_uid for claim_uid, (owner, _) in self._assumed.items() if owner == pod_uid
+        ]
+        for claim_uid in claim_uids:
+            del self._assumed[claim_uid]
+            self._set_usage(claim_uid, None)
+        return bool(claim_uids)
 
-    def assumed_allocation(self, uid: str) -> AllocationResult | None:
+    def assumed_allocation(self, claim_uid: str) -> AllocationResult | None:
         """Return a ResourceClaim's assumed allocation that is not written yet."""
-        _, assumed = self._assumed.get(uid, ("", None))
+        _, assumed = self._assumed.get(claim_uid, ("", None))
         return assumed
 
     def claim_to_create(self, pod_uid: str) -> PendingClaim | None:
@@ -245,10 +247,9 @@ class Devices:
 
     def claim_created(self, pod_uid: str, claim: ResourceClaim) -> None:
         """Move the assumed allocation to the newly created ResourceClaim."""
-        # Until it is created, an extended claim has a placeholder uid.
-        uid = self._to_create[pod_uid].claim.metadata.uid
-        if (assumed := self._assumed.pop(uid, None)) is not None:
-            self._set_usage(uid, None)
+        placeholder_uid = self._to_create[pod_uid].claim.metadata.uid
+        if (assumed := self._assumed.pop(placeholder_uid, None)) is not None:
+            self._set_usage(placeholder_uid, None)
             self._assumed[claim.metadata.uid] = assumed
             _, result = assumed
             self._set_usage(claim.metadata.uid, result)
@@ -262,7 +263,7 @@ class Devices:
 
         One that exists before binding has begun is left over from a failed attempt.
         """
-        return self.claims.get(f"{pod.metadata.namespace}/{claim_name(pod)}")
+        return self.claims.get(f"{pod.metadata.namespace}/{extended_claim_name(pod)}")
 
     def has_binding_conditions(self, info: PodInfo) -> bool:
         """Whether any of a pod's devices has binding conditions."""
@@ -297,13 +298,13 @@ class Devices:
             if claim is not None and device_claims.EXTENDED_CLAIM not in claim.metadata.annotations:
                 yield claim
 
-    def _set_usage(self, uid: str, allocated: AllocationResult | None) -> None:
+    def _set_usage(self, claim_uid: str, allocated: AllocationResult | None) -> None:
         """Replace a ResourceClaim's allocation in the usage counts; None only removes it."""
-        old = self._counted.pop(uid, None)
+        old = self._allocations_in_usage.pop(claim_uid, None)
         if old is not None:
             self._usage.remove(old)
         if allocated is not None:
-            self._counted[uid] = allocated
+            self._allocations_in_usage[claim_uid] = allocated
             self._usage.add(allocated)
         results = [
             result for changed in (old, allocated) if changed for result in changed.devices.results

@@ -30,7 +30,7 @@ class Needs:
     _claims: dict[tuple[str, ...], PendingClaim] = field(default_factory=dict)
     """A cache of the claims for extended resources, by the resources that a node lacks."""
 
-    def at(self, node: NodeInfo) -> tuple[PendingClaim, ...]:
+    def claims_to_allocate_on(self, node: NodeInfo) -> tuple[PendingClaim, ...]:
         """Return the ResourceClaims that must be allocated on a node.
 
         The extended resources that the node does not advertise become one more claim.

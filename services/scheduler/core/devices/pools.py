@@ -23,12 +23,15 @@ from .usage import PoolId, Usage
 Counters = dict[tuple[str, str], Decimal]
 """Shared counter amounts by (counter set, counter name)."""
 
+_MULTI_NODE = ""
+"""Stands in for the node name of a slice that has none."""
+
 
 @dataclass(frozen=True, slots=True)
 class PoolContent:
     """The devices and counters of a pool's newest generation."""
 
-    parts: tuple[SliceGroup, ...] = ()
+    slice_groups: tuple[SliceGroup, ...] = ()
     """The slices, grouped by the nodes that can access them."""
     devices: Mapping[str, Device] = field(default_factory=dict)
     counters: Counters = field(default_factory=dict)
@@ -36,8 +39,8 @@ class PoolContent:
     """Whether some of the generation's ResourceSlices are missing."""
     is_invalid: bool = False
     """Whether names are duplicated, or a device consumes a counter that does not exist."""
-    is_last: bool = False
-    """Whether the pool is tried last, because its devices have binding conditions."""
+    has_binding_conditions: bool = False
+    """Whether any device has binding conditions. Such a pool is tried last."""
 
 
 class Pool:
@@ -47,14 +50,14 @@ class Pool:
         self.id = pool
         self.slices: dict[str, Slice] = {}
         self._content: PoolContent | None = None
-        self._remaining: Counters | None = None
+        self._remaining_counters: Counters | None = None
 
     @property
     def content(self) -> PoolContent:
         """The content of the newest generation; cached."""
         if self._content is None:
             newest = max(slice_.spec.pool.generation for slice_ in self.slices.values())
-            self._content = _content(
+            self._content = _combine_slices(
                 [
                     self.slices[name]
                     for name in sorted(self.slices)
@@ -65,25 +68,25 @@ class Pool:
 
     def invalidate_content(self) -> None:
         """Invalidate the cached content after a ResourceSlice changed."""
-        self._content = self._remaining = None
+        self._content = self._remaining_counters = None
 
     def invalidate_usage(self) -> None:
         """Invalidate the cached availability after an allocation changed."""
-        self._remaining = None
+        self._remaining_counters = None
         if self._content is not None:
-            for part in self._content.parts:
-                part.invalidate_usage()
+            for slice_group in self._content.slice_groups:
+                slice_group.invalidate_usage()
 
     def remaining_counters(self, usage: Usage) -> Counters:
         """Return the remaining amounts of the shared counters."""
-        if self._remaining is None:
+        if self._remaining_counters is None:
             content = self.content
-            self._remaining = dict(content.counters)
+            self._remaining_counters = dict(content.counters)
             for name in usage.in_pool(self.id):  # the allocated devices
                 if (device := content.devices.get(name)) is not None:
                     for key, amount in consumed_counters(device).items():
-                        self._remaining[key] -= amount
-        return self._remaining
+                        self._remaining_counters[key] -= amount
+        return self._remaining_counters
 
 
 class Pools:
@@ -93,7 +96,7 @@ class Pools:
         self._pools: dict[PoolId, Pool] = {}
         self._pool_by_slice_name: dict[str, Pool] = {}
         self._by_node: dict[str, Counter[PoolId]] = {}
-        """How many slices each pool has on a node, by node name; "" for multi-node slices."""
+        """How many slices each pool has on a node, by node name or `_MULTI_NODE`."""
 
     def set(self, resource_slice: ResourceSlice) -> None:
         """Add or update a ResourceSlice."""
@@ -104,14 +107,14 @@ class Pools:
         pool.slices[parsed.name] = parsed
         pool.invalidate_content()
         self._pool_by_slice_name[parsed.name] = pool
-        self._by_node.setdefault(parsed.spec.node_name or "", Counter())[pool_id] += 1
+        self._by_node.setdefault(parsed.spec.node_name or _MULTI_NODE, Counter())[pool_id] += 1
 
     def remove(self, name: str) -> None:
         """Remove a ResourceSlice."""
         pool = self._pool_by_slice_name.pop(name, None)
         if pool is None:
             return
-        node_name = pool.slices.pop(name).spec.node_name or ""
+        node_name = pool.slices.pop(name).spec.node_name or _MULTI_NODE
         pool.invalidate_content()
         if not pool.slices:
             del self._pools[pool.id]
@@ -124,30 +127,34 @@ class Pools:
     @property
     def nodes(self) -> Collection[str] | None:
         """The nodes that have local devices; None if some devices are not node-local."""
-        return None if "" in self._by_node else self._by_node.keys()
+        return None if _MULTI_NODE in self._by_node else self._by_node.keys()
 
     def get(self, pool: PoolId) -> Pool | None:
         return self._pools.get(pool)
 
-    def at(self, node: NodeInfo) -> list[tuple[Pool, Sequence[SliceGroup]]]:
+    def reachable_from(self, node: NodeInfo) -> list[tuple[Pool, Sequence[SliceGroup]]]:
         """Return each pool with the slices of it that a node can access, in allocation order.
 
         Kubernetes: `GatherPools`.
         """
-        pool_parts: list[tuple[Pool, Sequence[SliceGroup]]] = []
+        reachable: list[tuple[Pool, Sequence[SliceGroup]]] = []
         # Visit the pools with multi-node slices and those with slices on this node, once each.
-        for pool_id in {**self._by_node.get("", {}), **self._by_node.get(node.name, {})}:
+        for pool_id in {**self._by_node.get(_MULTI_NODE, {}), **self._by_node.get(node.name, {})}:
             pool = self._pools[pool_id]
-            if parts := [part for part in pool.content.parts if part.reaches(node)]:
-                pool_parts.append((pool, parts))
-        if len(pool_parts) > 1:
-            pool_parts.sort(key=_allocation_order)
-        return pool_parts
+            if slice_groups := [
+                slice_group
+                for slice_group in pool.content.slice_groups
+                if slice_group.reaches(node)
+            ]:
+                reachable.append((pool, slice_groups))
+        if len(reachable) > 1:
+            reachable.sort(key=_allocation_order)
+        return reachable
 
 
 def _allocation_order(entry: tuple[Pool, Sequence[SliceGroup]]) -> tuple[bool, PoolId]:
     pool, _ = entry
-    return pool.content.is_last, pool.id
+    return pool.content.has_binding_conditions, pool.id
 
 
 def consumed_counters(device: Device) -> Counters:
@@ -159,30 +166,36 @@ def consumed_counters(device: Device) -> Counters:
     }
 
 
-def _content(slices: Sequence[Slice]) -> PoolContent:
+def _combine_slices(slices: Sequence[Slice]) -> PoolContent:
     """Combine the slices of a pool's generation, and check that they are complete and valid."""
     with_devices = (slice_ for slice_ in slices if not slice_.spec.shared_counters)
     groups = groupby(with_devices, lambda slice_: slice_.node_selection)
-    parts = tuple(SliceGroup(node_selection, [*group]) for node_selection, group in groups)
+    slice_groups = tuple(SliceGroup(node_selection, [*group]) for node_selection, group in groups)
     if len(slices) != slices[0].spec.pool.resource_slice_count:
-        return PoolContent(parts, is_incomplete=True)
+        return PoolContent(slice_groups, is_incomplete=True)
     all_devices = [device for slice_ in slices for device in slice_.spec.devices]
     devices = {device.name: device for device in all_devices}
     counter_set_names = [
         counter_set.name for slice_ in slices for counter_set in slice_.spec.shared_counters
     ]
-    counters = dict(_counters(slices))
+    counters = dict(_shared_counters(slices))
     is_invalid = (
         len(devices) < len(all_devices)  # a duplicate device name
         or len({*counter_set_names}) < len(counter_set_names)  # a duplicate counter set
         # A device consumes a counter that does not exist.
         or any(not consumed_counters(device).keys() <= counters.keys() for device in all_devices)
     )
-    is_last = any(device.binding_conditions for device in all_devices)
-    return PoolContent(parts, devices, counters, is_invalid=is_invalid, is_last=is_last)
+    has_binding_conditions = any(device.binding_conditions for device in all_devices)
+    return PoolContent(
+        slice_groups,
+        devices,
+        counters,
+        is_invalid=is_invalid,
+        has_binding_conditions=has_binding_conditions,
+    )
 
 
-def _counters(slices: Sequence[Slice]) -> Iterator[tuple[tuple[str, str], Decimal]]:
+def _shared_counters(slices: Sequence[Slice]) -> Iterator[tuple[tuple[str, str], Decimal]]:
     for resource_slice in slices:
         for counter_set in resource_slice.spec.shared_counters:
             for name, counter in counter_set.counters.items():

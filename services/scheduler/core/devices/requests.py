@@ -32,7 +32,7 @@ class ClassRequest:
     """The number of devices requested; None for allocationMode All."""
     tolerations: tuple[DeviceToleration, ...] = ()
     capacity: Mapping[str, str] | None = None
-    is_admin: bool = False
+    has_admin_access: bool = False
     """Whether the request has adminAccess, which ignores other allocations."""
 
     def is_among(self, names: tuple[str, ...]) -> bool:
@@ -97,7 +97,7 @@ def _class_request(
         count=None if request.allocation_mode == ALL else request.count,
         tolerations=request.tolerations,
         capacity=request.capacity.requests if request.capacity is not None else None,
-        is_admin=isinstance(request, ExactDeviceRequest) and bool(request.admin_access),
+        has_admin_access=isinstance(request, ExactDeviceRequest) and bool(request.admin_access),
     )
 
 

@@ -22,11 +22,11 @@ from pybernetes.machinery.releases import Release
 
 from .chosen import AllocatedDevice
 
-_SHARES = UUID("0f0b8f0e-6f5c-4c39-9a7c-5ad9a3c4d0de")
+_SHARE_ID_NAMESPACE = UUID("0f0b8f0e-6f5c-4c39-9a7c-5ad9a3c4d0de")
 """The UUID namespace for share IDs."""
 
 
-def allocation(
+def build_allocation(
     claim: ResourceClaim, allocated: Sequence[AllocatedDevice], node: str, release: Release
 ) -> AllocationResult:
     """Build the AllocationResult for devices allocated on a node."""
@@ -40,7 +40,7 @@ def allocation(
             ),
             config=configs,
         ),
-        node_selector=_selector(allocated, node),
+        node_selector=_node_selector(allocated, node),
     )
 
 
@@ -60,13 +60,15 @@ def _result(
     device = allocated.candidate.device
     share_id = None
     if allocated.share is not None:
-        share_id = str(uuid5(_SHARES, f"{claim.metadata.uid}/{number}/{driver}/{pool}/{name}"))
+        share_id = str(
+            uuid5(_SHARE_ID_NAMESPACE, f"{claim.metadata.uid}/{number}/{driver}/{pool}/{name}")
+        )
     return DeviceRequestAllocationResult(
         request=allocated.request.name,
         driver=driver,
         pool=pool,
         device=name,
-        admin_access=allocated.request.is_admin or None,
+        admin_access=allocated.request.has_admin_access or None,
         tolerations=allocated.request.tolerations,
         binding_conditions=device.binding_conditions,
         binding_failure_conditions=device.binding_failure_conditions,
@@ -78,9 +80,13 @@ def _result(
 def _class_configs(allocated: Sequence[AllocatedDevice]) -> Iterator[DeviceAllocationConfiguration]:
     """Yield each DeviceClass's configuration, once for all requests that use the class."""
     by_request = {device.request.name: device.request.device_class for device in allocated}
-    distinct_classes = {cls.metadata.name: cls for cls in by_request.values()}
+    distinct_classes = {
+        device_class.metadata.name: device_class for device_class in by_request.values()
+    }
     for used_class in distinct_classes.values():
-        names = tuple(request for request, cls in by_request.items() if cls is used_class)
+        names = tuple(
+            request for request, device_class in by_request.items() if device_class is used_class
+        )
         for config in used_class.spec.config:
             yield DeviceAllocationConfiguration(
                 source="FromClass", requests=names, opaque=config.opaque
@@ -98,7 +104,7 @@ def _claim_configs(
             )
 
 
-def _selector(allocated: Sequence[AllocatedDevice], node: str) -> NodeSelector | None:
+def _node_selector(allocated: Sequence[AllocatedDevice], node: str) -> NodeSelector | None:
     """Return the selector of the nodes that can access all devices; None for all nodes.
 
     Kubernetes: `createNodeSelector`.

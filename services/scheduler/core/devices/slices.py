@@ -115,9 +115,9 @@ class SliceGroup:
     def reaches(self, node: NodeInfo) -> bool:
         """Whether a node can access any of the devices."""
         if self._node_selection is not None:
-            return reaches(self._node_selection, node)
+            return _includes_node(self._node_selection, node)
         return any(
-            reaches(candidate.node_selection, node)
+            _includes_node(candidate.node_selection, node)
             for resource_slice in self._slices
             for candidate in resource_slice.candidates
         )
@@ -142,7 +142,7 @@ class SliceGroup:
                 candidate
                 for resource_slice in self._slices
                 for candidate in resource_slice.selected(selectors)
-                if not usage.is_exclusive(_candidate(candidate).id)
+                if not usage.is_exclusive(_candidate_of(candidate).id)
             ]
         return self._accessible_from(node, self._free[selectors])
 
@@ -155,7 +155,7 @@ class SliceGroup:
         return [
             candidate
             for candidate in candidates
-            if reaches(_candidate(candidate).node_selection, node)
+            if _includes_node(_candidate_of(candidate).node_selection, node)
         ]
 
 
@@ -176,7 +176,7 @@ def with_rule_taints(
     return replace(resource_slice, spec=replace(spec, devices=devices))
 
 
-def reaches(node_selection: NodeSelection, node: NodeInfo) -> bool:
+def _includes_node(node_selection: NodeSelection, node: NodeInfo) -> bool:
     """Whether a node selection includes a node."""
     name, is_everywhere, selector = node_selection
     if name:
@@ -186,7 +186,7 @@ def reaches(node_selection: NodeSelection, node: NodeInfo) -> bool:
     return any(matches(term, node) for term in selector.node_selector_terms)
 
 
-def _candidate(result: Candidate | SelectorError) -> Candidate:
+def _candidate_of(result: Candidate | SelectorError) -> Candidate:
     return result if isinstance(result, Candidate) else result.candidate
 
 

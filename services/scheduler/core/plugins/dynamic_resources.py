@@ -1,9 +1,8 @@
 """DynamicResources (DRA): selects nodes where a pod's devices are, or can be allocated.
 
 A pod's `Needs` has its `pending` claims, which are not allocated yet, and the `extended` resources
-that DRA can provide. `needs.at(node)` returns the pending claims, plus one for the extended
-resources that the node does not advertise. Each request of a claim is a list of *alternatives*: its
-firstAvailable subrequests, or just itself. A node's *rank* is its score before normalisation.
+that DRA can provide. Each request of a claim is a list of *alternatives*: its firstAvailable
+subrequests, or just itself. A node's *rank* is its score before normalisation.
 
 Source: kube-scheduler plugin of the same name.
 """
@@ -81,13 +80,15 @@ class DynamicResources:
         if any(map(_has_alternatives, needs.pending)):
             self._ranks[node.name] = sum(
                 _rank(pending, {device.request.name for device in allocated})
-                for pending, allocated in zip(needs.at(node), allocations, strict=True)
+                for pending, allocated in zip(
+                    needs.claims_to_allocate_on(node), allocations, strict=True
+                )
             )
         return None
 
     def concerns(self, pod: PodInfo) -> bool:
         """Whether a pod has ResourceClaims or DRA-backed extended resources."""
-        return self._devices.concerns(pod)
+        return self._devices.are_needed_by(pod)
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
         """Score a node by how early in firstAvailable its allocated subrequests are.

@@ -45,11 +45,10 @@ class AffinityCounts:
     """The anti-affinity terms of existing pods that match the incoming pod."""
     scoring_terms: tuple[tuple[str, Tally, int], ...]
     """The topology key, pod counts and weight of each term that affects the score."""
-    matchers: Mapping[Term | None, PodMatcher]
-    """Functions that return 1 for a pod that matches, and otherwise 0.
-
-    Each anti-affinity term has one. The one under the key None tests all affinity terms together.
-    """
+    affinity_matcher: PodMatcher
+    """Returns 1 for a pod that matches all affinity terms, and otherwise 0."""
+    anti_affinity_matchers: Mapping[Term, PodMatcher]
+    """The same for each anti-affinity term."""
 
     @property
     def is_first(self) -> bool:
@@ -73,9 +72,9 @@ class InterPodAffinity:
     )
 
     def __init__(self, counts: PodCounts, args: InterPodAffinityArgs | None = None) -> None:
-        self._counts = counts
+        self._pod_counts = counts
         self._args = args or InterPodAffinityArgs()
-        self._last: AffinityCounts | None = None
+        self._cached_counts: AffinityCounts | None = None
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         """Check the pod's required terms, then those of existing pods against it.
@@ -97,43 +96,44 @@ class InterPodAffinity:
             return EXISTING_ANTI_AFFINITY
         return None
 
-    def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
+    def excesses(
+        self, pod: PodInfo, node: NodeInfo, lower_priority_pods: Sequence[PodInfo]
+    ) -> Iterator[Excess]:
         """Yield the violated terms, for preemption.
 
         An `Excess` has the rejection, the number of matches that must go, and a function that says
-        how many of them evicting a given pod removes. `lower` holds the node's pods of lower
-        priority, which are the possible victims.
+        how many of them evicting a given pod removes.
         """
         state = self.counts_for(pod)
         labels = node.labels
-        if state.affinity and not self._has_affinity_without(state, node, lower):
-            yield Excess(AFFINITY_MISMATCH, 1, holds_nothing)  # no victim can mend it
+        if state.affinity and not self._has_affinity_without(state, node, lower_priority_pods):
+            yield Excess(AFFINITY_MISMATCH, 1, holds_nothing)  # no victim can fix it
         for term, tally in state.anti_affinity:
             if term.topology_key in labels and (count := tally[labels[term.topology_key]]):
-                yield Excess(ANTI_AFFINITY_MISMATCH, count, state.matchers[term])
+                yield Excess(ANTI_AFFINITY_MISMATCH, count, state.anti_affinity_matchers[term])
         for term, tally in state.existing_anti_affinity:
             if term.topology_key in labels and (count := tally[labels[term.topology_key]]):
                 yield Excess(EXISTING_ANTI_AFFINITY, count, partial(_anti_affinity_count, term))
 
     def _has_affinity_without(
-        self, state: AffinityCounts, node: NodeInfo, lower: Sequence[PodInfo]
+        self, state: AffinityCounts, node: NodeInfo, lower_priority_pods: Sequence[PodInfo]
     ) -> bool:
-        """Whether the required affinity still holds after the `lower` pods are evicted."""
-        evicted = sum(map(state.matchers[None], lower))
+        """Whether the required affinity still holds after these pods are evicted."""
+        evicted_matches = sum(map(state.affinity_matcher, lower_priority_pods))
         domains = [node.labels.get(term.topology_key) for term, _ in state.affinity]
         if None in domains:
             return False
         # The affinity holds if, for each term, a matching pod remains in the node's domain.
         pairs = zip(domains, state.affinity, strict=True)
-        if all(tally.get(domain or "", 0) > evicted for domain, (_, tally) in pairs):
+        if all(tally.get(domain or "", 0) > evicted_matches for domain, (_, tally) in pairs):
             return True
         # If no matching pod is left anywhere, the pod may be the first of its group.
         return state.matches_itself and all(
-            sum(tally.values()) == evicted for _, tally in state.affinity
+            sum(tally.values()) == evicted_matches for _, tally in state.affinity
         )
 
     def _matches_all(self, terms: Sequence[Term], other: Pod) -> bool:
-        namespace_labels = self._counts.labels_of(other.metadata.namespace)
+        namespace_labels = self._pod_counts.labels_of(other.metadata.namespace)
         return all(term.matches(other, namespace_labels) for term in terms)
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
@@ -167,24 +167,23 @@ class InterPodAffinity:
         Kubernetes: `InterPodAffinity.PreFilter`, `getIncomingAffinityAntiAffinityCounts`,
         `getExistingAntiAffinityCounts`.
         """
-        last = self._last
-        if last is None or last.pod is not pod or last.revision != self._counts.revision:
-            last = self._last = self._count(pod)
-        return last
+        cached = self._cached_counts
+        if cached is None or cached.pod is not pod or cached.revision != self._pod_counts.revision:
+            cached = self._cached_counts = self._count(pod)
+        return cached
 
     def _count(self, pod: PodInfo) -> AffinityCounts:
         terms = pod.terms
-        counts = self._counts
+        counts = self._pod_counts
         namespace_labels = counts.labels_of(pod.pod.metadata.namespace)
         affinity = counts.count_matching(CountQuery(terms.affinity)) if terms.affinity else {}
-        matchers: dict[Term | None, PodMatcher] = {
-            None: PodMatcher(partial(self._matches_all, terms.affinity))
-        }
+        affinity_matcher = PodMatcher(partial(self._matches_all, terms.affinity))
+        anti_affinity_matchers = {}
         anti_affinity = []
         for term in terms.anti_affinity:
             tallies = counts.count_matching(CountQuery((term,)))
             anti_affinity.append((term, tallies[term.topology_key]))
-            matchers[term] = PodMatcher(partial(self._matches_all, (term,)))
+            anti_affinity_matchers[term] = PodMatcher(partial(self._matches_all, (term,)))
         return AffinityCounts(
             pod=pod,
             revision=counts.revision,
@@ -193,7 +192,8 @@ class InterPodAffinity:
             anti_affinity=tuple(anti_affinity),
             existing_anti_affinity=tuple(counts.existing_anti_affinity(pod)),
             scoring_terms=self._preferred_terms(pod),
-            matchers=matchers,
+            affinity_matcher=affinity_matcher,
+            anti_affinity_matchers=anti_affinity_matchers,
         )
 
     def _preferred_terms(self, pod: PodInfo) -> tuple[tuple[str, Tally, int], ...]:
@@ -202,7 +202,7 @@ class InterPodAffinity:
         Kubernetes: `InterPodAffinity.PreScore`, `processExistingPod`.
         """
         args = self._args
-        counts = self._counts
+        counts = self._pod_counts
         if args.ignore_preferred_terms_of_existing_pods and not pod.terms.preferences:
             return ()
         own_terms = []

@@ -31,10 +31,12 @@ class NodePorts:
             return PORT_CONFLICT
         return None
 
-    def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
+    def excesses(
+        self, pod: PodInfo, node: NodeInfo, lower_priority_pods: Sequence[PodInfo]
+    ) -> Iterator[Excess]:
         """For preemption, yield how many pods with a conflicting hostPort must leave.
 
-        `lower`, the pods that may be evicted, is part of the interface and not needed here.
+        `lower_priority_pods` is part of the interface and not needed here.
         """
 
         def conflicts(other: PodInfo) -> int:

@@ -19,7 +19,7 @@ from ..pod_needs import needs_of
 from ..settings.arguments import NodeResourcesFitArgs, Point
 
 NAME = "NodeResourcesFit"
-SCALE = SCORE_MAX // 10
+SHAPE_SCALE = SCORE_MAX // 10
 """The factor from a RequestedToCapacityRatio shape's scores, 0 to 10, to node scores."""
 
 DeviceCounter = Callable[[str, NodeInfo], tuple[int, int]]
@@ -65,7 +65,7 @@ class NodeResourcesFit:
 
         Kubernetes: `Fit.Filter`.
         """
-        reasons = tuple(self._shortages(pod, node))
+        reasons = tuple(self._shortage_reasons(pod, node))
         if not reasons:
             return None
         # If the pod would not fit even on the empty node, preemption cannot help.
@@ -74,7 +74,7 @@ class NodeResourcesFit:
             for name, amount in pod.requests.items()
             if self._is_checked(name, node)
         )
-        return Rejection(self.name, reasons, is_final)
+        return Rejection(self.name, reasons, is_final=is_final)
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
         """Return the weighted average of the resources' scores, 0 to 100.
@@ -82,7 +82,7 @@ class NodeResourcesFit:
         Kubernetes: `Fit.Score`, `leastResourceScorer`, `mostResourceScorer`,
         `requestedToCapacityRatioScorer`.
         """
-        total = weights = 0
+        total = weight_sum = 0
         scored = scored_requests(pod)
         for resource in self.strategy.resources:
             requested = scored.get(resource.name, 0)
@@ -98,12 +98,12 @@ class NodeResourcesFit:
             score = self._score_resource(used, allocatable)
             if score or self._shape is None:  # RequestedToCapacityRatio leaves out zero scores
                 total += score * resource.weight
-                weights += resource.weight
-        if not weights:
+                weight_sum += resource.weight
+        if not weight_sum:
             return 0
         if self._shape is None:
-            return total // weights
-        return (2 * total + weights) // (2 * weights)  # rounds to the nearest integer
+            return total // weight_sum
+        return (2 * total + weight_sum) // (2 * weight_sum)  # rounds to the nearest integer
 
     def _score_resource(self, used: int, allocatable: int) -> int:
         """Return the score for one resource's usage with the pod added.
@@ -115,7 +115,7 @@ class NodeResourcesFit:
         is_packing = self.strategy.type == "MostAllocated"
         return (used if is_packing else allocatable - used) * SCORE_MAX // allocatable
 
-    def _shortages(self, pod: PodInfo, node: NodeInfo) -> Iterator[str]:
+    def _shortage_reasons(self, pod: PodInfo, node: NodeInfo) -> Iterator[str]:
         """Yield a reason for each resource that the node lacks. Kubernetes: `fitsRequest`."""
         if len(node.pods) + 1 > node.allocatable.get(PODS, 0):
             yield _reason(PODS)
@@ -124,11 +124,12 @@ class NodeResourcesFit:
             if amount > free and amount > 0 and self._is_checked(name, node):
                 yield _reason(name)
 
-    def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
+    def excesses(
+        self, pod: PodInfo, node: NodeInfo, lower_priority_pods: Sequence[PodInfo]
+    ) -> Iterator[Excess]:
         """For preemption, yield each insufficient resource and the amount that victims must free.
 
         Each comes with a function that tells how much of it the eviction of another pod would free.
-        `lower`, the pods of lower priority, is part of the plugin interface and not needed here.
         """
         missing = len(node.pods) + 1 - node.allocatable.get(PODS, 0)
         if missing > 0:
@@ -164,7 +165,7 @@ class NodeResourcesFit:
 def scored_requests(pod: PodInfo) -> Amounts:
     """Return the requests to score with. As in Kubernetes, pod-level requests are left out."""
     spec = pod.pod.spec
-    return pod.counted if spec.resources is None else needs_of(spec).of_containers
+    return pod.counted if spec.resources is None else needs_of(spec).counted_of_containers
 
 
 def _reason(resource: str) -> str:
@@ -186,12 +187,12 @@ def interpolate(shape: Sequence[Point], used_percent: int) -> int:
 
     Kubernetes: `BuildBrokenLinearFunction`.
     """
-    before = shape[0]
+    previous = shape[0]
     for point in shape:
         if used_percent <= point.utilization:
-            rise = point.score - before.score
-            run = point.utilization - before.utilization
-            offset = rise * SCALE * (used_percent - before.utilization)
-            return before.score * SCALE + (int(offset / run) if run else 0)
-        before = point
-    return before.score * SCALE
+            rise = point.score - previous.score
+            run = point.utilization - previous.utilization
+            offset = rise * SHAPE_SCALE * (used_percent - previous.utilization)
+            return previous.score * SHAPE_SCALE + (int(offset / run) if run else 0)
+        previous = point
+    return previous.score * SHAPE_SCALE

@@ -8,8 +8,8 @@ For example, zones with 2, 2 and 1 matching pods have the skews 1, 1 and 0. With
 1, another matching pod fits only into the third.
 
 A domain is eligible if one of its nodes passes the constraint's nodeAffinityPolicy and
-nodeTaintsPolicy, and has a label for each of `keys`. When filtering, `keys` are the topology keys
-of all the pod's hard constraints. When scoring, they are the keys of its soft constraints.
+nodeTaintsPolicy, and has all `required_labels`. When filtering, those are the topology keys of the
+pod's hard constraints. When scoring, they are the keys of its soft constraints.
 
 The plugin keeps pod counts for one incoming pod at a time. `filter` computes them for the hard
 constraints on first use. `prescore` computes them for the soft ones, for `score` and `normalise`.
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from ..columns.domains import DomainCounter
 
 
-DEFAULTS = (
+SYSTEM_DEFAULTS = (
     TopologySpreadConstraint(
         max_skew=3, topology_key=HOSTNAME, when_unsatisfiable="ScheduleAnyway"
     ),
@@ -85,7 +85,7 @@ class EligibleDomains:
 
     pods: DomainCounts
     count: int
-    fewest: tuple[int, ...]
+    lowest_counts: tuple[int, ...]
     """The two lowest pod counts among the domains."""
 
 
@@ -95,7 +95,7 @@ class _HardConstraint:
 
     constraint: Constraint
     pods: DomainCounts
-    fewest: tuple[int, ...]
+    lowest_counts: tuple[int, ...]
     """As in `EligibleDomains`; zeros if there are fewer domains than minDomains."""
     counts_itself: bool
     """Whether the incoming pod matches the constraint's selector."""
@@ -105,16 +105,16 @@ class _HardConstraint:
     @property
     def max_pods(self) -> int:
         """The most matching pods that a domain may have before the pod is added."""
-        return self.constraint.spec.max_skew + self.fewest[0] - self.counts_itself
+        return self.constraint.spec.max_skew + self.lowest_counts[0] - self.counts_itself
 
     def max_pods_in(self, domain: str) -> int | None:
         """Like `max_pods`, but valid however many of the domain's pods are evicted.
 
         It compares with the emptiest other domain, and is None if there is no other.
         """
-        if len(self.fewest) < 2:
+        if len(self.lowest_counts) < 2:
             return None
-        lowest, second_lowest = self.fewest
+        lowest, second_lowest = self.lowest_counts
         fewest_elsewhere = second_lowest if self.pods.get(domain, 0) == lowest else lowest
         return self.constraint.spec.max_skew + fewest_elsewhere - self.counts_itself
 
@@ -147,7 +147,7 @@ class PodTopologySpread:
 
     def __init__(self, cluster: Cluster, args: PodTopologySpreadArgs | None = None) -> None:
         self._cluster = cluster
-        self._defaults: Sequence[TopologySpreadConstraint] = DEFAULTS
+        self._defaults: Sequence[TopologySpreadConstraint] = SYSTEM_DEFAULTS
         self._has_configured_defaults = False
         if args is not None and args.defaulting_type == "List":
             self._defaults = args.default_constraints
@@ -158,9 +158,9 @@ class PodTopologySpread:
         self._taints = TaintToleration()
         self._cached_pod: PodInfo | None = None
         self._cached_revision = 0
-        self._cached_constraints: tuple[_HardConstraint, ...] = ()
+        self._cached_hard_constraints: tuple[_HardConstraint, ...] = ()
         self._soft_constraints: tuple[_SoftConstraint, ...] = ()
-        self._unscored: frozenset[str] = frozenset()
+        self._unscored_nodes: frozenset[str] = frozenset()
         """The names of the nodes that lack a topology label, and so score 0."""
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
@@ -168,7 +168,7 @@ class PodTopologySpread:
 
         Kubernetes: `PodTopologySpread.Filter`.
         """
-        if not self.needs_labels(pod):
+        if self.uses_system_defaults(pod):
             return None  # the system defaults have no hard constraint
         for hard in self._hard_constraints(pod):
             value = node.labels.get(hard.constraint.key)
@@ -178,13 +178,15 @@ class PodTopologySpread:
                 return SKEW_EXCEEDED
         return None
 
-    def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
+    def excesses(
+        self, pod: PodInfo, node: NodeInfo, lower_priority_pods: Sequence[PodInfo]
+    ) -> Iterator[Excess]:
         """Yield how many matching pods preemption must evict from the node's domains, for maxSkew.
 
         The last argument of an `Excess` tells which pods count towards it. With `holds_nothing`
         none does, so no eviction on this node can help.
         """
-        if not self.needs_labels(pod):
+        if self.uses_system_defaults(pod):
             return
         for hard in self._hard_constraints(pod):
             domain = node.labels.get(hard.constraint.key)
@@ -193,8 +195,8 @@ class PodTopologySpread:
                 continue
             maximum = hard.max_pods_in(domain)
             if maximum is not None and (excess := hard.pods.get(domain, 0) - maximum) > 0:
-                keys = {other.constraint.key for other in self._hard_constraints(pod)}
-                is_eligible = self._is_eligible(pod, hard.constraint, keys, node)
+                required_labels = {other.constraint.key for other in self._hard_constraints(pod)}
+                is_eligible = self._is_eligible(pod, hard.constraint, required_labels, node)
                 yield Excess(SKEW_EXCEEDED, excess, hard.matcher if is_eligible else holds_nothing)
 
     def prescore(self, pod: PodInfo, nodes: Sequence[NodeInfo]) -> None:
@@ -203,17 +205,21 @@ class PodTopologySpread:
         Kubernetes: `PodTopologySpread.PreScore`, `initPreScoreState`.
         """
         constraints = self.constraints(pod, "ScheduleAnyway")
-        keys = {constraint.key for constraint in constraints} if self.needs_labels(pod) else set()
-        scored = [node for node in nodes if keys <= node.labels.keys()]
-        self._unscored = frozenset({node.name for node in nodes} - {node.name for node in scored})
+        required_labels = set[str]()
+        if not self.uses_system_defaults(pod):
+            required_labels = {constraint.key for constraint in constraints}
+        scored = [node for node in nodes if required_labels <= node.labels.keys()]
+        self._unscored_nodes = frozenset(
+            {node.name for node in nodes} - {node.name for node in scored}
+        )
         soft_constraints = []
         for constraint in constraints:
             if constraint.key == HOSTNAME:
                 domain_count = len(scored)
-                pods: DomainCounts = self.count(pod, constraint.selector, NODE)
+                pods: DomainCounts = self.count_matching(pod, constraint.selector, NODE)
             else:
                 domain_count = len({node.labels.get(constraint.key) for node in scored})
-                pods = self._eligible_domains(pod, constraint, keys).pods
+                pods = self._eligible_domains(pod, constraint, required_labels).pods
             weight = math.log(domain_count + 2)  # the 2 keeps the weight above 0
             soft_constraints.append(_SoftConstraint(constraint, pods, weight))
         self._soft_constraints = tuple(soft_constraints)
@@ -223,7 +229,7 @@ class PodTopologySpread:
 
         Kubernetes: `PodTopologySpread.Score`, `scoreForCount`.
         """
-        if node.name in self._unscored:
+        if node.name in self._unscored_nodes:
             return 0
         score = 0.0
         for soft in self._soft_constraints:
@@ -239,14 +245,14 @@ class PodTopologySpread:
 
         Kubernetes: `PodTopologySpread.NormalizeScore`.
         """
-        raw_scores = [score for name, score in scores.items() if name not in self._unscored]
+        raw_scores = [score for name, score in scores.items() if name not in self._unscored_nodes]
         if not self._soft_constraints or not raw_scores:
             return dict.fromkeys(scores, 0)
         minimum = min(raw_scores)
         maximum = max(raw_scores)
         normalised = {}
         for name, score in scores.items():
-            if name in self._unscored:
+            if name in self._unscored_nodes:
                 normalised[name] = 0
             elif maximum == 0:
                 normalised[name] = SCORE_MAX
@@ -262,12 +268,12 @@ class PodTopologySpread:
 
         return DomainCounter(self._taints)
 
-    def needs_labels(self, pod: PodInfo) -> bool:
-        """Whether the pod's constraints are its own or configured ones, rather than `DEFAULTS`.
+    def uses_system_defaults(self, pod: PodInfo) -> bool:
+        """Whether neither the pod nor the scheduler's configuration replaces `SYSTEM_DEFAULTS`.
 
-        Only then must nodes have the topology labels, and only then can a constraint be hard.
+        Those constraints are all soft, and they also score the nodes that lack a topology label.
         """
-        return self._has_configured_defaults or bool(pod.pod.spec.topology_spread_constraints)
+        return not (self._has_configured_defaults or pod.pod.spec.topology_spread_constraints)
 
     def _hard_constraints(self, pod: PodInfo) -> tuple[_HardConstraint, ...]:
         """Return the state of the DoNotSchedule constraints; cached, since all nodes share it.
@@ -278,71 +284,77 @@ class PodTopologySpread:
         revision = self._cluster.counts.revision + self._cluster.owners.revision
         if self._cached_pod is not pod or self._cached_revision != revision:
             constraints = self.constraints(pod, "DoNotSchedule")
-            keys = {constraint.key for constraint in constraints}
-            self._cached_constraints = tuple(
-                self._hard_constraint(pod, constraint, keys) for constraint in constraints
+            required_labels = {constraint.key for constraint in constraints}
+            self._cached_hard_constraints = tuple(
+                self._count_hard_constraint(pod, constraint, required_labels)
+                for constraint in constraints
             )
             self._cached_pod = pod
             self._cached_revision = revision
-        return self._cached_constraints
+        return self._cached_hard_constraints
 
-    def _hard_constraint(
-        self, pod: PodInfo, constraint: Constraint, keys: set[str]
+    def _count_hard_constraint(
+        self, pod: PodInfo, constraint: Constraint, required_labels: set[str]
     ) -> _HardConstraint:
-        eligible = self._eligible_domains(pod, constraint, keys)
+        eligible = self._eligible_domains(pod, constraint, required_labels)
         has_min_domains = eligible.count >= (constraint.spec.min_domains or 1)
-        fewest = eligible.fewest if has_min_domains else (0, 0)
+        lowest_counts = eligible.lowest_counts if has_min_domains else (0, 0)
         counts_itself = constraint.selector.matches(pod.pod.metadata.labels)
         matcher = PodMatcher(partial(_is_counted, constraint.selector, pod.pod.metadata.namespace))
-        return _HardConstraint(constraint, eligible.pods, fewest, counts_itself, matcher)
+        return _HardConstraint(constraint, eligible.pods, lowest_counts, counts_itself, matcher)
 
     def _eligible_domains(
-        self, pod: PodInfo, constraint: Constraint, keys: set[str]
+        self, pod: PodInfo, constraint: Constraint, required_labels: set[str]
     ) -> EligibleDomains:
-        """Count the matching pods per eligible domain; nodes must have all labels in `keys`."""
+        """Count the matching pods per eligible domain."""
         spec = constraint.spec
-        if not self.is_limited(pod, constraint, keys):  # every domain is eligible
-            tally = self.count(pod, constraint.selector, constraint.key)
+        if not self.may_exclude_nodes(pod, constraint, required_labels):  # every domain is eligible
+            tally = self.count_matching(pod, constraint.selector, constraint.key)
             count = len(self._cluster.counts.domains(constraint.key))
             # The tally omits empty domains, so up to two of the lowest counts are implied zeros.
             zeros = [0] * min(count - len(tally), 2)
-            fewest = (*zeros, *nsmallest(2 - len(zeros), tally.values()))
-            return EligibleDomains(tally, count, fewest)
-        on_nodes = self.count(pod, constraint.selector, NODE)
+            lowest_counts = (*zeros, *nsmallest(2 - len(zeros), tally.values()))
+            return EligibleDomains(tally, count, lowest_counts)
+        pods_by_node = self.count_matching(pod, constraint.selector, NODE)
         if self._cluster.is_large:
             from ..columns.table import Table  # loads NumPy
 
             table = self._cluster.view(Table)
-            return EligibleDomains(*self.domain_counter.eligible(pod, spec, keys, table, on_nodes))
+            pods_by_domain, count, lowest_counts = self.domain_counter.eligible_domains(
+                pod, spec, required_labels, table, pods_by_node
+            )
+            return EligibleDomains(pods_by_domain, count, lowest_counts)
         pods: dict[str, int] = {}
         for node in self._cluster.snapshot():
-            if self._is_eligible(pod, constraint, keys, node):
+            if self._is_eligible(pod, constraint, required_labels, node):
                 domain = node.labels[spec.topology_key]
-                pods[domain] = pods.get(domain, 0) + on_nodes.get(node.name, 0)
+                pods[domain] = pods.get(domain, 0) + pods_by_node.get(node.name, 0)
         return EligibleDomains(pods, len(pods), tuple(nsmallest(2, pods.values())))
 
-    def is_limited(self, pod: PodInfo, constraint: Constraint, keys: set[str]) -> bool:
+    def may_exclude_nodes(
+        self, pod: PodInfo, constraint: Constraint, required_labels: set[str]
+    ) -> bool:
         """Whether node inclusion policies or other keys may exclude nodes that have the label."""
         spec = constraint.spec
         restricts = spec.node_affinity_policy != "Ignore" and restricts_nodes(pod)
-        return restricts or spec.node_taints_policy == "Honor" or len(keys) > 1
+        return restricts or spec.node_taints_policy == "Honor" or len(required_labels) > 1
 
     def _is_eligible(
-        self, pod: PodInfo, constraint: Constraint, keys: set[str], node: NodeInfo
+        self, pod: PodInfo, constraint: Constraint, required_labels: set[str], node: NodeInfo
     ) -> bool:
         """Whether a node is eligible for a constraint, so that its pods are counted.
 
         Kubernetes: `matchNodeInclusionPolicies`.
         """
-        required_labels = keys | {constraint.key}
-        if not required_labels <= node.labels.keys():
+        has_labels = (required_labels | {constraint.key}) <= node.labels.keys()
+        if not has_labels:
             return False
         # A plugin's `filter` returns a rejection, or None if the node passes.
         if constraint.spec.node_affinity_policy != "Ignore" and self._affinity.filter(pod, node):
             return False
         return constraint.spec.node_taints_policy != "Honor" or not self._taints.filter(pod, node)
 
-    def count(self, pod: PodInfo, selector: Selector, key: str) -> Tally:
+    def count_matching(self, pod: PodInfo, selector: Selector, key: str) -> Tally:
         """Count the matching non-terminating pods per domain; an empty selector matches none.
 
         With the pseudo key NODE, the pods are counted per node name.
@@ -354,23 +366,27 @@ class PodTopologySpread:
         term = Term(key, selector, frozenset({pod.pod.metadata.namespace}))
         return self._cluster.counts.count_matching(CountQuery((term,), with_terminating=False))[key]
 
-    def constraints(self, pod: PodInfo, action: str) -> tuple[Constraint, ...]:
-        """Return the pod's constraints whose whenUnsatisfiable is `action`.
+    def constraints(self, pod: PodInfo, when_unsatisfiable: str) -> tuple[Constraint, ...]:
+        """Return the pod's constraints that have this value of whenUnsatisfiable.
 
         A pod without any gets the defaults, with the selector of its Services and its controller.
 
         Kubernetes: `filterTopologySpreadConstraints`, `buildDefaultConstraints`.
         """
         declared = pod.pod.spec.topology_spread_constraints
-        owner_selector = (
-            labels.EVERYTHING if declared else self._cluster.owners.selector_of(pod.pod)
-        )
-        if not declared and owner_selector.is_everything:
+        if declared:
+            return tuple(
+                Constraint(spec, _selector_of(spec, pod.pod))
+                for spec in declared
+                if spec.when_unsatisfiable == when_unsatisfiable
+            )
+        owner_selector = self._cluster.owners.selector_of(pod.pod)
+        if owner_selector.is_everything:  # no Service or controller selects the pod
             return ()
         return tuple(
-            Constraint(spec, _selector_of(spec, pod.pod) if declared else owner_selector)
-            for spec in declared or self._defaults
-            if spec.when_unsatisfiable == action
+            Constraint(spec, owner_selector)
+            for spec in self._defaults
+            if spec.when_unsatisfiable == when_unsatisfiable
         )
 
 

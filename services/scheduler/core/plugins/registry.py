@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from ..cluster import Cluster
-from ..framework import DEFAULT_NAME, Profile
+from ..framework import DEFAULT_SCHEDULER_NAME, Profile
 from ..settings import arguments as args
 from ..settings.configuration import ProfileSettings
 from ..settings.plugins import PluginRef, enabled_at, json_name, multi_point_plugins
@@ -30,7 +30,7 @@ from .volume_binding import VolumeBinding
 from .volume_restrictions import VolumeRestrictions
 from .volume_zone import VolumeZone
 
-DEFAULTS: Final = tuple(
+DEFAULT_PLUGINS: Final = tuple(
     PluginRef(name, weight)
     for name, weight in (
         ("SchedulingGates", 0),
@@ -60,29 +60,29 @@ DEFAULTS: Final = tuple(
 NOMINATES_WAITING_SINCE: Final = 35
 """The first minor release in which the feature gate NominatedNodeNameForExpectation is on."""
 
-_FILTERS: Final = "pre_filter filter"
-_SCORES: Final = "pre_score score"
+_FILTER_POINTS: Final = "pre_filter filter"
+_SCORE_POINTS: Final = "pre_score score"
 POINTS: Final[Mapping[str, str]] = {
     "SchedulingGates": "pre_enqueue",
     "PrioritySort": "queue_sort",
     "NodeUnschedulable": "filter",
     "NodeName": "filter",
-    "TaintToleration": f"filter {_SCORES}",
-    "NodeAffinity": f"{_FILTERS} {_SCORES}",
-    "NodePorts": _FILTERS,
-    "NodeResourcesFit": f"{_FILTERS} {_SCORES}",
-    "VolumeRestrictions": _FILTERS,
-    "NodeVolumeLimits": _FILTERS,
-    "VolumeBinding": f"{_FILTERS} {_SCORES} reserve pre_bind",
-    "VolumeZone": _FILTERS,
-    "PodTopologySpread": f"{_FILTERS} {_SCORES}",
-    "InterPodAffinity": f"{_FILTERS} {_SCORES}",
-    "DynamicResources": f"pre_enqueue {_FILTERS} post_filter score reserve pre_bind",
+    "TaintToleration": f"filter {_SCORE_POINTS}",
+    "NodeAffinity": f"{_FILTER_POINTS} {_SCORE_POINTS}",
+    "NodePorts": _FILTER_POINTS,
+    "NodeResourcesFit": f"{_FILTER_POINTS} {_SCORE_POINTS}",
+    "VolumeRestrictions": _FILTER_POINTS,
+    "NodeVolumeLimits": _FILTER_POINTS,
+    "VolumeBinding": f"{_FILTER_POINTS} {_SCORE_POINTS} reserve pre_bind",
+    "VolumeZone": _FILTER_POINTS,
+    "PodTopologySpread": f"{_FILTER_POINTS} {_SCORE_POINTS}",
+    "InterPodAffinity": f"{_FILTER_POINTS} {_SCORE_POINTS}",
+    "DynamicResources": f"pre_enqueue {_FILTER_POINTS} post_filter score reserve pre_bind",
     "DefaultPreemption": "pre_enqueue post_filter",
-    "NodeResourcesBalancedAllocation": _SCORES,
+    "NodeResourcesBalancedAllocation": _SCORE_POINTS,
     "ImageLocality": "score",
     "DefaultBinder": "bind",
-    "NodeDeclaredFeatures": _FILTERS,
+    "NodeDeclaredFeatures": _FILTER_POINTS,
 }
 """The extension points of each in-tree plugin as in Kubernetes, separated by spaces.
 
@@ -113,25 +113,25 @@ def profile_of(
     cluster: Cluster,
     settings: ProfileSettings,
     out_of_tree: Mapping[str, OutOfTreePlugin] = {},
-    ignored: frozenset[str] = frozenset(),
+    extender_resources: frozenset[str] = frozenset(),
 ) -> Profile:
     """Build a profile from its settings. Raises ValueError naming the invalid field.
 
-    `out_of_tree` are the user's plugins by name; `ignored` are resources managed by extenders.
+    `out_of_tree` are the user's plugins by name. NodeResourcesFit ignores `extender_resources`.
 
     Kubernetes: `NewFramework`.
     """
     release = cluster.release
-    plugins = {**_built_in(cluster, settings, ignored), **out_of_tree}
+    plugins = {**_in_tree_plugins(cluster, settings, extender_resources), **out_of_tree}
 
     def implements(name: str, point: str) -> bool:
         if name in POINTS:
             return point in POINTS[name].split()
         return point in METHODS and hasattr(out_of_tree.get(name), METHODS[point])
 
-    _check(settings, out_of_tree, implements)
+    _validate_enabled_plugins(settings, out_of_tree, implements)
     # `multiPoint` in a configuration enables a plugin at every point that it implements.
-    multi_point = multi_point_plugins(DEFAULTS, settings.plugins)
+    multi_point = multi_point_plugins(DEFAULT_PLUGINS, settings.plugins)
 
     def weights_at(point: str) -> dict[str, int]:
         """Return the names of the plugins that are enabled at a point, with their weights."""
@@ -164,18 +164,18 @@ def profile_of(
             if hasattr(plugins.get(name), METHODS["score"])
             and not (name == VolumeBinding.name and release.disables("StorageCapacityScoring"))
         ),
-        name=settings.scheduler_name or DEFAULT_NAME,
+        name=settings.scheduler_name or DEFAULT_SCHEDULER_NAME,
         preemption=settings.args_of(args.DefaultPreemptionArgs) if preempts else None,
         volumes=settings.args_of(args.VolumeBindingArgs) if binds_volumes else None,
         devices=settings.args_of(args.DynamicResourcesArgs) if binds_devices else None,
         deallocates=has_dra and "DynamicResources" in post_filters,
-        nominates_waiting=release.minor >= NOMINATES_WAITING_SINCE,
+        nominates_waiting_pods=release.minor >= NOMINATES_WAITING_SINCE,
         release=release,
     )
 
 
-def _built_in(
-    cluster: Cluster, settings: ProfileSettings, ignored: frozenset[str]
+def _in_tree_plugins(
+    cluster: Cluster, settings: ProfileSettings, extender_resources: frozenset[str]
 ) -> dict[str, Any]:
     """Return the in-tree plugins that are implemented as classes, by name.
 
@@ -192,7 +192,7 @@ def _built_in(
         TaintToleration(),
         NodeAffinity(args_of(args.NodeAffinityArgs)),
         NodeResourcesFit(
-            args_of(args.NodeResourcesFitArgs), ignored, devices.extended, devices.count
+            args_of(args.NodeResourcesFitArgs), extender_resources, devices.extended, devices.count
         ),
         VolumeRestrictions(cluster),
         NodeVolumeLimits(cluster.volumes, cluster.attachments),
@@ -211,13 +211,13 @@ def _built_in(
     return {plugin.name: plugin for plugin in plugins}
 
 
-def _check(
+def _validate_enabled_plugins(
     settings: ProfileSettings,
     out_of_tree: Mapping[str, OutOfTreePlugin],
     implements: Callable[[str, str], bool],
 ) -> None:
     """Reject unknown plugins, and plugins enabled at a point that they do not implement."""
-    for name, point, path in settings.plugins.named():
+    for name, point, path in settings.plugins.explicitly_enabled():
         if name not in POINTS and name not in out_of_tree:
             raise ValueError(f'plugins.{path}: Not found: "{name}": there is no such plugin')
         if point != "multi_point" and not implements(name, point):

@@ -47,12 +47,13 @@ class VolumeRestrictions:
             return DISK_CONFLICT
         return IN_USE if pod.claims and self._count_exclusive_users(pod) else None
 
-    def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
+    def excesses(
+        self, pod: PodInfo, node: NodeInfo, lower_priority_pods: Sequence[PodInfo]
+    ) -> Iterator[Excess]:
         """Yield, for preemption, how many users of the pod's disks and PVCs would have to leave.
 
         An `Excess` holds the rejection, the number of conflicts, and a function that returns how
-        many of them go away if a given pod is evicted. This plugin does not need `lower`, the
-        pods of lower priority.
+        many of them go away if a given pod is evicted.
         """
         if disks := disks_of(pod):
             conflicts = partial(_conflicts, disks)
@@ -76,10 +77,8 @@ class VolumeRestrictions:
         return frozenset(disk for other in node.pods.values() for disk in disks_of(other))
 
     def _count_exclusive_users(self, pod: PodInfo) -> int:
-        """Return the number of pods that use each of this pod's ReadWriteOncePod PVCs, summed
-        up.
-        """
-        return sum(map(self._cluster.users, self._exclusive_claims(pod)))
+        """Return the total number of users of this pod's ReadWriteOncePod PVCs."""
+        return sum(map(self._cluster.count_pvc_users, self._exclusive_claims(pod)))
 
     def _exclusive_claims(self, pod: PodInfo) -> set[str]:
         return {*self._cluster.volumes.exclusive_claims(pod.pod)}

@@ -24,7 +24,7 @@ from .extenders import Extender, validate_extenders
 from .part import FieldErrors, Part, decode, forbidden, invalid
 from .plugins import REMOVED, Plugins
 
-_WITHOUT_EFFECT: Final = frozenset(
+_IGNORED_FIELDS: Final = frozenset(
     {
         "clientConnection",
         "leaderElection",
@@ -101,7 +101,7 @@ def settings_of(tree: Any, release: Release = DEFAULT) -> tuple[Settings, tuple[
     for name, expected in _TYPE_META.items():
         if isinstance(tree, dict) and tree.get(name) != expected:
             raise ValueError(f"{name}: must be {expected}, got {tree.get(name)!r}")
-    ignored = tuple(sorted(_WITHOUT_EFFECT & tree.keys())) if isinstance(tree, dict) else ()
+    ignored = tuple(sorted(_IGNORED_FIELDS & tree.keys())) if isinstance(tree, dict) else ()
     if ignored:
         tree = {key: value for key, value in tree.items() if key not in ignored}
     file = decode(tree, _File)
@@ -116,13 +116,13 @@ def settings_of(tree: Any, release: Release = DEFAULT) -> tuple[Settings, tuple[
     )
     causes = [*_backoff_errors(file), *_profile_errors(profiles, settings, release)]
     causes += validate_extenders("extenders", file.extenders)
-    ignored += tuple(_unused_arguments(profiles))
+    ignored += tuple(_ignored_profile_fields(profiles))
     if causes:
         raise ValueError("; ".join(f"{cause.field}: {cause.message}" for cause in causes))
     return settings, ignored
 
 
-def _unused_arguments(profiles: tuple[_Profile, ...]) -> Iterator[str]:
+def _ignored_profile_fields(profiles: tuple[_Profile, ...]) -> Iterator[str]:
     """Yield the paths of the profile fields that are set but have no effect.
 
     `filterTimeout` has none because our search for devices is limited by a step count, not by time.

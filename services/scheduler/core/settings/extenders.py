@@ -15,7 +15,7 @@ from pybernetes.schema.validate import duplicate, required
 
 from .part import FieldErrors, Part, forbidden, invalid
 
-TIMEOUT: Final = "5s"
+DEFAULT_TIMEOUT: Final = "5s"
 _NS_PER_S: Final = 1e9
 
 
@@ -62,7 +62,7 @@ class Extender(Part, frozen=True, kw_only=True):
     bind_verb: str = ""
     enable_https: bool = msgspec.field(name="enableHTTPS", default=False)
     tls_config: TlsConfig | None = None
-    http_timeout: str = TIMEOUT
+    http_timeout: str = DEFAULT_TIMEOUT
     node_cache_capable: bool = False
     """Whether the extender caches nodes, so that only node names are sent."""
     managed_resources: tuple[ManagedResource, ...] = ()
@@ -73,7 +73,7 @@ class Extender(Part, frozen=True, kw_only=True):
     @property
     def timeout_s(self) -> float:
         """The HTTP timeout in seconds; zero stands for the default."""
-        timeout_ns = durations.parse(self.http_timeout) or durations.parse(TIMEOUT)
+        timeout_ns = durations.parse(self.http_timeout) or durations.parse(DEFAULT_TIMEOUT)
         return timeout_ns / _NS_PER_S
 
     @property

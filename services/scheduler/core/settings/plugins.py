@@ -73,7 +73,7 @@ class Plugins(Part, frozen=True):
             plugin_set: PluginSet = getattr(self, field)
             yield from plugin_set.validate(f"{path}.{json_name(field)}")
 
-    def named(self) -> Iterator[tuple[str, str, str]]:
+    def explicitly_enabled(self) -> Iterator[tuple[str, str, str]]:
         """Yield the name, extension point and field path of every explicitly enabled plugin."""
         for field in self.__struct_fields__:
             plugin_set: PluginSet = getattr(self, field)
@@ -127,7 +127,8 @@ def enabled_at(
         for plugin in multi_point
         if implements(plugin.name, point) and not plugin_set.disables(plugin.name)
     }
-    first = {name: plugin for name, plugin in explicit.items() if name in inherited}
-    middle = {name: plugin for name, plugin in inherited.items() if name not in explicit}
-    last = {name: plugin for name, plugin in explicit.items() if name not in inherited}
-    return {name: plugin.weight or 1 for name, plugin in (first | middle | last).items()}
+    in_both = {name: plugin for name, plugin in explicit.items() if name in inherited}
+    only_inherited = {name: plugin for name, plugin in inherited.items() if name not in explicit}
+    only_explicit = {name: plugin for name, plugin in explicit.items() if name not in inherited}
+    ordered = in_both | only_inherited | only_explicit
+    return {name: plugin.weight or 1 for name, plugin in ordered.items()}

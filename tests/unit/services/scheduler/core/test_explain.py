@@ -89,7 +89,7 @@ def test_queue_state_is_described_at_each_stage() -> None:
     assert queued is not None
     assert describe_queue_state(queued, 0.0) == "is in the scheduling queue"
     queue.pop(0.0)
-    queue.failed("a", 0.0)
+    queue.back_off("a", 0.0)
     assert describe_queue_state(queued, 0.1) == "failed once and will be retried in 0.9 s"
     queue.pop(1.0)
     queue.mark_unschedulable("a", frozenset({"Fit"}), 1.0)

@@ -73,7 +73,7 @@ def test_the_victims_of_an_opaque_filter_are_found_by_simulation(monkeypatch):
         world.run(name, node, priority)
     world.run("low", "b")
     assert world.victims(small) == ("a", {"rival-a"})
-    monkeypatch.setattr(preemption, "TRIED_MAX", 0)
+    monkeypatch.setattr(preemption, "SIMULATED_NODES_MAX", 0)
     assert "2 node(s) were not tried" in world.decline_reason(small)
     world.profile = replace(world.profile, preemption=None)
     assert world.decline_reason(small) == ""

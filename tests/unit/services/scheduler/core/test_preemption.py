@@ -261,6 +261,6 @@ def test_a_node_without_the_topology_label_is_not_in_the_empty_domain():
 )
 def test_the_message_has_the_text_of_each_post_filter_that_runs(minor, plugin, ending):
     profile = profile_of(Cluster(Release(minor)), ProfileSettings())
-    result = Unschedulable({"a": Rejection(plugin, ("no",))}, is_for_all=True)
+    result = Unschedulable({"a": Rejection(plugin, ("no",))}, is_from_prefilter=True)
     message = declined_message(result, profile, "no claims", "no victims")
     assert message == f"0/1 nodes are available: {ending}"

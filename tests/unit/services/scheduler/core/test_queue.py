@@ -67,7 +67,7 @@ def test_pending_work_excludes_unschedulable_pods() -> None:
     queue = queue_of(info("active"), info("refused"), info("failed"))
     assert [popped(queue) for _ in range(3)] == ["active", "refused", "failed"]
     queue.mark_unschedulable("refused", frozenset({"Fit"}), 0.0)
-    queue.failed("failed", 0.0)
+    queue.back_off("failed", 0.0)
     assert [each.uid for each in queue.left()] == ["active", "failed"]
 
 
@@ -85,7 +85,7 @@ def test_backoff_doubles_with_each_attempt() -> None:
     waits = []
     for _ in range(8):
         assert popped(queue, now_s) == "a"
-        queue.failed("a", now_s)
+        queue.back_off("a", now_s)
         assert queue.state_of("a") is State.BACKING_OFF
         due_s = queue.next_due_s()
         assert due_s is not None
@@ -120,14 +120,14 @@ def test_removed_pod_is_not_popped_or_requeued() -> None:
     queue.remove("a")
     assert popped(queue) == "b"
     queue.remove("b")
-    queue.failed("b", 0.0)
+    queue.back_off("b", 0.0)
     assert (len(queue), queue.next_due_s(), popped(queue, 100.0)) == (0, None, None)
 
 
 def test_failed_pod_is_requeued_after_its_backoff() -> None:
     queue = queue_of(info("a"))
     popped(queue)
-    queue.failed("a", 5.0)
+    queue.back_off("a", 5.0)
     assert popped(queue, 5.9) is None
     assert popped(queue, 6.0) == "a"
 
@@ -179,6 +179,6 @@ def test_woken_pods_skip_their_backoff_while_no_pod_is_active():
 
 def test_a_failed_pod_queues_behind_the_pods_that_were_waiting():
     queue = queue_of(info("a"), info("b"))
-    queue.failed(popped(queue), 0.0)
+    queue.back_off(popped(queue), 0.0)
     queue.set(info("c"))
     assert [popped(queue, 30.0) for _ in range(3)] == ["b", "a", "c"]

@@ -54,7 +54,11 @@ def test_a_pod_waits_for_its_own_ephemeral_claim(objects, text):
 def test_only_volumes_that_exist_or_can_be_provisioned_count_for_a_pod():
     cache = cluster(RESERVED, DONE, claim("new"), claim("lost", of="unknown"))
     subject = using("data", "new", "lost").pod
-    assert [*cache.volumes.bound(subject)] == [*cache.volumes.volumes_of(subject)] == [RESERVED]
+    assert (
+        [*cache.volumes.bound_volumes(subject)]
+        == [*cache.volumes.volumes_of(subject)]
+        == [RESERVED]
+    )
     assert cache.volumes.drivers_of(subject) == {"default/new": "disk"}
 
 

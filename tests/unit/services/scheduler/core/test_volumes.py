@@ -229,7 +229,7 @@ def test_a_pvc_in_two_volumes_of_a_pod_counts_once() -> None:
     cache = cluster(pvc)
     assert cache.assume(using("data", "data"), "a") == Plan("a", provisions=(pvc,))
     cache.forget("web")
-    assert cache.users("default/data") == 0
+    assert cache.count_pvc_users("default/data") == 0
 
 
 def changed(obj, **spec):

@@ -306,6 +306,6 @@ def test_a_drain_that_is_given_up_is_not_repeated_until_the_workloads_change() -
     returned = pod("a", "1m", 2, meta=CREATED)
     result = World([node(1), node(2, 5)], returned).down()
     assert result.statuses["n-2"] == "pod default/a was put on it during the drain"
-    nodes = [node(1), node(2, None, **{SCALE_DOWN_FAILED: result.workloads})]
+    nodes = [node(1), node(2, None, **{SCALE_DOWN_FAILED: result.workloads_checksum})]
     assert World(nodes, returned).down().taint == []
     assert names(World(nodes, returned, pod("b", "1m", 1)).down().taint) == ["n-2"]

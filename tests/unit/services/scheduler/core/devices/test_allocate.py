@@ -316,7 +316,7 @@ def test_extended_resources_are_backed_by_a_device_class() -> None:
     assert rejection is not None
     assert rejection.reasons == ("Insufficient example.com/gpu",)
     assert not isinstance(needs := devices.needs(web), str)
-    assert needs.at(has_some) == ()
+    assert needs.claims_to_allocate_on(has_some) == ()
 
 
 def test_a_selector_is_not_evaluated_for_devices_that_cannot_be_used():

@@ -191,7 +191,7 @@ def test_multi_point_can_replace_all_default_plugins() -> None:
     assert plugin_names(built) == (["NodeName"], {})
     assert built.volumes is None
     gated = pod(schedulingGates=[{"name": "a"}, {"name": "b"}])
-    assert built.delay(gated) == ("SchedulingGates", "waiting for scheduling gates: [a b]")
+    assert built.held_back_by(gated) == ("SchedulingGates", "waiting for scheduling gates: [a b]")
 
 
 def test_profile_names_backoff_and_ignored_fields_are_parsed() -> None:
