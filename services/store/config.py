@@ -80,16 +80,20 @@ class Config:
                 f"--initial-cluster-state: Unsupported value: {self.initial_cluster_state!r}:"
                 ' supported values: "new", "existing"'
             )
-        members = self.members()
-        if self.name not in members:
+        addresses = self.members()
+        if self.name not in addresses:
             raise ValueError(
                 f"--name: Invalid value: {self.name!r}: must be in --initial-cluster:"
-                f" {', '.join(members)}"
+                f" {', '.join(addresses)}"
             )
 
     def limits(self) -> Limits:
         """Return the request and quota limits."""
-        return Limits(self.max_request_bytes, self.max_txn_ops, self.quota_backend_bytes)
+        return Limits(
+            request_bytes=self.max_request_bytes,
+            txn_operations=self.max_txn_ops,
+            quota_bytes=self.quota_backend_bytes,
+        )
 
     def compaction(self) -> Compaction:
         """Return the automatic compaction policy."""

@@ -9,6 +9,7 @@ from pybernetes.component.rpc.metrics import call_metrics
 from pybernetes.component.rpc.server import RpcServer
 
 from .core.alarms import RaisedAlarm
+from .core.mvcc import ALL_FROM, LOWEST_KEY
 from .keyspace.store import Store
 from .keyspace.watching import Hub
 from .raft.journal import Journal
@@ -77,11 +78,8 @@ class StoreMetrics:
         )
 
     def _member_id(self) -> str:
-        """Return this member's ID in hexadecimal.
-
-        A response header for any revision contains it.
-        """
-        return f"{self._store.header(0).member_id:x}"
+        """Return this member's ID in hexadecimal."""
+        return f"{self._store.identity.member_id:x}"
 
     def _proposal_metrics(self) -> "Iterator[Metric]":
         store = self._store
@@ -146,8 +144,7 @@ class StoreMetrics:
             for prefix in ("etcd_mvcc", "etcd_debugging_mvcc"):
                 yield counter(f"{prefix}_{name}_total", f"{name} operations seen here.", value)
         gauges = {
-            # In etcd's API, the range from "\0" to "\0" means all keys.
-            "keys_total": (mvcc.count(b"\0", b"\0"), "Keys."),
+            "keys_total": (mvcc.count(LOWEST_KEY, ALL_FROM), "Keys."),
             "current_revision": (mvcc.revision, "Revision of the store."),
             "compact_revision": (mvcc.compact_revision, "Revision of the last compaction."),
         }

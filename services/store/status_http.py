@@ -11,10 +11,11 @@ from pybernetes.transport.http.request import Request
 
 from .core.command import AlarmType, Range
 from .core.errors import NoLeader, StoreError, UserEmpty
+from .core.mvcc import ALL_FROM, LOWEST_KEY
 from .keyspace.store import Store
 from .servicers.maintenance import ETCD_VERSION
 
-CHECK_S = 5.0
+CHECK_TIMEOUT_S = 5.0
 """The health check timeout."""
 
 Check = Callable[[], Awaitable[str]]
@@ -48,9 +49,9 @@ class StatusPages:
             versions = {"etcdserver": ETCD_VERSION, "etcdcluster": ETCD_VERSION}
             await _respond_json(reply, 200, versions)
         elif endpoint == "health" and not subpath:
-            await self._health(request, reply)
+            await self._serve_health(request, reply)
         elif endpoint in self._checks and (not subpath or subpath in self._checks[endpoint]):
-            await self._probe(
+            await self._serve_probe(
                 request, reply, self._selected_checks(endpoint, subpath, request.query)
             )
         else:
@@ -65,7 +66,7 @@ class StatusPages:
             return {check_name: checks[check_name]}
         return {name: check for name, check in checks.items() if ("exclude", name) not in query}
 
-    async def _health(self, request: Request, reply: Reply) -> None:
+    async def _serve_health(self, request: Request, reply: Reply) -> None:
         """Serve /health, which load balancers and kube-apiserver use to probe etcd."""
         query = request.query
         reason = await self._unhealthy_reason(
@@ -88,10 +89,10 @@ class StatusPages:
             return "DISK FULL"
         if not is_serializable and not self._store.leader_id():
             return "RAFT NO LEADER"
-        error = await self._read(is_serializable=is_serializable)
+        error = await self._read_error(is_serializable=is_serializable)
         return f"QGET ERROR:{error}" if error else ""
 
-    async def _probe(self, request: Request, reply: Reply, checks: dict[str, Check]) -> None:
+    async def _serve_probe(self, request: Request, reply: Reply, checks: dict[str, Check]) -> None:
         """Serve /livez or /readyz. The checks are listed if one fails, or with `?verbose`."""
         lines = []
         is_healthy = True
@@ -107,23 +108,22 @@ class StatusPages:
         await _respond(reply, 200 if is_healthy else 503, "\n".join((*lines, "")).encode())
 
     async def _serializable_read(self) -> str:
-        return await self._read(is_serializable=True)
+        return await self._read_error(is_serializable=True)
 
     async def _linearizable_read(self) -> str:
-        return await self._read(is_serializable=False)
+        return await self._read_error(is_serializable=False)
 
     async def _data_corruption(self) -> str:
         raised = self._store.machine.state.alarms.all(AlarmType.CORRUPT)
         return f"alarm activated: {AlarmType.CORRUPT.name}" if raised else ""
 
-    async def _read(self, *, is_serializable: bool) -> str:
+    async def _read_error(self, *, is_serializable: bool) -> str:
         """Read one key; return the error message, or an empty string."""
         if not is_serializable and not self._store.leader_id():
             return NoLeader.text
-        # In etcd's API, the range from "\0" to "\0" covers all keys.
-        request = Range(b"\0", b"\0", limit=1, keys_only=True)
+        request = Range(LOWEST_KEY, ALL_FROM, limit=1, keys_only=True)
         try:
-            async with asyncio.timeout(CHECK_S):
+            async with asyncio.timeout(CHECK_TIMEOUT_S):
                 await self._store.range(request, is_serializable=is_serializable)
         except UserEmpty:
             return ""  # auth is enabled; the rejection shows that the store works

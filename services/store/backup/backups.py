@@ -17,6 +17,7 @@ from pybernetes.primitives.dataclass import dataclass
 from ..core import snapshot
 from ..core.hashing import hash_kv
 from ..core.members import Members
+from ..core.mvcc import ALL_FROM, LOWEST_KEY
 from ..core.snapshot import CorruptSnapshot, Head
 from ..core.state import State
 from ..member.bootstrap import cluster_id, initial_members
@@ -58,7 +59,7 @@ async def chunks(path: Path) -> AsyncIterator[tuple[bytes, int]]:
 
     As in etcd, the trailing checksum is not counted in the remaining bytes.
     """
-    run = asyncio.get_running_loop().run_in_executor
+    run_in_executor = asyncio.get_running_loop().run_in_executor
     digest = sha256()
     file = path.open("rb")  # the open file stays intact if a newer snapshot replaces it
     try:
@@ -66,7 +67,7 @@ async def chunks(path: Path) -> AsyncIterator[tuple[bytes, int]]:
         padding = -size % BLOCK_BYTES  # up to the next multiple
         remaining = size + padding
         while remaining:
-            chunk = await run(None, _read_chunk, file, min(CHUNK_BYTES, remaining))
+            chunk = await run_in_executor(None, _read_chunk, file, min(CHUNK_BYTES, remaining))
             digest.update(chunk)
             remaining -= len(chunk)
             yield chunk, remaining
@@ -97,8 +98,10 @@ def status(path: Path) -> BackupStatus:
     """Verify a backup and summarize its contents."""
     _, state = read(path)
     checksum = _hash_keys(state)
-    keys = state.mvcc.count(b"\0", b"\0")  # etcd's range for all keys
-    return BackupStatus(checksum, state.mvcc.revision, keys, path.stat().st_size)
+    keys = state.mvcc.count(LOWEST_KEY, ALL_FROM)
+    return BackupStatus(
+        hash=checksum, revision=state.mvcc.revision, keys=keys, bytes=path.stat().st_size
+    )
 
 
 def _hash_keys(state: State) -> int:
@@ -108,7 +111,7 @@ def _hash_keys(state: State) -> int:
         while True:
             next(steps)
     except StopIteration as done:
-        checksum: int = done.value[0]
+        checksum: int = done.value.checksum
         return checksum
 
 
@@ -156,10 +159,10 @@ async def write_member(state: State, options: Restore, token: str) -> int:
     cluster = cluster_id(options.members, token)
     members = initial_members(cluster, options.members, is_tls=options.is_tls)
     local_member = next(member for member in members if member.name == options.name)
-    scratch = target.with_name(target.name + ".restoring")
-    remove_tree(scratch)  # left by an interrupted restore
+    partial_directory = target.with_name(target.name + ".restoring")
+    remove_tree(partial_directory)  # left by an interrupted restore
     disk = SystemDisk()
-    with locked_directory(scratch) as directory:
+    with locked_directory(partial_directory) as directory:
         owner = Owner(  # the content of member.json
             format=FORMAT,
             cluster=f"{cluster:x}",
@@ -172,7 +175,7 @@ async def write_member(state: State, options: Restore, token: str) -> int:
         # An urgent snapshot is written without throttling.
         await files.write(initial_state, RESTORED_INDEX, RESTORED_TERM, is_urgent=lambda: True)
         write_owner(disk, directory, owner)
-    scratch.rename(target)
+    partial_directory.rename(target)
     disk.sync_directory(target.parent)
     return cluster
 

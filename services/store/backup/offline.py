@@ -50,35 +50,35 @@ def replay(directory: Path, name: str) -> Replayed:
         raise WrongDirectory(f"{directory} has no store data")
     with temporary_directory(
         prefix=f"{directory.name}.", suffix=".partial", parent=directory.parent
-    ) as copy:
+    ) as copy_directory:
         for subdirectory in (WAL, SNAPSHOTS):
-            (copy / subdirectory).mkdir()
+            (copy_directory / subdirectory).mkdir()
             for file in (directory / subdirectory).glob("*"):  # copytree would hide the errno
-                shutil.copy2(file, copy / subdirectory)
-        written_s = max((file.stat().st_mtime for file in copy.glob("*/*")), default=0.0)
+                shutil.copy2(file, copy_directory / subdirectory)
+        written_s = max((file.stat().st_mtime for file in copy_directory.glob("*/*")), default=0.0)
         try:
-            loaded = SnapshotFiles(disk, copy / SNAPSHOTS).load()
+            loaded = SnapshotFiles(disk, copy_directory / SNAPSHOTS).load()
             if loaded is None:
                 raise WrongDirectory(f"{directory}: this member has not received any data yet")
             head, state = loaded  # `head` has the index and term at which the snapshot ends
             # If there is no log yet, the new one must not begin after the snapshot's end.
             first_index = min(head.index, FIRST_INDEX)
-            with closing(Journal(disk, copy / WAL, first_index=first_index)) as journal:
+            with closing(Journal(disk, copy_directory / WAL, first_index=first_index)) as journal:
                 journal.align_with_snapshot(head.index, head.term)
                 entries = journal.entries(
                     start=head.index + 1, count=journal.last_index - head.index
                 )
             for payload, _index, _term in entries:
-                _apply(state, payload)
+                _apply_entry(state, payload)
         except (BrokenSnapshot, CorruptLog, UnknownFormat) as error:
-            raise WrongDirectory(str(error).replace(str(copy), str(directory))) from None
+            raise WrongDirectory(str(error).replace(str(copy_directory), str(directory))) from None
     if not entries:
         return Replayed(state, head.term, head.index, written_s)
     _, index, term = entries[-1]
     return Replayed(state, term, index, written_s)
 
 
-def _apply(state: State, payload: bytes) -> None:
+def _apply_entry(state: State, payload: bytes) -> None:
     """Apply the commands in one entry of the Raft log.
 
     The first byte tells the entry's type: a regular batch of commands, or a membership change,

@@ -26,7 +26,7 @@ from . import backups
 from .backups import CorruptBackup, Restore
 
 PROGRAM = "pybernetes-store snapshot"
-SAVE_S = 3_600.0
+SAVE_TIMEOUT_S = 3_600.0
 """Timeout for a save; generous for data that fits in memory."""
 
 
@@ -86,24 +86,24 @@ def build_parser() -> argparse.ArgumentParser:
 def _save(arguments: argparse.Namespace) -> str:
     check_address(arguments.endpoint, "--endpoint")
     tls = tls_files(arguments.tls_ca, arguments.tls_cert, arguments.tls_key)
-    scratch = arguments.file.with_name(arguments.file.name + ".part")
-    asyncio.run(_download(arguments.endpoint, tls, scratch))
-    status = backups.status(scratch)
-    scratch.replace(arguments.file)
+    partial_file = arguments.file.with_name(arguments.file.name + ".part")
+    asyncio.run(_download(arguments.endpoint, tls, partial_file))
+    status = backups.status(partial_file)
+    partial_file.replace(arguments.file)
     return f"saved revision {status.revision}, {status.keys} keys, {status.bytes} bytes"
 
 
 async def _download(endpoint: str, tls: TlsFiles | None, path: Path) -> None:
     async with dial(endpoint, tls) as channel:
         stub = rpc_pb2_grpc.MaintenanceStub(channel)
-        with _private_file(path) as file:
-            async for response in stub.Snapshot(pb.SnapshotRequest(), timeout=SAVE_S):
+        with _create_private_file(path) as file:
+            async for response in stub.Snapshot(pb.SnapshotRequest(), timeout=SAVE_TIMEOUT_S):
                 file.write(response.blob)
             file.flush()
             sync(file.fileno())
 
 
-def _private_file(path: Path) -> BinaryIO:
+def _create_private_file(path: Path) -> BinaryIO:
     """Create a file that only its owner can read: a backup contains every Secret."""
     path.unlink(missing_ok=True)  # an interrupted attempt may have left it with another mode
     return open(path, "xb", opener=partial(os.open, mode=0o600))

@@ -43,17 +43,18 @@ class Alarms:
     """The set of active alarms."""
 
     def __init__(self, raised: tuple[tuple[int, int], ...] = ()) -> None:
-        self._raised = {RaisedAlarm(member, AlarmType(alarm)): None for member, alarm in raised}
+        self._active = {RaisedAlarm(member, AlarmType(alarm)): None for member, alarm in raised}
 
     def all(self, alarm: AlarmType = AlarmType.NONE) -> tuple[RaisedAlarm, ...]:
         """Return the active alarms, sorted; filtered by type unless it is NONE."""
+        matches_all = alarm == AlarmType.NONE
         return tuple(
-            sorted(raised for raised in self._raised if alarm in (AlarmType.NONE, raised.alarm))
+            sorted(raised for raised in self._active if matches_all or raised.alarm == alarm)
         )
 
     def has(self, request: Alarm) -> bool:
         """Return whether the alarm named in a command is active."""
-        return RaisedAlarm(request.member, request.alarm) in self._raised
+        return RaisedAlarm(request.member, request.alarm) in self._active
 
     def change(self, request: Alarm) -> tuple[RaisedAlarm, ...]:
         """Apply an alarm command and return the affected alarms."""
@@ -62,28 +63,28 @@ class Alarms:
             case AlarmAction.GET:
                 return self.all(request.alarm)
             case AlarmAction.ACTIVATE if request.alarm is not AlarmType.NONE:
-                self._raised[alarm] = None
+                self._active[alarm] = None
                 return (alarm,)
-            case AlarmAction.DEACTIVATE if alarm in self._raised:
-                del self._raised[alarm]
+            case AlarmAction.DEACTIVATE if alarm in self._active:
+                del self._active[alarm]
                 return (alarm,)
         return ()
 
     @property
     def severity(self) -> Severity:
         """The severity of the most restrictive active alarm."""
-        types = {raised.alarm for raised in self._raised}
+        types = {raised.alarm for raised in self._active}
         if AlarmType.CORRUPT in types:
             return Severity.CORRUPT
         return Severity.CAPPED if AlarmType.NOSPACE in types else Severity.NORMAL
 
 
-def grows(command: Command) -> bool:
+def can_add_data(command: Command) -> bool:
     """Return whether any branch of a command can add data, and so needs space."""
     if isinstance(command, As):  # a command wrapped with the user who sent it
-        return grows(command.command)
+        return can_add_data(command.command)
     if isinstance(command, Txn):
-        return any(map(grows, (*command.success, *command.failure)))
+        return any(map(can_add_data, (*command.success, *command.failure)))
     return isinstance(command, Put | LeaseGrant)
 
 
@@ -94,6 +95,6 @@ def refusal(severity: Severity, command: Command) -> StoreError | None:
             return CorruptCluster() if is_write(command) else None
         is_refused = isinstance(command, Put | DeleteRange | Compact | LeaseGrant | LeaseRevoke)
         return CorruptCluster() if is_refused else None
-    if severity is Severity.CAPPED and grows(command):
+    if severity is Severity.CAPPED and can_add_data(command):
         return NoSpace()
     return None

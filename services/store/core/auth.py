@@ -31,6 +31,12 @@ ROOT = "root"
 
 FIRST_REVISION = 1
 
+ANONYMOUS_REVISION = 0
+"""The auth revision of a request that has no user."""
+
+_ALLOWS_READING = (PermissionType.READ, PermissionType.READWRITE)
+_ALLOWS_WRITING = (PermissionType.WRITE, PermissionType.READWRITE)
+
 
 class User(msgspec.Struct, frozen=True, array_like=True):
     """An etcd user."""
@@ -72,7 +78,7 @@ class Auth:
         """User names by token."""
         self._users = {user.name: user for user in data.users}
         self._roles = {role.name: role for role in data.roles}
-        self._ranges: dict[str, tuple[Ranges, Ranges]] = {}
+        self._ranges_by_user: dict[str, tuple[Ranges, Ranges]] = {}
         """The cache of `_ranges_of`, by user name."""
 
     # Queries.
@@ -113,11 +119,11 @@ class Auth:
     ) -> None:
         """Raise unless a user may read or write all of a range.
 
-        `revision` is the auth revision that the request was made at, or 0 for an anonymous one.
+        `revision` is the auth revision that the request was made at.
         """
         if not self.is_enabled:
             return
-        if revision == 0:
+        if revision == ANONYMOUS_REVISION:
             raise errors.UserEmpty
         if revision < self.revision:
             raise errors.AuthOldRevision
@@ -126,8 +132,8 @@ class Auth:
             raise errors.PermissionDenied
         if ROOT in account.roles:
             return
-        reads, writes = self._ranges_of(account)
-        allowed = reads if required is PermissionType.READ else writes
+        readable, writable = self._ranges_of(account)
+        allowed = readable if required is PermissionType.READ else writable
         if not allowed.cover(key, end):
             raise errors.PermissionDenied
 
@@ -142,7 +148,7 @@ class Auth:
 
     def _ranges_of(self, user: User) -> tuple[Ranges, Ranges]:
         """Return the key ranges that a user may read, and those that it may write; cached."""
-        ranges = self._ranges.get(user.name)
+        ranges = self._ranges_by_user.get(user.name)
         if ranges is None:
             granted = [
                 permission
@@ -150,10 +156,9 @@ class Auth:
                 if name in self._roles
                 for permission in self._roles[name].permissions
             ]
-            # A permission is READ, WRITE or both, so "not WRITE" means that it allows reading.
-            ranges = self._ranges[user.name] = (
-                Ranges(grant for grant in granted if grant.allowed is not PermissionType.WRITE),
-                Ranges(grant for grant in granted if grant.allowed is not PermissionType.READ),
+            ranges = self._ranges_by_user[user.name] = (
+                Ranges(grant for grant in granted if grant.allowed in _ALLOWS_READING),
+                Ranges(grant for grant in granted if grant.allowed in _ALLOWS_WRITING),
             )
         return ranges
 
@@ -176,7 +181,7 @@ class Auth:
                 return  # the user already has the role
             case _:
                 self._change_user(command)
-        self._ranges.clear()
+        self._ranges_by_user.clear()
         self.revision += 1
 
     def authenticate(self, command: Authenticate) -> None:
@@ -219,13 +224,13 @@ class Auth:
             case UserChangePassword():
                 user = self.user(name)
                 password = b"" if user.no_password else command.password
-                self._put_user(user, password=password)
+                self._update_user(user, password=password)
                 self._invalidate_tokens(name)
             case UserGrantRole():
                 user = self.user(name)
                 if command.role != ROOT:
                     self.role(command.role)  # raises if there is no such role
-                self._put_user(user, roles=tuple(sorted((*user.roles, command.role))))
+                self._update_user(user, roles=tuple(sorted((*user.roles, command.role))))
             case UserRevokeRole():
                 if self.is_enabled and name == command.role == ROOT:
                     raise errors.InvalidAuthMgmt
@@ -254,7 +259,7 @@ class Auth:
                     self._revoke_role(user, name)
             case RoleGrantPermission():
                 granted = Permission(command.key, command.end, command.allowed)
-                if not _is_range(granted.key, granted.end):
+                if not _is_valid_range(granted.key, granted.end):
                     raise errors.InvalidAuthMgmt
                 others = _permissions_except(self.role(name), granted.key, granted.end)
                 self._roles[name] = Role(name, tuple(sorted((*others, granted))))
@@ -265,9 +270,9 @@ class Auth:
                 self._roles[name] = Role(name, others)
 
     def _revoke_role(self, user: User, role: str) -> None:
-        self._put_user(user, roles=tuple(name for name in user.roles if name != role))
+        self._update_user(user, roles=tuple(name for name in user.roles if name != role))
 
-    def _put_user(
+    def _update_user(
         self, user: User, *, password: bytes | None = None, roles: tuple[str, ...] | None = None
     ) -> None:
         self._users[user.name] = User(
@@ -290,7 +295,7 @@ def _permissions_except(role: Role, key: bytes, end: bytes) -> tuple[Permission,
     )
 
 
-def _is_range(key: bytes, end: bytes) -> bool:
+def _is_valid_range(key: bytes, end: bytes) -> bool:
     """Return whether a key range is non-empty.
 
     An empty `end` means only `key` itself, and ALL_FROM means every key from `key` onwards.

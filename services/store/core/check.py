@@ -44,7 +44,7 @@ def check(operation: Operation, *, operations_max: int = TXN_OPERATIONS_MAX) -> 
         for branch in (operation.success, operation.failure):
             may_overlap = len(branch) > 1 or (branch and isinstance(branch[0], Txn))
             if may_overlap:
-                _write_set(branch)  # raises DuplicateKey; the result is not needed
+                _collect_disjoint_writes(branch)  # raises DuplicateKey; the result is not needed
         return
     if not operation.key:
         raise EmptyKey
@@ -72,7 +72,9 @@ def _check_txn(txn: Txn, operations_max: int) -> None:
             check(operation)
 
 
-def _write_set(operations: Iterable[Operation]) -> tuple[list[bytes], list[DeleteRange]]:
+def _collect_disjoint_writes(
+    operations: Iterable[Operation],
+) -> tuple[list[bytes], list[DeleteRange]]:
     """Return the keys that are put (sorted) and the ranges that are deleted.
 
     Raises DuplicateKey if one execution could put a key twice, or both put and delete it. The two
@@ -84,8 +86,8 @@ def _write_set(operations: Iterable[Operation]) -> tuple[list[bytes], list[Delet
     for operation in operations:
         if not isinstance(operation, Txn):
             continue
-        success_puts, success_deletes = _write_set(operation.success)
-        failure_puts, failure_deletes = _write_set(operation.failure)
+        success_puts, success_deletes = _collect_disjoint_writes(operation.success)
+        failure_puts, failure_deletes = _collect_disjoint_writes(operation.failure)
         _reject_overlap(nested_puts, deletes, success_puts, success_deletes)
         _reject_overlap(nested_puts, deletes, failure_puts, failure_deletes)
         nested_puts = sorted({*nested_puts, *success_puts, *failure_puts})
@@ -109,11 +111,11 @@ def _reject_overlap(
         if key in put_keys or any(covers(delete.key, delete.end, key) for delete in deletes):
             raise DuplicateKey
     for delete in more_deletes:
-        if _any_within(puts, delete):
+        if _deletes_any_of(puts, delete):
             raise DuplicateKey
 
 
-def _any_within(keys: list[bytes], delete: DeleteRange) -> bool:
+def _deletes_any_of(keys: list[bytes], delete: DeleteRange) -> bool:
     """Return whether a sorted list has a key in the deleted range."""
     first = bisect_left(keys, delete.key)
     return first < len(keys) and covers(delete.key, delete.end, keys[first])

@@ -40,22 +40,22 @@ class KeepRevisions:
     """Retain a fixed number of revisions."""
 
     def __init__(self, revisions: int) -> None:
-        self._keep = revisions
-        self._newest = 0
-        self._next_s: float | None = None
+        self._revisions_to_keep = revisions
+        self._newest_revision = 0
+        self._next_compaction_s: float | None = None
 
     def observe(self, now_s: float, revision: int) -> None:
         """Record the newest revision."""
-        self._newest = revision
-        if self._next_s is None:
-            self._next_s = now_s + REVISION_INTERVAL_S
+        self._newest_revision = revision
+        if self._next_compaction_s is None:
+            self._next_compaction_s = now_s + REVISION_INTERVAL_S
 
     def due(self, now_s: float) -> int:
         """Every five minutes, return the revision up to which to compact. In between, return 0."""
-        if self._next_s is None or now_s < self._next_s:
+        if self._next_compaction_s is None or now_s < self._next_compaction_s:
             return 0
-        self._next_s = now_s + REVISION_INTERVAL_S
-        return max(0, self._newest - self._keep)
+        self._next_compaction_s = now_s + REVISION_INTERVAL_S
+        return max(0, self._newest_revision - self._revisions_to_keep)
 
 
 class KeepTime:
@@ -71,7 +71,7 @@ class KeepTime:
         self._samples: deque[int] = deque(maxlen=int(keep_s / self._sample_interval_s) + 1)
         """The sampled revisions. Once it is full, the oldest is from about `keep_s` ago."""
         self._next_sample_s = float("-inf")
-        self._next_s = float("-inf")
+        self._next_compaction_s = float("-inf")
 
     def observe(self, now_s: float, revision: int) -> None:
         """Sample the revision periodically."""
@@ -82,9 +82,9 @@ class KeepTime:
     def due(self, now_s: float) -> int:
         """Once per interval, return the revision up to which to compact. In between, return 0."""
         has_full_history = len(self._samples) == self._samples.maxlen
-        if not has_full_history or now_s < self._next_s:
+        if not has_full_history or now_s < self._next_compaction_s:
             return 0
-        self._next_s = now_s + self._interval_s
+        self._next_compaction_s = now_s + self._interval_s
         return self._samples[0]
 
 
@@ -102,25 +102,25 @@ def compaction(mode: str, retention: str) -> Compaction:
         if not amount:
             return KeepAll()
         return KeepTime(amount * HOUR_S) if mode == "periodic" else KeepRevisions(amount)
-    flag = "--auto-compaction-retention: Invalid value:"
+    error_prefix = "--auto-compaction-retention: Invalid value:"
     if mode == "revision":
-        raise ValueError(f"{flag} {retention!r}: must be a number of revisions")
+        raise ValueError(f"{error_prefix} {retention!r}: must be a number of revisions")
     try:
         keep_s = parse_duration(retention)
     except ValueError as error:
-        raise ValueError(f"{flag} {error}") from None
+        raise ValueError(f"{error_prefix} {error}") from None
     return KeepTime(keep_s) if keep_s else KeepAll()
 
 
 _UNITS_S = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3_600.0}
-_PART = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
+_AMOUNT_AND_UNIT = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
 
 
 def parse_duration(text: str) -> float:
     """Parse a duration into seconds; raise ValueError if it is malformed."""
     seconds = 0.0
     position = 0
-    while match := _PART.match(text, position):
+    while match := _AMOUNT_AND_UNIT.match(text, position):
         amount, unit = match.groups()
         seconds += float(amount) * _UNITS_S[unit]
         position = match.end()

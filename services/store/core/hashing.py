@@ -8,49 +8,72 @@ member has freed so far.
 import zlib
 from collections.abc import Generator
 from itertools import islice
+from typing import NamedTuple
 
 from .key_value import KeyValue
-from .mvcc import ALL_FROM, Mvcc
+from .mvcc import ALL_FROM, LOWEST_KEY, Mvcc
 
 SLICE_RECORDS = 1_000
 """Records hashed per slice; takes well under a millisecond."""
 
 
-def hash_kv(mvcc: Mvcc, revision: int = 0) -> Generator[None, None, tuple[int, int, int]]:
-    """Return the hash, the compacted revision and the hashed revision, as a generator's result.
+class KeysHash(NamedTuple):
+    """The checksum of a key space, and the revisions that it covers."""
 
-    `mvcc` is the key space with its history, and `revision` 0 means the latest. The generator
-    pauses after each slice, and writes may be applied in between. Its first step raises Compacted
-    or FutureRevision.
+    checksum: int
+    compact_revision: int
+    revision: int
+
+
+def hash_kv(mvcc: Mvcc, revision: int = 0) -> Generator[None, None, KeysHash]:
+    """Hash the keys and their history up to a revision; 0 means the latest.
+
+    This generator yields no values. It pauses after each slice of records, so that writes can be
+    applied in between, and then returns the hash. Its first step raises Compacted or
+    FutureRevision for a revision that cannot be read.
     """
     mvcc.check(revision)
     revision = revision or mvcc.revision
-    compacted = mvcc.compact_revision
+    compact_revision = mvcc.compact_revision
     mvcc.hold()  # keeps compacted records from being freed between slices
     try:
         checksum = 0
-        # First the keys as they were at the compacted revision, if there has been a compaction.
-        start = b"\0"  # the lowest key; as the range's end, ALL_FROM means no limit
-        while compacted:
-            records = list(islice(mvcc.live_records(start, ALL_FROM, compacted), SLICE_RECORDS))
-            checksum = _update_checksum(checksum, records)
-            if len(records) < SLICE_RECORDS:
-                break
-            start = records[-1].key + b"\0"  # the next possible key
-            yield
-        # Then every later write.
-        history = mvcc.since(compacted + 1)
-        while records := list(islice(history, SLICE_RECORDS)):
-            if records[-1].mod_revision > revision:
-                checksum = _update_checksum(
-                    checksum, [record for record in records if record.mod_revision <= revision]
-                )
-                break
-            checksum = _update_checksum(checksum, records)
-            yield
-        return checksum, compacted, revision
+        has_been_compacted = compact_revision > 0
+        if has_been_compacted:
+            checksum = yield from _hash_live_keys(mvcc, compact_revision)
+        checksum = yield from _hash_writes(
+            mvcc, checksum, first_revision=compact_revision + 1, last_revision=revision
+        )
+        return KeysHash(checksum, compact_revision, revision)
     finally:
         mvcc.release()
+
+
+def _hash_live_keys(mvcc: Mvcc, revision: int) -> Generator[None, None, int]:
+    """Return the checksum of the keys that were live at a revision; pause after each slice."""
+    checksum = 0
+    start_key = LOWEST_KEY
+    while True:
+        records = list(islice(mvcc.live_records(start_key, ALL_FROM, revision), SLICE_RECORDS))
+        checksum = _update_checksum(checksum, records)
+        if len(records) < SLICE_RECORDS:
+            return checksum
+        start_key = records[-1].key + b"\0"  # the next possible key
+        yield
+
+
+def _hash_writes(
+    mvcc: Mvcc, checksum: int, *, first_revision: int, last_revision: int
+) -> Generator[None, None, int]:
+    """Add the writes of a range of revisions to a checksum; pause after each slice."""
+    history = mvcc.since(first_revision)
+    while records := list(islice(history, SLICE_RECORDS)):
+        if records[-1].mod_revision > last_revision:
+            in_range = [record for record in records if record.mod_revision <= last_revision]
+            return _update_checksum(checksum, in_range)
+        checksum = _update_checksum(checksum, records)
+        yield
+    return checksum
 
 
 def _update_checksum(checksum: int, records: list[KeyValue]) -> int:

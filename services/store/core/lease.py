@@ -11,13 +11,16 @@ from pybernetes.primitives.dataclass import dataclass
 
 from .errors import LeaseExists, LeaseNotFound, LeaseTtlTooLarge
 
+NO_LEASE = 0
+"""The lease ID of a key that has no lease."""
+
 TTL_MIN_S = 2
 """Minimum lease TTL, as in etcd: a lease must outlive an election."""
 
 TTL_MAX_S = 9_000_000_000
 """Maximum lease TTL, as in etcd."""
 
-SLACK = 1_000
+HEAP_SLACK = 1_000
 """The heap is rebuilt when it has more than two entries for each lease, plus this many."""
 
 
@@ -81,7 +84,7 @@ class Leases:
 
     def _push_deadline(self, lease: Lease) -> None:
         heappush(self._deadlines, (lease.deadline_ms, lease.id))
-        if len(self._deadlines) > 2 * len(self._leases) + SLACK:
+        if len(self._deadlines) > 2 * len(self._leases) + HEAP_SLACK:
             self._rebuild_heap()
 
     def _rebuild_heap(self) -> None:
@@ -117,14 +120,14 @@ class Leases:
         return tuple(sorted(lease.keys))
 
     def attach(self, key: bytes, id: int) -> None:
-        """Attach a key to a lease, detaching it from its previous one; ID 0 only detaches."""
-        previous = self._lease_by_key.get(key, 0)
-        if previous == id:
+        """Move a key from its previous lease to this one, which may be NO_LEASE."""
+        previous_id = self._lease_by_key.get(key, NO_LEASE)
+        if previous_id == id:
             return
-        if previous:
-            del self._leases[previous].keys[key]
+        if previous_id != NO_LEASE:
+            del self._leases[previous_id].keys[key]
             del self._lease_by_key[key]
-        if id:
+        if id != NO_LEASE:
             self._leases[id].keys[key] = None
             self._lease_by_key[key] = id
 

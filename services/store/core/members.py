@@ -77,12 +77,12 @@ class Members:
         check_urls(peer_urls)
         if id in self._removed or id in self._members:
             raise MemberExists
-        self._check_urls_unused(peer_urls, except_id=0)  # 0 exempts no member
+        self._check_urls_unused(peer_urls)
         if is_learner:
             if sum(member.is_learner for member in self._members.values()) >= LEARNERS_MAX:
                 raise TooManyLearners
         else:
-            self._check_quorum(voter_delta=1, started=_count_started(self.voters()))
+            self._check_quorum(voter_delta=1, started_voters=_count_started(self.voters()))
         self._put(Member(id, name="", peer_urls=peer_urls, is_learner=is_learner))
 
     def promote(self, id: int) -> None:
@@ -90,14 +90,14 @@ class Members:
         member = self._require(id)
         if not member.is_learner:
             raise MemberNotLearner
-        self._check_quorum(voter_delta=1, started=_count_started([*self.voters(), member]))
+        self._check_quorum(voter_delta=1, started_voters=_count_started([*self.voters(), member]))
         self._put(msgspec.structs.replace(member, is_learner=False))
 
     def update(self, id: int, peer_urls: tuple[str, ...]) -> None:
         """Change a member's peer URLs."""
         check_urls(peer_urls)
         member = self._require(id)
-        self._check_urls_unused(peer_urls, id)
+        self._check_urls_unused(peer_urls, except_id=id)
         self._put(msgspec.structs.replace(member, peer_urls=peer_urls))
 
     def remove(self, id: int) -> None:
@@ -105,7 +105,7 @@ class Members:
         member = self._require(id)
         if not member.is_learner:
             remaining = (voter for voter in self.voters() if voter.id != id)
-            self._check_quorum(voter_delta=-1, started=_count_started(remaining))
+            self._check_quorum(voter_delta=-1, started_voters=_count_started(remaining))
         del self._members[id]
         self._removed[id] = None
         self._all = self._sorted()
@@ -122,21 +122,22 @@ class Members:
             raise MemberNotFound
         return member
 
-    def _check_urls_unused(self, peer_urls: tuple[str, ...], except_id: int) -> None:
+    def _check_urls_unused(self, peer_urls: tuple[str, ...], except_id: int | None = None) -> None:
         for member in self._members.values():
             if member.id != except_id and set(member.peer_urls) & set(peer_urls):
                 raise PeerUrlExists
 
-    def _check_quorum(self, voter_delta: int, started: int) -> None:
+    def _check_quorum(self, voter_delta: int, started_voters: int) -> None:
         """Reject a change after which the started voters would not form a majority.
 
-        The change adds `voter_delta` voters. `started` is how many of the resulting voters have
-        started at least once.
+        The change adds `voter_delta` voters. `started_voters` is how many of the resulting voters
+        have started at least once.
         """
         voters = len(self.voters()) + voter_delta
-        if voter_delta == 1 and (started, voters) == (1, 2):
-            return  # allowed, or a single-member cluster could never grow to two
-        if started < voters // 2 + 1:
+        adds_second_voter = voter_delta == 1 and voters == 2
+        if adds_second_voter and started_voters == 1:
+            return  # otherwise a single-member cluster could never grow
+        if started_voters < voters // 2 + 1:
             raise NotEnoughStarted
 
 

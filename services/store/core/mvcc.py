@@ -25,6 +25,9 @@ from .key_value import KeyValue, key_value
 FIRST_REVISION = 1
 """An empty store is at revision 1, as a new etcd is."""
 
+LOWEST_KEY = b"\0"
+"""The lowest possible key, since no key is empty."""
+
 ALL_FROM = b"\0"
 """The range end that selects all keys from the start key on."""
 
@@ -42,14 +45,16 @@ class Mvcc:
         self.revision = FIRST_REVISION
         self.compact_revision = 0
         self.size_bytes = 0
-        self.puts = self.deletes = 0  # counted since this instance was created
+        # The writes since this instance was created, for metrics.
+        self.puts = 0
+        self.deletes = 0
         self._versions: dict[bytes, list[KeyValue]] = {}
         self._keys: SortedList = SortedList()
         self._deleted_keys: SortedList = SortedList()  # keys whose newest version is a tombstone
         self._base: dict[bytes, KeyValue] = {}
         self._history: list[KeyValue] = []
-        self._swept = 0  # entries at the front of _history that are in _base already
-        self._holds = 0  # snapshots that are being read; `sweep` waits until there are none
+        self._swept_count = 0  # entries at the front of _history that are in _base already
+        self._hold_count = 0  # snapshots that are being read; `sweep` waits until there are none
 
     # Writing. One revision may hold many writes: `begin`, then any number of them.
 
@@ -84,15 +89,15 @@ class Mvcc:
     def delete(self, key: bytes) -> KeyValue:
         """Write a tombstone for a live key and return the deleted version."""
         versions = self._versions[key]
-        live = versions[-1]
-        assert live.version, key
+        deleted_version = versions[-1]
+        assert deleted_version.version, key
         tombstone = key_value(key, b"", create_revision=0, mod_revision=self.revision, version=0)
         versions.append(tombstone)
         self._deleted_keys.add(key)
         self._history.append(tombstone)
         self.size_bytes += len(tombstone.wire)
         self.deletes += 1
-        return live
+        return deleted_version
 
     # Reading.
 
@@ -125,12 +130,12 @@ class Mvcc:
         if not end:
             record = self.get(key) if is_current else self.at(key, revision)
             return iter(()) if record is None else iter((record,))
-        names = self._keys.irange(key, _upper_bound(end), inclusive=(True, False))
+        keys = self._keys.irange(key, _upper_bound(end), inclusive=(True, False))
         if is_current:
             versions = self._versions
-            newest = (versions[name][-1] for name in names)
+            newest = (versions[other_key][-1] for other_key in keys)
             return (record for record in newest if record.version)
-        past = (self.at(name, revision) for name in names)
+        past = (self.at(other_key, revision) for other_key in keys)
         return (record for record in past if record is not None)
 
     def count(self, key: bytes, end: bytes, revision: int = 0) -> int:
@@ -143,12 +148,13 @@ class Mvcc:
         upper_bound = _upper_bound(end)
         if upper_bound is not None and upper_bound <= key:
             return 0
-        total = _count_between(self._keys, key, upper_bound)
-        count = total - _count_between(self._deleted_keys, key, upper_bound)
-        if not 0 < revision < self.revision:
+        count_with_deleted = _count_between(self._keys, key, upper_bound)
+        count = count_with_deleted - _count_between(self._deleted_keys, key, upper_bound)
+        is_past_revision = 0 < revision < self.revision
+        if not is_past_revision:
             return count
         first_later = self._history_position(revision + 1)
-        if total < len(self._history) - first_later:
+        if count_with_deleted < len(self._history) - first_later:
             return sum(1 for _ in self.live_records(key, end, revision))
         # Start from the current count, and undo the later writes: subtract each creation (version
         # 1), and add back each deletion (version 0).
@@ -174,7 +180,9 @@ class Mvcc:
 
     def _history_position(self, revision: int) -> int:
         """Return the position in the history log of the first write at or after a revision."""
-        return bisect_left(self._history, revision, lo=self._swept, key=attrgetter("mod_revision"))
+        return bisect_left(
+            self._history, revision, lo=self._swept_count, key=attrgetter("mod_revision")
+        )
 
     def leased(self) -> Iterator[tuple[bytes, int]]:
         """Yield (key, lease ID) for every live key that is attached to a lease."""
@@ -199,34 +207,34 @@ class Mvcc:
 
     def sweep(self, limit: int) -> bool:
         """Free up to `limit` compacted writes; return whether more remain."""
-        if self._holds:
+        if self._hold_count:
             return False
         history = self._history
         compacted = self.compact_revision
-        position = self._swept
-        stop = min(self._swept + limit, len(history))
+        position = self._swept_count
+        stop = min(self._swept_count + limit, len(history))
         while position < stop and history[position].mod_revision < compacted:
             self._move_to_base(history[position])
             history[position] = _SWEPT  # frees the value now; the slot is removed later
             position += 1
-        self._swept = position
+        self._swept_count = position
         # Deleting from the front shifts the whole list, so wait until most of it is swept.
         if position > _HISTORY_SLACK and position * 2 > len(history):
             del history[:position]
-            self._swept = 0
+            self._swept_count = 0
         return self.has_garbage
 
     @property
     def is_compacting(self) -> bool:
         """Whether compacted writes remain to be swept."""
-        position = self._swept
+        position = self._swept_count
         history = self._history
         return position < len(history) and history[position].mod_revision < self.compact_revision
 
     @property
     def has_garbage(self) -> bool:
         """Whether `sweep` would free anything now: writes remain, and no snapshot holds them."""
-        return self.is_compacting and not self._holds
+        return self.is_compacting and not self._hold_count
 
     def _move_to_base(self, record: KeyValue) -> None:
         """Move a swept write from the history into the base."""
@@ -251,16 +259,16 @@ class Mvcc:
 
         Writes may continue; sweeping pauses until `release`.
         """
-        self._holds += 1
+        self._hold_count += 1
         history = self._history
         end = len(history)
         base = iter(self._base.values())
-        unswept = (history[position] for position in range(self._swept, end))
+        unswept = (history[position] for position in range(self._swept_count, end))
         return base, unswept
 
     def release(self) -> None:
         """End a `hold`."""
-        self._holds -= 1
+        self._hold_count -= 1
 
     @classmethod
     def restore(

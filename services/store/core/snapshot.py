@@ -28,7 +28,7 @@ SLICE_BYTES = 64 << 10
 FRAME_BYTES_MAX = 256 << 20
 """A frame that claims to be larger is corrupt. The limit is high, as the header has all leases."""
 
-_FRAME = Struct("<II")  # payload bytes, crc32
+_FRAME_PREFIX = Struct("<II")  # payload bytes, crc32
 
 
 class CorruptSnapshot(Exception):
@@ -97,12 +97,12 @@ def encode(state: State, index: int, term: int) -> Generator[bytes, None, None]:
             ("base", base),
             ("history", history),
         )
-        records = 0
+        record_count = 0
         for kind, source in kinds:
             while batch := _take_slice(source):
-                records += len(batch)
+                record_count += len(batch)
                 yield _encode_frame(Slice(kind, batch))
-        yield _encode_frame(End(records))
+        yield _encode_frame(End(record_count))
     finally:
         mvcc.release()
 
@@ -120,12 +120,12 @@ def _take_slice(source: Iterator[KeyValue]) -> tuple[KeyValue, ...]:
 
 def _encode_frame(content: Head | Slice | End) -> bytes:
     payload = _encoder.encode(content)
-    return _FRAME.pack(len(payload), zlib.crc32(payload)) + payload
+    return _FRAME_PREFIX.pack(len(payload), zlib.crc32(payload)) + payload
 
 
-def decode(data: BinaryIO) -> tuple[Head, State]:
+def decode(file: BinaryIO) -> tuple[Head, State]:
     """Rebuild the state; raise CorruptSnapshot if the data is damaged."""
-    frames = _read_frames(data)
+    frames = _read_frames(file)
     head = next(frames, None)
     if not isinstance(head, Head):
         raise CorruptSnapshot("the header is missing")
@@ -142,21 +142,21 @@ def decode(data: BinaryIO) -> tuple[Head, State]:
     raise CorruptSnapshot("the end marker is missing")
 
 
-def _read_frames(data: BinaryIO) -> Iterator[Head | Slice | End]:
-    if data.read(len(MAGIC)) != MAGIC:
+def _read_frames(file: BinaryIO) -> Iterator[Head | Slice | End]:
+    if file.read(len(MAGIC)) != MAGIC:
         raise CorruptSnapshot("not a snapshot of this version of the store")
     offset = len(MAGIC)
-    while prefix := data.read(_FRAME.size):
-        if len(prefix) < _FRAME.size:
+    while prefix := file.read(_FRAME_PREFIX.size):
+        if len(prefix) < _FRAME_PREFIX.size:
             raise CorruptSnapshot(f"truncated at byte {offset}")
-        length, checksum = _FRAME.unpack(prefix)
-        payload = data.read(length) if length <= FRAME_BYTES_MAX else b""
+        length, checksum = _FRAME_PREFIX.unpack(prefix)
+        payload = file.read(length) if length <= FRAME_BYTES_MAX else b""
         if len(payload) < length:
             raise CorruptSnapshot(f"truncated at byte {offset}")
         if zlib.crc32(payload) != checksum:
             raise CorruptSnapshot(f"wrong checksum at byte {offset}")
         yield _decoder.decode(payload)
-        offset += _FRAME.size + length
+        offset += _FRAME_PREFIX.size + length
 
 
 def _restore_state(head: Head, base: Iterable[KeyValue], history: Iterable[KeyValue]) -> State:

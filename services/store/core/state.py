@@ -25,7 +25,7 @@ import msgspec
 from pybernetes.primitives.dataclass import dataclass
 
 from .alarms import Alarms, RaisedAlarm, Severity, refusal
-from .auth import Auth
+from .auth import ANONYMOUS_REVISION, Auth
 from .authorise import ADMIN, Caller
 from .command import (
     Alarm,
@@ -55,7 +55,7 @@ from .command import (
 )
 from .errors import KeyNotFound, StoreError
 from .key_value import KeyValue
-from .lease import Lease, Leases
+from .lease import NO_LEASE, Lease, Leases
 from .members import Members
 from .mvcc import Mvcc
 from .queries import compare, filter_by_revisions, is_in_key_order, sort_records
@@ -140,7 +140,9 @@ class State:
         self.alarms = alarms or Alarms()
         self.auth = auth or Auth()
         self.members = members or Members()
-        self.ranges = self.txns = 0  # how many Range and Txn requests this instance has run
+        # The requests that this instance has run, for metrics.
+        self.ranges = 0
+        self.txns = 0
         self._rebuild_handlers()
 
     def apply(self, command: Command, now_ms: int) -> Applied:
@@ -181,26 +183,26 @@ class State:
     def _put(self, request: Put, now_ms: int) -> PutResult:
         # Only these options can make a Put fail.
         if request.lease or request.ignore_value or request.ignore_lease:
-            self._check(request)
+            self._validate(request)
         self.mvcc.begin()
-        return self._do_put(request)
+        return self._execute_put(request)
 
     def _delete(self, request: DeleteRange, now_ms: int) -> DeleteResult:
         records = list(self.mvcc.live_records(request.key, request.end))
         if records:
             self.mvcc.begin()
-        return self._do_delete(request, records)
+        return self._execute_delete(request, records)
 
     def _txn(self, request: Txn, now_ms: int) -> TxnResult:
         """Evaluate all comparisons, nested ones too, then validate, then execute, as etcd does."""
         self.txns += 1
-        path = self._path(request)
+        path = self._decide_path(request)
         operations = list(_taken_operations(request, iter(path)))
         for operation in operations:
-            self._check(operation)
+            self._validate(operation)
         if self._would_write(operations):
             self.mvcc.begin()
-        return self._do_txn(request, iter(path))
+        return self._execute_txn(request, iter(path))
 
     def _compact(self, request: Compact, now_ms: int) -> None:
         self.mvcc.compact(request.revision)
@@ -232,7 +234,10 @@ class State:
         self._authorized_handlers = _handlers_for_alarms(self.alarms.severity)
         self._handlers = self._authorized_handlers
         if self.auth.is_enabled:
-            self._handlers = {kind: _anonymous_handler(kind) for kind in self._authorized_handlers}
+            self._handlers = {
+                command_type: _anonymous_handler(command_type)
+                for command_type in self._authorized_handlers
+            }
 
     def _lease_grant(self, request: LeaseGrant, now_ms: int) -> LeaseResult:
         return _lease_result(self.leases.grant(request.id, request.ttl_s, now_ms), now_ms)
@@ -248,14 +253,14 @@ class State:
         return _lease_result(lease, now_ms, with_keys=request.keys)
 
     def _lease_revoke(self, request: LeaseRevoke, now_ms: int) -> None:
-        self._revoke(request.id)
+        self._remove_lease_and_keys(request.id)
 
     def _lease_expire(self, request: LeaseExpire, now_ms: int) -> None:
         for id in request.ids:  # a lease may have been renewed or revoked since the proposal
             if id in self.leases and self.leases.get(id).deadline_ms <= now_ms:
-                self._revoke(id)
+                self._remove_lease_and_keys(id)
 
-    def _revoke(self, id: int) -> None:
+    def _remove_lease_and_keys(self, id: int) -> None:
         keys = self.leases.remove(id)
         if keys:
             self.mvcc.begin()
@@ -279,7 +284,7 @@ class State:
 
     # Operations within an open revision.
 
-    def _do_put(self, request: Put) -> PutResult:
+    def _execute_put(self, request: Put) -> PutResult:
         previous = self.mvcc.get(request.key)
         value = request.value
         lease = request.lease
@@ -291,45 +296,45 @@ class State:
             self.leases.attach(request.key, lease)
         return PutResult(previous) if request.prev_kv else _EMPTY_PUT_RESULT
 
-    def _do_delete(self, request: DeleteRange, records: list[KeyValue]) -> DeleteResult:
+    def _execute_delete(self, request: DeleteRange, records: list[KeyValue]) -> DeleteResult:
         for record in records:
             self.mvcc.delete(record.key)
-            self.leases.attach(record.key, 0)  # lease ID 0 detaches the key
+            self.leases.attach(record.key, NO_LEASE)
         return DeleteResult(len(records), records if request.prev_kv else [])
 
-    def _do_txn(self, request: Txn, path: Iterator[bool]) -> TxnResult:
+    def _execute_txn(self, request: Txn, path: Iterator[bool]) -> TxnResult:
         succeeded = next(path)
         responses = [
-            self._do(operation, path)
+            self._execute(operation, path)
             for operation in (request.success if succeeded else request.failure)
         ]
         return TxnResult(succeeded, responses)
 
-    def _do(self, operation: Operation, path: Iterator[bool]) -> OperationResult:
+    def _execute(self, operation: Operation, path: Iterator[bool]) -> OperationResult:
         match operation:
             case Range():
                 return self.range(operation)
             case Put():
-                return self._do_put(operation)
+                return self._execute_put(operation)
             case DeleteRange():
-                return self._do_delete(
+                return self._execute_delete(
                     operation, list(self.mvcc.live_records(operation.key, operation.end))
                 )
             case Txn():
-                return self._do_txn(operation, path)
+                return self._execute_txn(operation, path)
 
     # Comparisons and validation.
 
-    def _path(self, request: Txn) -> list[bool]:
+    def _decide_path(self, request: Txn) -> list[bool]:
         """Return the branch taken by each nested transaction, in execution order."""
-        succeeded = all(self._holds(comparison) for comparison in request.compare)
+        succeeded = all(self._comparison_holds(comparison) for comparison in request.compare)
         path = [succeeded]
         for operation in request.success if succeeded else request.failure:
             if isinstance(operation, Txn):
-                path += self._path(operation)
+                path += self._decide_path(operation)
         return path
 
-    def _holds(self, comparison: Compare) -> bool:
+    def _comparison_holds(self, comparison: Compare) -> bool:
         """Return whether a comparison holds for every key in its range."""
         if comparison.end:
             records = list(self.mvcc.live_records(comparison.key, comparison.end))
@@ -344,7 +349,7 @@ class State:
             return False  # as etcd: there is no value to compare with
         return compare(comparison, None)
 
-    def _check(self, operation: Operation) -> None:
+    def _validate(self, operation: Operation) -> None:
         """Raise the error that an operation would meet, before anything is written."""
         if isinstance(operation, Range):
             self.mvcc.check(operation.revision)
@@ -411,17 +416,21 @@ def _handlers_for_alarms(severity: Severity) -> dict[type, Handler]:
     """Return the handler for each command type, with alarm checks if alarms are active."""
     if severity is Severity.NORMAL:
         return _HANDLERS
-    guarded = {kind: _with_alarm_check(handler, severity) for kind, handler in _HANDLERS.items()}
+    guarded = {
+        command_type: _with_alarm_check(handler, severity)
+        for command_type, handler in _HANDLERS.items()
+    }
     return guarded | {As: State._apply_as_user}  # the wrapped command is guarded when dispatched
 
 
-def _anonymous_handler(kind: type) -> Handler:
+def _anonymous_handler(command_type: type) -> Handler:
     """Return a handler that runs a command as the anonymous user."""
-    if kind is As:
+    if command_type is As:
         return State._apply_as_user
 
     def handler(state: State, command: Any, now_ms: int) -> Result:
-        return State._apply_as_user(state, As(user="", auth_revision=0, command=command), now_ms)
+        anonymous = As(user="", auth_revision=ANONYMOUS_REVISION, command=command)
+        return State._apply_as_user(state, anonymous, now_ms)
 
     return handler
 

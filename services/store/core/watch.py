@@ -17,7 +17,7 @@ from .key_value import KeyValue
 from .mvcc import ALL_FROM, Mvcc, covers
 
 SCAN_RECORDS = 2_000
-"""History records scanned per slice; takes less than a millisecond or two."""
+"""History records scanned per slice; takes a millisecond or two at most."""
 
 SLICE_BYTES = 1 << 20
 """A slice ends with the revision that reaches this size."""
@@ -70,66 +70,72 @@ class Watchers:
     """
 
     def __init__(self) -> None:
-        self._keys: dict[bytes, Group] = {}  # the watches of a single key
-        self._ranges: dict[tuple[bytes, bytes], Group] = {}  # by start and end
+        self._single_key_groups: dict[bytes, Group] = {}
+        self._range_groups: dict[tuple[bytes, bytes], Group] = {}  # by start and end
         self._boundaries: SortedList = SortedList()
-        self._segments: dict[int, tuple[Group, ...]] = {}
+        self._groups_by_segment: dict[int, tuple[Group, ...]] = {}
         """The groups that cover each segment, by the number of boundaries up to its start."""
 
     def join(self, watcher: Watcher) -> None:
         """Add a watcher to the synced set."""
         if not watcher.end:
-            group = self._keys.setdefault(watcher.key, Group(watcher.key, b""))
+            group = self._single_key_groups.setdefault(watcher.key, Group(watcher.key, b""))
         else:
             key_range = (watcher.key, watcher.end)
-            existing = self._ranges.get(key_range)
+            existing = self._range_groups.get(key_range)
             if existing is None:
-                existing = self._ranges[key_range] = Group(*key_range)
-                self._boundaries.update(_boundaries(*key_range))
-                self._segments.clear()
+                existing = self._range_groups[key_range] = Group(*key_range)
+                self._boundaries.update(_boundaries_of(*key_range))
+                self._groups_by_segment.clear()
             group = existing
         group.watchers[watcher] = None
 
     def leave(self, watcher: Watcher) -> None:
         """Remove a watcher from the synced set, if present."""
         key_range = (watcher.key, watcher.end)
-        group = self._ranges.get(key_range) if watcher.end else self._keys.get(watcher.key)
+        group = (
+            self._range_groups.get(key_range)
+            if watcher.end
+            else self._single_key_groups.get(watcher.key)
+        )
         if group is None or watcher not in group.watchers:
             return
         del group.watchers[watcher]
         if group.watchers:
             return
         if not watcher.end:
-            del self._keys[watcher.key]
+            del self._single_key_groups[watcher.key]
             return
-        del self._ranges[key_range]
-        for boundary in _boundaries(*key_range):
+        del self._range_groups[key_range]
+        for boundary in _boundaries_of(*key_range):
             self._boundaries.remove(boundary)
-        self._segments.clear()
+        self._groups_by_segment.clear()
 
     def drain(self) -> list[Watcher]:
         """Remove and return all watchers, which must then be treated as unsynced."""
-        groups = (*self._keys.values(), *self._ranges.values())
-        self._keys = {}
-        self._ranges = {}
-        self._segments = {}
+        groups = (*self._single_key_groups.values(), *self._range_groups.values())
+        self._single_key_groups = {}
+        self._range_groups = {}
+        self._groups_by_segment = {}
         self._boundaries.clear()
         return [watcher for group in groups for watcher in group.watchers]
 
     def match(self, records: Iterable[KeyValue]) -> list[tuple[Group, list[KeyValue]]]:
         """Return each group of watchers that matches new writes, with those writes."""
-        if not self._keys and not self._ranges:
+        if not self._single_key_groups and not self._range_groups:
             return []
         by_group: dict[Group, list[KeyValue]] = {}
         for record in records:
             key = record.key
             segment = self._boundaries.bisect_right(key)
-            groups = self._segments.get(segment)
+            groups = self._groups_by_segment.get(segment)
             if groups is None:
-                groups = self._segments[segment] = tuple(
-                    group for (start, end), group in self._ranges.items() if covers(start, end, key)
+                groups = self._groups_by_segment[segment] = tuple(
+                    group
+                    for (start, end), group in self._range_groups.items()
+                    if covers(start, end, key)
                 )
-            exact = self._keys.get(key)
+            exact = self._single_key_groups.get(key)
             if exact is not None:
                 groups = (exact, *groups)
             for group in groups:
@@ -137,7 +143,7 @@ class Watchers:
         return list(by_group.items())
 
 
-def _boundaries(start: bytes, end: bytes) -> tuple[bytes, ...]:
+def _boundaries_of(start: bytes, end: bytes) -> tuple[bytes, ...]:
     return (start,) if end == ALL_FROM else (start, end)
 
 
@@ -152,15 +158,16 @@ def catch_up(mvcc: Mvcc, watcher: Watcher) -> list[KeyValue]:
     if watcher.next_revision < mvcc.compact_revision:
         raise Compacted
     events: list[KeyValue] = []
-    last_revision = size = 0
+    last_revision = 0
+    size_bytes = 0
     for scanned, record in enumerate(mvcc.events(watcher.next_revision)):
-        is_slice_full = scanned >= SCAN_RECORDS or size >= SLICE_BYTES
+        is_slice_full = scanned >= SCAN_RECORDS or size_bytes >= SLICE_BYTES
         if is_slice_full and record.mod_revision != last_revision:
             watcher.next_revision = record.mod_revision
             return events
         last_revision = record.mod_revision
         if covers(watcher.key, watcher.end, record.key) and watcher.wants(record):
             events.append(record)
-            size += len(record.wire)  # its encoded size
+            size_bytes += len(record.wire)
     watcher.next_revision = mvcc.revision + 1
     return events

@@ -15,7 +15,7 @@ import grpc
 from pybernetes.component.rpc.server import peer_identity
 from pybernetes.primitives.dataclass import dataclass
 
-from ..core.auth import Auth
+from ..core.auth import ANONYMOUS_REVISION, Auth
 from ..core.authorise import Caller
 from ..core.command import As, Command, Plain, Range, Txn
 from ..core.errors import AuthOldRevision, InvalidAuthToken, StoreError
@@ -113,10 +113,10 @@ class AuthorizedStore(Store):
         """
         assert not isinstance(command, As)
         while True:
-            revision = self._auth_revision()
+            auth_revision = self._auth_revision()
             try:
                 return await self._store.write(
-                    As(self._auth_info.user, revision, command), leader_only=leader_only
+                    As(self._auth_info.user, auth_revision, command), leader_only=leader_only
                 )
             except AuthOldRevision:
                 await self.node.read_barrier()  # catch up with the auth change
@@ -157,5 +157,5 @@ class AuthorizedStore(Store):
         return Caller(state.auth, state.leases, self._auth_info.user, self._auth_revision())
 
     def _auth_revision(self) -> int:
-        """Return the revision of the users and roles; 0 marks an anonymous caller."""
-        return self.machine.state.auth.revision if self._auth_info.user else 0
+        """Return the revision of the users and roles, unless the caller is anonymous."""
+        return self.machine.state.auth.revision if self._auth_info.user else ANONYMOUS_REVISION

@@ -71,18 +71,18 @@ class Candidates:
         dictionary. A value is the copy that asked for the deletion, so that the key is deleted with
         that caller's permissions.
         """
-        self._wake = asyncio.Event()
+        self._delete_scheduled = asyncio.Event()
 
     async def run(self) -> None:
         """Delete the keys of cancelled waiters, until cancelled."""
         while True:
-            await self._wake.wait()
-            self._wake.clear()
+            await self._delete_scheduled.wait()
+            self._delete_scheduled.clear()
             while self._pending_deletes:
                 condition = next(iter(self._pending_deletes))
                 try:
                     candidates = self._pending_deletes[condition]
-                    await candidates._write(
+                    await candidates._write_txn(
                         condition, then=(DeleteRange(condition.key),), otherwise=()
                     )
                 except StoreError as error:
@@ -107,8 +107,8 @@ class Candidates:
         key = name + b"/%x" % lease
         revision_before = self._store.machine.state.mvcc.revision
         try:
-            result, revision = await self._write(
-                _if_created_at(key, 0),  # the key does not exist yet
+            result, revision = await self._write_txn(
+                _if_absent(key),
                 then=(Put(key, value, lease), _range_of_oldest(name)),
                 otherwise=(Range(key), _range_of_oldest(name)),
             )
@@ -138,22 +138,22 @@ class Candidates:
         the candidate's key is deleted in the background.
         """
         try:
-            return await self._wait_until_first(candidate)
+            return await self._wait_for_predecessors(candidate)
         except (asyncio.CancelledError, StoreError):
             self._schedule_delete(_if_created_at(candidate.key, candidate.created))
             raise
 
-    async def _wait_until_first(self, candidate: Candidate) -> int | None:
-        older = _range_of_predecessor(candidate)
+    async def _wait_for_predecessors(self, candidate: Candidate) -> int | None:
+        predecessor_range = _range_of_predecessor(candidate)
         while True:
-            page, revision = await self._store.range(older, is_serializable=False)
+            page, revision = await self._store.range(predecessor_range, is_serializable=False)
             if not page.kvs:
                 break
             async with watch(self._hub, page.kvs[0].key, revision + 1) as next_response:
                 await _wait_for_delete(next_response)
         page, revision = await self._store.range(Range(candidate.key), is_serializable=False)
-        exists = page.kvs and page.kvs[0].create_revision == candidate.created
-        return revision if exists else None
+        is_still_candidate = page.kvs and page.kvs[0].create_revision == candidate.created
+        return revision if is_still_candidate else None
 
     async def first(self, name: bytes) -> tuple[KeyValue | None, int]:
         """Return the current holder's key-value and the store's revision."""
@@ -162,23 +162,23 @@ class Candidates:
 
     async def change(self, key: bytes, created: int, value: bytes, lease: int) -> int | None:
         """Update a candidate's value; return the revision, or None if the candidate is gone."""
-        result, revision = await self._write(
+        result, revision = await self._write_txn(
             _if_created_at(key, created), then=(Put(key, value, lease),), otherwise=()
         )
         return revision if result.succeeded else None
 
     async def leave(self, key: bytes, created: int) -> int:
         """Delete a candidate if it still exists; return the store's revision."""
-        _, revision = await self._write(
+        _, revision = await self._write_txn(
             _if_created_at(key, created), then=(DeleteRange(key),), otherwise=()
         )
         return revision
 
     def _schedule_delete(self, condition: Compare) -> None:
         self._pending_deletes[condition] = self
-        self._wake.set()
+        self._delete_scheduled.set()
 
-    async def _write(
+    async def _write_txn(
         self, compare: Compare, then: tuple[Operation, ...], otherwise: tuple[Operation, ...]
     ) -> tuple[TxnResult, int]:
         txn = Txn((compare,), then, otherwise)
@@ -188,7 +188,7 @@ class Candidates:
         return result, revision
 
 
-def prefix(name: bytes) -> tuple[bytes, bytes]:
+def candidate_key_range(name: bytes) -> tuple[bytes, bytes]:
     """Return the key range that holds the candidates for a name."""
     return name + b"/", name + b"0"  # "0" is the byte after "/"
 
@@ -200,13 +200,17 @@ def _if_created_at(
     return Compare(result, CompareTarget.CREATE, key, revision)
 
 
+def _if_absent(key: bytes) -> Compare:
+    return _if_created_at(key, 0)  # etcd gives a missing key the create revision 0
+
+
 def _range_of_oldest(name: bytes) -> Range:
-    key, end = prefix(name)
+    key, end = candidate_key_range(name)
     return Range(key, end, limit=1, sort_order=SortOrder.ASCEND, sort_target=SortTarget.CREATE)
 
 
 def _range_of_predecessor(candidate: Candidate) -> Range:
-    key, end = prefix(candidate.name)
+    key, end = candidate_key_range(candidate.name)
     return Range(
         key,
         end,

@@ -10,7 +10,7 @@ from typing import NoReturn
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 
-from ..core.alarms import grows
+from ..core.alarms import can_add_data
 from ..core.check import Limits
 from ..core.command import (
     Alarm,
@@ -45,7 +45,7 @@ from ..storage.space import FILE as RESERVE_FILE
 from ..storage.space import Space
 from .wire import Headers
 
-READY_LAG = 0.1
+PROMOTION_LAG_MAX = 0.1
 """As in etcd, a learner that lags by more than this fraction of the log cannot be promoted."""
 
 
@@ -91,24 +91,24 @@ class Store:
 
         Raises a StoreError if the command is rejected.
         """
-        inner = command.command if isinstance(command, As) else command
+        plain_command = command.command if isinstance(command, As) else command
         # A learner (a member without a vote) may only publish its own name and URLs.
-        if not self.node.engine.is_voter and not isinstance(inner, MemberPublish):
+        if not self.node.engine.is_voter and not isinstance(plain_command, MemberPublish):
             self.reject_if_learner()
         encoded = encode(command)
         size = len(encoded)
         if size > self.limits.request_bytes:
             raise RequestTooLarge
-        # A command `grows` if it can add data. Others, such as deletions, are allowed over the
-        # quota and on a full disk, as long as the Raft log has room for them.
+        # A command that adds no data, such as a deletion, is allowed over the quota and on a full
+        # disk, as long as the Raft log has room for it.
         exceeds_quota = self.machine.state.mvcc.size_bytes + size > self._stored_bytes_max
-        if exceeds_quota and grows(command):
-            await self._raise_no_space()
-        if self.space.is_full and grows(command):
+        if exceeds_quota and can_add_data(command):
+            await self._activate_alarm_and_reject()
+        if self.space.is_full and can_add_data(command):
             raise DiskFull
         if not self.space.admits(self._proposed_bytes + size):
             raise DiskFull
-        is_change = isinstance(inner, MembershipChange)
+        is_change = isinstance(plain_command, MembershipChange)
         self._proposed_bytes += size
         try:
             applied = await self.node.propose(encoded, leader_only=leader_only, is_change=is_change)
@@ -141,7 +141,7 @@ class Store:
             learner = self.machine.state.members.get(change.id)
             if learner is not None and learner.is_learner:
                 lag = self.node.engine.lag_of(member_name(change.id))
-                if lag > self.node.engine.commit_index * READY_LAG:
+                if lag > self.node.engine.commit_index * PROMOTION_LAG_MAX:
                     return LearnerNotReady()
         return None
 
@@ -149,8 +149,8 @@ class Store:
         change = _decode_plain(command)
         return isinstance(change, MemberRemove) and change.id == self.identity.member_id
 
-    async def _raise_no_space(self) -> NoReturn:
-        """Raise the NOSPACE alarm and reject the write."""
+    async def _activate_alarm_and_reject(self) -> NoReturn:
+        """Activate the NOSPACE alarm, and raise NoSpace."""
         alarm = Alarm(AlarmAction.ACTIVATE, self.identity.member_id, AlarmType.NOSPACE)
         if not self.machine.state.alarms.has(alarm):
             await self.write(alarm)
@@ -193,9 +193,7 @@ class Store:
         )
 
     def header_field(self, revision: int) -> bytes:
-        """Return the response header as protobuf field 1, for a response that is encoded by
-        hand.
-        """
+        """Return the header as protobuf field 1, for a response that is encoded by hand."""
         return self._headers.field(revision, self.node.engine.term)
 
     def leader_id(self) -> int:

@@ -22,7 +22,7 @@ from pybernetes.rpc.etcd import rpc_pb2 as pb
 
 from ..core.errors import Compacted
 from ..core.key_value import KeyValue
-from ..core.mvcc import Mvcc
+from ..core.mvcc import LOWEST_KEY, Mvcc
 from ..core.watch import Watcher, Watchers, catch_up
 from . import wire
 from .store import Store
@@ -69,8 +69,8 @@ class Stream:
         self._next_id = 0
         self._watchers: dict[int, Watcher] = {}
         self._unsynced: dict[Watcher, None] = {}  # an ordered set; they catch up in turns
-        self._sent_to: set[int] = set()  # the watch IDs with events since the last progress check
-        self._wants_progress = False
+        self._ids_with_events: set[int] = set()  # since the last progress check
+        self._is_progress_requested = False
 
     @property
     def watchers(self) -> int:
@@ -91,11 +91,11 @@ class Stream:
                 self._catch_up(next(iter(self._unsynced)))
                 await asyncio.sleep(0)
                 continue
-            if self._wants_progress:
+            if self._is_progress_requested:
                 self._hub.publish_all()
                 if self._outbox:
                     continue
-                self._wants_progress = False
+                self._is_progress_requested = False
                 return self._response(PROGRESS_ID)
             self._wake.clear()
             await self._wake.wait()
@@ -104,7 +104,7 @@ class Stream:
 
     def create(self, request: pb.WatchCreateRequest) -> None:
         """Create a watcher."""
-        id = request.watch_id or self._free_id()
+        id = request.watch_id or self._allocate_id()
         if id in self._watchers:
             reason = "etcdserver: mvcc: duplicate watch ID provided on the WatchStream"
             self.refuse(reason)
@@ -112,7 +112,7 @@ class Stream:
         revision = self._hub.notified_revision
         watcher = Watcher(
             id,
-            key=request.key or b"\0",  # an empty key means the lowest possible one
+            key=request.key or LOWEST_KEY,
             end=request.range_end,
             next_revision=request.start_revision if request.start_revision > 0 else revision + 1,
             want_puts=pb.WatchCreateRequest.NOPUT not in request.filters,
@@ -142,7 +142,7 @@ class Stream:
 
     def request_progress(self) -> None:
         """Send a progress response once all of the stream's watchers are synced."""
-        self._wants_progress = True
+        self._is_progress_requested = True
         self._wake.set()
 
     def close(self) -> None:
@@ -162,7 +162,7 @@ class Stream:
         if watcher.may_fragment and shared.size > FRAGMENT_BYTES:
             can_share = False
         if can_share and not self._outbox:
-            self._sent_to.add(watcher.id)
+            self._ids_with_events.add(watcher.id)
             message = shared.message(watcher.id)
             if not self._send_now(message):
                 self._enqueue(message, watcher)
@@ -170,7 +170,7 @@ class Stream:
             watcher.next_revision = max(watcher.next_revision, records[0].mod_revision)
             self._mark_unsynced(watcher)
         elif can_share:
-            self._sent_to.add(watcher.id)
+            self._ids_with_events.add(watcher.id)
             self._enqueue(shared.message(watcher.id), watcher)
         else:
             self._send_events(watcher, [record for record in records if watcher.wants(record)])
@@ -183,14 +183,14 @@ class Stream:
     def notify_progress(self) -> None:
         """Send a progress notification to each idle, synced watcher that requested them."""
         for watcher in self._watchers.values():
-            is_due = watcher.wants_progress and watcher.id not in self._sent_to
+            is_due = watcher.wants_progress and watcher.id not in self._ids_with_events
             if is_due and watcher not in self._unsynced:
                 self._send_or_enqueue(self._response(watcher.id))
-        self._sent_to.clear()
+        self._ids_with_events.clear()
 
     # Internals.
 
-    def _free_id(self) -> int:
+    def _allocate_id(self) -> int:
         while self._next_id in self._watchers:
             self._next_id += 1
         id = self._next_id
@@ -230,13 +230,15 @@ class Stream:
             del self._unsynced[watcher]
             self._hub.join(watcher, self)
         else:
-            self._unsynced[watcher] = self._unsynced.pop(watcher)  # round-robin
+            # Move it to the end, so that the other watchers get their turn.
+            del self._unsynced[watcher]
+            self._unsynced[watcher] = None
 
     def _send_events(self, watcher: Watcher, records: list[KeyValue]) -> None:
         """Encode events for one watcher alone, and send or queue them."""
         if not records:
             return
-        self._sent_to.add(watcher.id)
+        self._ids_with_events.add(watcher.id)
         previous = self._hub.previous(records) if watcher.with_previous else None
         parts = [wire.events(records, previous)]
         if watcher.may_fragment and len(parts[0]) > FRAGMENT_BYTES:
@@ -313,11 +315,11 @@ class Hub:
     def __init__(self, store: Store) -> None:
         self.store = store
         self._watchers = Watchers()  # the synced watchers, grouped by their key range
-        self._streams: dict[Watcher, Stream] = {}  # the stream of each synced watcher
-        self._open: dict[Stream, None] = {}  # an ordered set
+        self._stream_by_watcher: dict[Watcher, Stream] = {}  # only the synced ones
+        self._open_streams: dict[Stream, None] = {}  # an ordered set
         # Writes that are not pushed to all their watchers yet, with the remaining watchers.
-        self._due: deque[tuple[Iterator[Watcher], list[KeyValue], SharedEvents]] = deque()
-        self._is_scheduled = False
+        self._unpublished: deque[tuple[Iterator[Watcher], list[KeyValue], SharedEvents]] = deque()
+        self._is_batch_scheduled = False
         self.events = 0  # events sent to clients
         # The Raft state machine calls these after it has applied writes, and after a snapshot has
         # replaced its whole state.
@@ -337,17 +339,17 @@ class Hub:
     @property
     def watchers(self) -> int:
         """The number of watchers."""
-        return sum(stream.watchers for stream in self._open)
+        return sum(stream.watchers for stream in self._open_streams)
 
     @property
     def slow_watchers(self) -> int:
         """The number of unsynced watchers, which are still reading history."""
-        return sum(stream.slow_watchers for stream in self._open)
+        return sum(stream.slow_watchers for stream in self._open_streams)
 
     @property
     def streams(self) -> int:
         """The number of open streams."""
-        return len(self._open)
+        return len(self._open_streams)
 
     def open(self, send_now: SendNow) -> Stream:
         """Open a stream; the caller must `close` it.
@@ -355,22 +357,22 @@ class Hub:
         `send_now` sends a message immediately, or returns False, in which case `next` returns it.
         """
         stream = Stream(self, send_now)
-        self._open[stream] = None
+        self._open_streams[stream] = None
         return stream
 
     def close(self, stream: Stream) -> None:
         """Remove a stream and its watchers."""
         stream.close()
-        del self._open[stream]
+        del self._open_streams[stream]
 
     def join(self, watcher: Watcher, stream: Stream) -> None:
         """Subscribe a synced watcher to new writes."""
-        self._streams[watcher] = stream
+        self._stream_by_watcher[watcher] = stream
         self._watchers.join(watcher)
 
     def leave(self, watcher: Watcher) -> None:
         """Unsubscribe a watcher."""
-        if self._streams.pop(watcher, None) is not None:
+        if self._stream_by_watcher.pop(watcher, None) is not None:
             self._watchers.leave(watcher)
 
     def publish(self, records: list[KeyValue]) -> None:
@@ -382,26 +384,27 @@ class Hub:
         for group, matched in self._watchers.match(records):
             self.events += len(matched) * len(group.watchers)
             shared = SharedEvents(self.store.header_field(self.notified_revision), matched)
-            self._due.append((iter(list(group.watchers)), matched, shared))
-        if self._due and not self._is_scheduled:
+            self._unpublished.append((iter(list(group.watchers)), matched, shared))
+        if self._unpublished and not self._is_batch_scheduled:
             self._publish_batch()
 
     def _publish_batch(self) -> None:
-        self._is_scheduled = self._publish(PUBLISH_BATCH)
-        if self._is_scheduled:
+        has_more = self._push_to_watchers(PUBLISH_BATCH)
+        self._is_batch_scheduled = has_more
+        if has_more:
             asyncio.get_running_loop().call_soon(self._publish_batch)
 
     def publish_all(self) -> None:
         """Deliver all pending writes now, so that a following progress response covers them."""
-        self._publish(sys.maxsize)
+        self._push_to_watchers(sys.maxsize)
 
-    def _publish(self, at_most: int) -> bool:
+    def _push_to_watchers(self, at_most: int) -> bool:
         """Notify up to `at_most` watchers; return whether more may remain."""
-        streams = self._streams
+        streams = self._stream_by_watcher
         remaining = at_most
-        while self._due:
+        while self._unpublished:
             # `watchers` is an iterator, so each batch resumes where the previous one stopped.
-            watchers, matched, shared = self._due[0]
+            watchers, matched, shared = self._unpublished[0]
             for watcher in islice(watchers, remaining):
                 remaining -= 1
                 stream = streams.get(watcher)
@@ -410,14 +413,14 @@ class Hub:
                     stream.push(watcher, matched, shared)
             if not remaining:
                 return True
-            self._due.popleft()
+            self._unpublished.popleft()
         return False
 
     def restart(self, revision: int) -> None:
         """After a snapshot install, make all watchers read the history after a revision."""
         self.publish_all()
         for watcher in self._watchers.drain():
-            self._streams.pop(watcher).fall_behind(watcher, revision)
+            self._stream_by_watcher.pop(watcher).fall_behind(watcher, revision)
 
     def previous(self, records: Sequence[KeyValue]) -> list[KeyValue | None]:
         """Return the version that each write replaced, or None if there is none."""
@@ -426,7 +429,7 @@ class Hub:
     def notify_progress(self) -> None:
         """Send progress notifications to idle watchers."""
         self.publish_all()
-        for stream in self._open:
+        for stream in self._open_streams:
             stream.notify_progress()
 
 
@@ -437,10 +440,10 @@ def _fragments(
     parts: list[list[bytes]] = []
     size = FRAGMENT_BYTES  # so that the first event starts a part
     for index, record in enumerate(records):
-        part = wire.events((record,), (previous[index],) if previous else None)
-        if size + len(part) > FRAGMENT_BYTES:
+        event = wire.events((record,), (previous[index],) if previous else None)
+        if size + len(event) > FRAGMENT_BYTES:
             parts.append([])
             size = 0
-        parts[-1].append(part)
-        size += len(part)
+        parts[-1].append(event)
+        size += len(event)
     return [b"".join(events) for events in parts]

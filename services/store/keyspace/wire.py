@@ -93,12 +93,12 @@ def txn_response(header: bytes, result: TxnResult, revision: int) -> bytes:
     nested_header = b"%b%b%b" % (_HEADER, varint(len(revision_field)), revision_field)
     parts = [header, _SUCCEEDED] if result.succeeded else [header]
     for response in result.responses:
-        body = _operation(response, nested_header, revision)
+        body = _response_op(response, nested_header, revision)
         parts += (_TXN_RESPONSES, varint(len(body)), body)
     return b"".join(parts)
 
 
-def _operation(result: OperationResult, header: bytes, revision: int) -> bytes:
+def _response_op(result: OperationResult, header: bytes, revision: int) -> bytes:
     """Return a ResponseOp."""
     match result:
         case RangeResult():

@@ -75,38 +75,40 @@ def _hash_id(*parts: str) -> int:
 
 
 async def identify(
-    config: Config, directory: Path, files: SnapshotFiles, tls: TlsFiles | None
+    config: Config, directory: Path, snapshot_files: SnapshotFiles, tls: TlsFiles | None
 ) -> Origin:
     """Determine this member's identity; raises WrongDirectory or CannotJoin."""
-    disk = files.disk
+    disk = snapshot_files.disk
     owner = read_owner(disk, directory, config.name)
     if owner is not None:
-        if files.newest is not None:
+        if snapshot_files.newest is not None:
             return Origin(owner)
         # The member has joined, but stopped before it received its first snapshot.
-        response = await _fetch_members(config, tls)
+        response = await _fetch_members_with_retries(config, tls)
         return Origin(owner, response.members)
     # A snapshot at FIRST_INDEX is no data: `_bootstrap` writes it before member.json exists.
-    is_used = files.newest is not None and files.newest.index > FIRST_INDEX
-    if is_used or disk.files(directory / "wal", ""):
+    has_snapshot_data = (
+        snapshot_files.newest is not None and snapshot_files.newest.index > FIRST_INDEX
+    )
+    if has_snapshot_data or disk.files(directory / "wal", ""):
         raise WrongDirectory(f"{directory}: it has data, but member.json is missing")
     if config.initial_cluster_state == "new":
-        origin = await _bootstrap(config, files, tls)
+        origin = await _bootstrap(config, snapshot_files, tls)
     else:
         origin = await _join(config, tls)
     write_owner(disk, directory, origin.owner)
     return origin
 
 
-async def _bootstrap(config: Config, files: SnapshotFiles, tls: TlsFiles | None) -> Origin:
+async def _bootstrap(config: Config, snapshot_files: SnapshotFiles, tls: TlsFiles | None) -> Origin:
     """Bootstrap as an initial member of a new cluster."""
     addresses = config.members()
     cluster = cluster_id(addresses, config.initial_cluster_token)
     members = initial_members(cluster, addresses, is_tls=tls is not None)
     local_member = next(member for member in members if member.name == config.name)
     is_new = await _is_confirmed_new(config, cluster, local_member, tls)
-    await files.write(State(members=Members(members)), index=FIRST_INDEX, term=0)
-    return Origin(_owner(cluster, local_member, config), may_have_lost_data=not is_new)
+    await snapshot_files.write(State(members=Members(members)), index=FIRST_INDEX, term=0)
+    return Origin(_owner_record(cluster, local_member, config), may_have_lost_data=not is_new)
 
 
 async def _is_confirmed_new(
@@ -135,7 +137,7 @@ async def _is_confirmed_new(
 
 async def _join(config: Config, tls: TlsFiles | None) -> Origin:
     """Join an existing cluster to which this member has been added."""
-    response = await _fetch_members(config, tls)
+    response = await _fetch_members_with_retries(config, tls)
     peer_address = config.members()[config.name]
     local_member = next(
         (member for member in response.members if address(member) == peer_address), None
@@ -149,11 +151,13 @@ async def _join(config: Config, tls: TlsFiles | None) -> Origin:
     if local_member.name:  # an added member has no name until its first start
         raise _data_lost_error(local_member)
     log.info("joining", cluster=f"{response.cluster:x}", member=f"{local_member.id:x}")
-    return Origin(_owner(response.cluster, local_member, config), response.members)
+    return Origin(_owner_record(response.cluster, local_member, config), response.members)
 
 
-def _owner(cluster: int, local_member: Member, config: Config) -> Owner:
-    return Owner(FORMAT, f"{cluster:x}", member_name(local_member.id), config.name)
+def _owner_record(cluster: int, local_member: Member, config: Config) -> Owner:
+    return Owner(
+        format=FORMAT, cluster=f"{cluster:x}", id=member_name(local_member.id), name=config.name
+    )
 
 
 def _scheme(*, is_tls: bool) -> str:
@@ -167,7 +171,7 @@ def _data_lost_error(member: Member) -> CannotJoin:
     )
 
 
-async def _fetch_members(config: Config, tls: TlsFiles | None) -> MembersResponse:
+async def _fetch_members_with_retries(config: Config, tls: TlsFiles | None) -> MembersResponse:
     """Ask the other members for the member list until one responds, or raise CannotJoin."""
     others = [
         peer_address for name, peer_address in config.members().items() if name != config.name

@@ -46,7 +46,7 @@ from .leader_tasks import LeaderTasks
 
 PUBLISH_RETRY_S = 0.2
 
-STEP_DOWN_S = 0.5
+STEP_DOWN_TIMEOUT_S = 0.5
 """How long a stopping leader waits for its successor; an election would take no longer."""
 
 EXIT_DELAY_S = 0.2
@@ -78,7 +78,7 @@ class Replica:
         self._config = config
         self._owner = owner = origin.owner
         self._directory = directory
-        self._files = files
+        self._snapshot_files = files
         self._space = space = space or Space()
         cluster_id = int(owner.cluster, 16)
         member_id = int(owner.id, 16)
@@ -137,7 +137,8 @@ class Replica:
                 size = sum([len(payload) for payload, _, _ in entries])
                 # An entry of one byte is a new leader's no-op. It is accepted even on a full disk,
                 # because reads wait until it is committed.
-                if size == len(entries):
+                are_all_no_ops = size == len(entries)
+                if are_all_no_ops:
                     return True
             case Propose(command=command):
                 size = len(command)
@@ -161,7 +162,7 @@ class Replica:
         engine = self.node.engine
         if engine.is_leader and (successor := engine.successor()) is not None:
             with suppress(TimeoutError):
-                async with asyncio.timeout(STEP_DOWN_S):
+                async with asyncio.timeout(STEP_DOWN_TIMEOUT_S):
                     await self.node.move_leader(successor)
                 log.info("leadership transferred", to=successor)
 
@@ -170,7 +171,7 @@ class Replica:
 
     async def start(self, tasks: asyncio.TaskGroup) -> Callable[[], None]:
         """Connect to the peers and start all tasks; return a function that closes the listener."""
-        close = await self.peers.start(
+        close_listener = await self.peers.start(
             self._config.peer_listen,
             self.node,
             tasks,
@@ -184,13 +185,13 @@ class Replica:
             self.node.commit_notices.run(),
             self.transfers.run(),
             LeaderTasks(self.store, self._config.compaction()).run(),
-            self._publish(),
+            self._publish_identity(),
             self._exit_when_removed(),
         ):
             tasks.create_task(work)
-        return close
+        return close_listener
 
-    async def _publish(self) -> None:
+    async def _publish_identity(self) -> None:
         """Publish this member's name and client URLs, unless they are up to date."""
         identity = self.store.identity
         while True:
@@ -219,7 +220,7 @@ class Replica:
         if self.machine.members():
             await self.node.removal_confirmed.wait()
         owner = msgspec.structs.replace(self._owner, is_removed=True)
-        write_owner(self._files.disk, self._directory, owner)
+        write_owner(self._snapshot_files.disk, self._directory, owner)
         await asyncio.sleep(EXIT_DELAY_S)
         raise RemovedFromCluster(f"member {owner.name} was removed from its cluster")
 

@@ -75,7 +75,7 @@ class Engine(Library):
         # Elections.
         self._announced_leader: tuple[str, int] | None = None  # with its term
         self._votes: set[str] = set()
-        self._has_yielded = False  # whether we gave up our current PreVote for another member's
+        self._gave_up_pre_vote = False  # in favour of another member's
         self._election_reason: _ElectionReason | None = None  # set during `_start_election`
         self._leader_contact_s = -math.inf
 
@@ -87,7 +87,7 @@ class Engine(Library):
 
         # As the leader.
         self._pipelined: set[str] = set()  # the followers that are not being probed
-        self._sent_commit: dict[str, int] = {}  # the commit index last sent, by follower
+        self._sent_commit_index: dict[str, int] = {}  # by follower
         self._round = 0  # the newest ReadIndex round; it never decreases
         self._confirmed_round = 0
         self._round_by_peer: dict[str, int] = {}
@@ -193,9 +193,9 @@ class Engine(Library):
     def _announce_leader(self) -> None:
         """Tell the host if the leader or its term has changed since the last call."""
         leader = self.leader
-        current = None if leader is None else (leader, self.term)
-        if current != self._announced_leader:
-            self._announced_leader = current
+        leader_and_term = None if leader is None else (leader, self.term)
+        if leader_and_term != self._announced_leader:
+            self._announced_leader = leader_and_term
             self.transferee = None
             self._pipelined.clear()
             self._confirmed_round = self._round  # rounds of an earlier term are void
@@ -205,7 +205,7 @@ class Engine(Library):
         """Complete a message from pysyncobj and send it, or hold it for `_release_ack`."""
         match message:
             case Append():
-                self._sent_commit[peer] = message.commit_index
+                self._sent_commit_index[peer] = message.commit_index
                 message = replace(message, read_round=self._round)
             case Ack() if message.is_success:
                 self._pending_ack = peer, message
@@ -227,7 +227,7 @@ class Engine(Library):
     def _on_election_timeout(self) -> bool:
         """Return whether pysyncobj may start an election; if it may not, start a PreVote."""
         self._votes = {self.name}
-        self._has_yielded = False
+        self._gave_up_pre_vote = False
         if self._election_reason or self.is_alone:
             return True
         self._step_down(self.term)
@@ -265,14 +265,16 @@ class Engine(Library):
             # If two members won their PreVote, they would split the vote and wait another timeout.
             # So the one with the lower name gives up.
             if peer > self.name:
-                self._has_yielded = True
+                self._gave_up_pre_vote = True
             self._send(peer, Vote(request.term, is_pre_vote=True))
 
     def _on_vote(self, peer: str, vote: Vote) -> None:
         """Count a vote or a PreVote, unless it is stale, a duplicate or not from a voter."""
         if vote.is_pre_vote:
             is_in_pre_vote = self.is_voter and self.leader is None and not self.is_candidate
-            is_expected = is_in_pre_vote and not self._has_yielded and vote.term == self.term + 1
+            is_expected = (
+                is_in_pre_vote and not self._gave_up_pre_vote and vote.term == self.term + 1
+            )
         else:
             is_expected = self.is_candidate and vote.term == self.term
         if not is_expected:
@@ -356,7 +358,7 @@ class Engine(Library):
     def send_commit(self, *peers: str) -> None:
         """Send the commit index to the given followers (default: all) that lack it."""
         for peer in peers or self._peers:
-            if peer in self._pipelined and self._sent_commit.get(peer, 0) < self.commit_index:
+            if peer in self._pipelined and self._sent_commit_index.get(peer, 0) < self.commit_index:
                 self._replicate(peer, is_heartbeat=True)
 
     def _send_heartbeats(self) -> None:
@@ -378,12 +380,12 @@ class Engine(Library):
                 self._on_outgoing(peer, _bare_heartbeat(self.term, self.commit_index))
         elif peer in self._pipelined:
             # Send batches until the window is full or the log ends.
-            end = batch_end(journal, match_index, last_sent)
-            while end > last_sent or is_heartbeat:
-                self._send_entries(peer, last_sent, end)
-                last_sent = end
+            batch_last = batch_end(journal, match_index, last_sent)
+            while batch_last > last_sent or is_heartbeat:
+                self._send_entries(peer, last_sent, batch_last)
+                last_sent = batch_last
                 is_heartbeat = False
-                end = batch_end(journal, match_index, last_sent)
+                batch_last = batch_end(journal, match_index, last_sent)
         elif is_heartbeat:
             # Probe with one batch. Sending advances the next index, so it is set back: every
             # heartbeat then repeats the batch until it is acknowledged.

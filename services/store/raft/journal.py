@@ -75,17 +75,17 @@ class Journal:
         self._entries: list[Entry] = []
         self._term = 0
         self._vote = ""
-        self._vote_written = Record(Kind.VOTE, 0, 0)  # repeated at the start of each WAL segment
+        self._last_vote_record = Record(Kind.VOTE, 0, 0)  # repeated in each new WAL segment
         self._unwritten: list[Record] = []
         self._unwritten_bytes = 0
         self._wake = asyncio.Event()
-        self._truncations = 0  # counted for `_mark_synced`
-        if not self._wal.replay(self._replay):  # there is no WAL yet
+        self._truncation_count = 0  # counted for `_mark_synced`
+        if not self._wal.replay(self._replay_record):  # there is no WAL yet
             self._entries = [(b"", first_index, 0)]
-            self._wal.begin(first_index, 0, self._vote_written)
+            self._wal.begin(first_index, 0, self._last_vote_record)
         self.synced_index = self.last_index
 
-    def _replay(self, record: Record) -> None:
+    def _replay_record(self, record: Record) -> None:
         """Apply one WAL record to the log in memory, at startup."""
         entries = self._entries
         match record.kind:
@@ -102,7 +102,7 @@ class Journal:
             case Kind.VOTE:
                 self._term = record.term
                 self._vote = record.payload.decode()
-                self._vote_written = record
+                self._last_vote_record = record
             case Kind.COMMIT:
                 self.committed_index = record.index
             case Kind.RESET:
@@ -120,11 +120,11 @@ class Journal:
                 # `write_inline` may have taken the batch and cleared `_wake` before this task
                 # resumed.
                 if self._wake.is_set() and not self.write_inline():
-                    batch, truncations, last = self._take_batch()
+                    batch, truncation_count, last_index = self._take_batch()
                     self.is_busy = True
                     await self._thread.run(self._write, batch)
                     self.is_busy = False
-                    self._mark_synced(truncations, last)
+                    self._mark_synced(truncation_count, last_index)
         finally:
             self.close()
 
@@ -139,13 +139,13 @@ class Journal:
         On a fast disk the round trip to the thread takes longer than the sync, and the clients
         waiting for these writes send no other work meanwhile.
         """
-        is_due = self._unwritten and not self.is_busy
+        can_write = self._unwritten and not self.is_busy
         is_fast = self._thread.latency_s < (ONLY_CLIENT_SYNC_S if is_only_client else FAST_SYNC_S)
-        if not is_due or self._unwritten_bytes > INLINE_BYTES_MAX or not is_fast:
+        if not can_write or self._unwritten_bytes > INLINE_BYTES_MAX or not is_fast:
             return False
-        batch, truncations, last = self._take_batch()
+        batch, truncation_count, last_index = self._take_batch()
         self._thread.run_inline(self._write, batch)
-        self._mark_synced(truncations, last)
+        self._mark_synced(truncation_count, last_index)
         return True
 
     # Reading.
@@ -209,14 +209,14 @@ class Journal:
             self.bytes -= len(command)
         del self._entries[position:]
         self.synced_index = min(self.synced_index, index - 1)
-        self._truncations += 1
+        self._truncation_count += 1
         self._record(Record(Kind.TRUNCATE, index, 0))
 
     def reset(self, index: int, term: int) -> None:
         """Reset the log to the position of a leader's snapshot; durable on return."""
         self._entries = [(b"", index, term)]
         self.bytes = 0
-        self._truncations += 1
+        self._truncation_count += 1
         self._record(Record(Kind.RESET, index, term))
         self._sync_now()
 
@@ -291,24 +291,24 @@ class Journal:
         self._unwritten = []
         self._unwritten_bytes = 0
         self._wake.clear()
-        return batch, self._truncations, self.last_index
+        return batch, self._truncation_count, self.last_index
 
-    def _mark_synced(self, truncations: int, last: int) -> None:
-        """Advance `synced_index` to `last`, the log's last index when the batch was taken.
+    def _mark_synced(self, truncation_count: int, last_index: int) -> None:
+        """Advance `synced_index` to `last_index`, the log's last index when the batch was taken.
 
         If the log was truncated during the write, that index may belong to another entry by now,
         which is not durable yet.
         """
-        if truncations == self._truncations and last > self.synced_index:
-            self.synced_index = last
+        if truncation_count == self._truncation_count and last_index > self.synced_index:
+            self.synced_index = last_index
         self.on_synced()
 
     def _sync_now(self) -> None:
         """Write and sync all pending records, blocking the event loop until they are durable."""
-        batch, truncations, last = self._take_batch()
+        batch, truncation_count, last_index = self._take_batch()
         self._thread.wait(self._write, batch)
-        if truncations == self._truncations:
-            self.synced_index = last
+        if truncation_count == self._truncation_count:
+            self.synced_index = last_index
         # `run` calls `on_synced` later, because Raft is in the middle of changing its state.
         self._wake.set()
 
@@ -318,11 +318,11 @@ class Journal:
             return  # `_sync_now` has already written the records
         for record in batch:
             if record.kind is Kind.VOTE:
-                self._vote_written = record
+                self._last_vote_record = record
         started_s = time.perf_counter()
         self._wal.append(b"".join([record.encode() for record in batch]))
         self.fsync_s.observe(time.perf_counter() - started_s)
         is_full = self._wal.segment_bytes >= self.limits.segment_bytes
         # A new segment's header needs the index and term of the last entry before it.
         if is_full and batch[-1].kind is Kind.ENTRY:
-            self._wal.begin(batch[-1].index, batch[-1].term, self._vote_written)
+            self._wal.begin(batch[-1].index, batch[-1].term, self._last_vote_record)

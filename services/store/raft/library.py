@@ -309,9 +309,9 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         """Send one follower the entries after `previous`, up to `last`."""
         self._expose(previous, last)
         self.__connectedNodes = {_node(peer)}
-        heartbeat_s = self.__newAppendEntriesTime  # keep the other followers' heartbeat timer
+        next_heartbeat_s = self.__newAppendEntriesTime  # keep the other followers' heartbeat timer
         super().__sendAppendEntries()
-        self.__newAppendEntriesTime = heartbeat_s
+        self.__newAppendEntriesTime = next_heartbeat_s
 
     def _send_timeout_now(self, peer: str) -> None:
         """Send TimeoutNow to a follower, if it has the whole log."""

@@ -77,7 +77,7 @@ class Membership:
         self._engine = engine
         self._applied_members = applied
         self._in_effect: tuple[Member, ...] = ()
-        self._changes: list[_UnappliedChange] = []
+        self._unapplied_changes: list[_UnappliedChange] = []
         self.on_members: Callable[[tuple[Member, ...]], None] = lambda members: None
         """Called when the members in effect change. The store's replica sets this callback."""
 
@@ -101,7 +101,7 @@ class Membership:
         """
         engine = self._engine
         # `has_applied_own` means that the leader has applied an entry of its own term.
-        has_inherited_change = bool(self._changes) and not engine.has_applied_own
+        has_inherited_change = bool(self._unapplied_changes) and not engine.has_applied_own
         return engine.is_leader and engine.transferee is None and not has_inherited_change
 
     def may_change(self) -> bool:
@@ -111,11 +111,13 @@ class Membership:
         (`has_applied_own`).
         """
         engine = self._engine
-        return engine.has_applied_own and not self._changes
+        return engine.has_applied_own and not self._unapplied_changes
 
     def newest_up_to(self, index: int) -> int:
         """Return the index of the newest unapplied change up to `index`, or 0."""
-        indexes = (change.log_index for change in self._changes if change.log_index <= index)
+        indexes = (
+            change.log_index for change in self._unapplied_changes if change.log_index <= index
+        )
         return max(indexes, default=0)
 
     def encode(self, batch: Batch) -> bytes:
@@ -124,7 +126,7 @@ class Membership:
 
     def on_stored(self, entries: Sequence[Entry]) -> None:
         """Handle newly stored entries: adopt the membership recorded in each change entry."""
-        changes = self._changes
+        changes = self._unapplied_changes
         if entries:
             _, first_new_index, _ = entries[0]
             while changes and changes[-1].log_index >= first_new_index:
@@ -137,14 +139,14 @@ class Membership:
 
     def on_applied(self, index: int) -> None:
         """Handle an applied entry that affects the membership."""
-        while self._changes and self._changes[0].log_index <= index:
-            del self._changes[0]
-        if not self._changes:
+        while self._unapplied_changes and self._unapplied_changes[0].log_index <= index:
+            del self._unapplied_changes[0]
+        if not self._unapplied_changes:
             self._put_in_effect(self._applied_members())
 
     def on_log_replaced(self) -> None:
         """Handle the replacement of the log by a snapshot."""
-        self._changes.clear()
+        self._unapplied_changes.clear()
         self._put_in_effect(self._applied_members())
 
     def _put_in_effect(self, members: tuple[Member, ...]) -> None:
@@ -153,11 +155,11 @@ class Membership:
             return
         self._in_effect = members
         self._engine.configure(
-            voters=_names(member for member in members if not member.is_learner),
-            learners=_names(member for member in members if member.is_learner),
+            voters=_member_names(member for member in members if not member.is_learner),
+            learners=_member_names(member for member in members if member.is_learner),
         )
         self.on_members(members)
 
 
-def _names(members: Iterable[Member]) -> tuple[str, ...]:
+def _member_names(members: Iterable[Member]) -> tuple[str, ...]:
     return tuple(member_name(member.id) for member in members)

@@ -112,7 +112,7 @@ class Node(Generic[Outcome]):
         self._journal = journal
         self._machine = machine
         self._clock = clock
-        self._work = asyncio.Event()  # wakes `run`
+        self._has_work = asyncio.Event()  # wakes `run`
         self.engine = Engine(
             name,
             others,
@@ -127,40 +127,40 @@ class Node(Generic[Outcome]):
         self.commit_notices = CommitNotices(self.engine, clock)
 
         self.membership = Membership(self.engine, machine.members)
-        self._members = machine.members()
+        self._applied_members = machine.members()
         self.removed = asyncio.Event()  # this member was removed from the cluster
         self.removal_confirmed = asyncio.Event()  # and a peer knows that too
 
         # The number of the last proposal. It starts at a random multiple of 2**32, so that it does
         # not repeat after a restart.
         self._sequence = rng.getrandbits(31) << 32
-        self._reads = Reads(self.engine, peers.send, clock, self._sequence, self._work.set)
+        self._reads = Reads(self.engine, peers.send, clock, self._sequence, self._has_work.set)
         self._pending: dict[int, _Pending[Outcome]] = {}  # by sequence number
         self.queue = ProposalQueue(
             self.engine,
             journal,
             self.membership,
             now_ms=self.now_ms,
-            refuse=self._refuse,
-            request_flush=self._work.set,
+            refuse=self._refuse_queued,
+            request_flush=self._has_work.set,
         )
         self._decoder = msgspec.msgpack.Decoder(Batch)
         self._applied_term = 0
 
         self.leader_changes = 0  # how often this member has learned of a new leader
         self._leader_changed = asyncio.Event()  # wakes `wait_for_leader`
-        self._leader_gone = asyncio.Event()  # wakes `wait_for_leader_loss`
+        self._leader_lost = asyncio.Event()  # wakes `wait_for_leader_loss`
         self._leader_waiters = LeaderChanges(clock)  # the requests that wait for a new leader
 
         journal.on_synced = self._on_synced
-        self._work.set()  # the log may hold a persisted commit index
+        self._has_work.set()  # the log may hold a persisted commit index
 
     async def run(self) -> None:
         """Replicate, confirm reads and apply entries, until cancelled."""
         while True:
-            was_idle = not self._work.is_set()
-            await self._work.wait()
-            self._work.clear()
+            was_idle = not self._has_work.is_set()
+            await self._has_work.wait()
+            self._has_work.clear()
             self.queue.flush()  # appends the queued proposals to the log
             # A single member may sync its log right here, which is faster than in a thread. With
             # peers, that would delay sending the entries to them.
@@ -170,14 +170,14 @@ class Node(Generic[Outcome]):
                 is_only_client = was_idle and not has_readers and len(self._pending) == 1
                 self._journal.write_inline(is_only_client=is_only_client)
             self._reads.start_round()  # has a quorum confirm the leader, if reads are waiting
-            self._apply()
+            self._apply_committed()
             self.commit_notices.notify()  # tells the followers of a new commit index
             await asyncio.sleep(0)
 
     async def run_clock(self) -> None:
         """Tick the engine and expire deadlines, until cancelled."""
         while True:
-            due_s = self.engine.tick()
+            until_next_tick_s = self.engine.tick()
             if self._is_at_rest():
                 # A membership change ends the long sleep: a new peer needs heartbeats.
                 self.queue.change_queued.clear()
@@ -185,12 +185,12 @@ class Node(Generic[Outcome]):
                     async with asyncio.timeout(until_tick_s(REST_S)):
                         await self.queue.change_queued.wait()
             else:
-                await asyncio.sleep(min(due_s, EXPIRE_S))
+                await asyncio.sleep(min(until_next_tick_s, EXPIRE_S))
             now_s = self._clock.monotonic_s()
-            self._expire(now_s)
+            self._fail_overdue_proposals(now_s)
             self._reads.tick(now_s)
             if self.queue.regular or self.queue.changes:
-                self._work.set()  # a leadership transfer may have timed out
+                self._has_work.set()  # a leadership transfer may have timed out
 
     def _is_at_rest(self) -> bool:
         """Whether no timer runs: no peer needs heartbeats, and no request has a deadline."""
@@ -248,8 +248,8 @@ class Node(Generic[Outcome]):
         """Wait until there has been no leader for longer than an election takes."""
         while True:
             await self.wait_for_leader()
-            self._leader_gone.clear()
-            await self._leader_gone.wait()
+            self._leader_lost.clear()
+            await self._leader_lost.wait()
             try:
                 async with asyncio.timeout(LEADERLESS_S):
                     await self.wait_for_leader()
@@ -264,9 +264,9 @@ class Node(Generic[Outcome]):
         leader = self.engine.leader
         proposal = Propose(self.engine.term, sequence, command, is_change)
         if leader is None or not self._peers.send(leader, proposal):
-            self._reject(sequence)
+            self._mark_rejected(sequence)
 
-    def _refuse(self, proposer: str, sequence: int, error: StoreError | None) -> None:
+    def _refuse_queued(self, proposer: str, sequence: int, error: StoreError | None) -> None:
         """Turn down a queued proposal, which this member made or a follower forwarded.
 
         If `error` is None, the proposer may try again. Otherwise its `propose` fails, which on a
@@ -276,11 +276,11 @@ class Node(Generic[Outcome]):
             refusal = Refused(sequence, is_overload=False, is_not_ready=error is not None)
             self._peers.send(proposer, refusal)
         elif error is None:
-            self._reject(sequence)
+            self._mark_rejected(sequence)
         else:
             self._pending[sequence].future.set_exception(error)
 
-    def _reject(self, sequence: int) -> None:
+    def _mark_rejected(self, sequence: int) -> None:
         """Tell `propose` that one of our own proposals will never commit."""
         pending = self._pending.pop(sequence, None)
         if pending is not None and not pending.future.done():
@@ -292,7 +292,7 @@ class Node(Generic[Outcome]):
         if refused.is_not_ready and pending is not None and not pending.future.done():
             pending.future.set_exception(LearnerNotReady())
         else:
-            self._reject(refused.sequence)
+            self._mark_rejected(refused.sequence)
 
     def _on_propose(self, peer: str, proposal: Propose) -> None:
         """Queue a forwarded proposal if we lead its term and have room; otherwise refuse it."""
@@ -308,11 +308,11 @@ class Node(Generic[Outcome]):
 
     def _on_synced(self) -> None:
         self.engine.on_synced()
-        self._work.set()
+        self._has_work.set()
 
     # Applying.
 
-    def _apply(self) -> None:
+    def _apply_committed(self) -> None:
         """Apply about TURN_COMMANDS committed commands, and wake `run` again if more remain."""
         command_count = 0
         size_bytes = 0
@@ -329,12 +329,12 @@ class Node(Generic[Outcome]):
         self.snapshots.on_applied(size_bytes)
         self._reads.on_applied()
         if self.engine.applied_index < self.engine.commit_index or self.queue.regular:
-            self._work.set()
+            self._has_work.set()
 
     def _apply_entry(self, command: bytes, index: int, term: int) -> int:
         """Apply one entry; return the number of commands that it counts as."""
         if term > self._applied_term:
-            self._begin_term(term)
+            self._on_first_entry_of_term(term)
         kind = command[:1]  # REGULAR: a batch of commands; CHANGE: a membership change
         command_count = 1  # a new leader's no-op entry, which is of neither kind
         if kind == REGULAR:
@@ -342,8 +342,8 @@ class Node(Generic[Outcome]):
         elif kind == CHANGE:
             command_count = self._apply_batch(decode(command).batch)
         # `members()` returns the same tuple object for as long as the membership is unchanged.
-        if kind == CHANGE or self._machine.members() is not self._members:
-            self._members = self._machine.members()
+        if kind == CHANGE or self._machine.members() is not self._applied_members:
+            self._applied_members = self._machine.members()
             self.membership.on_applied(index)
         return command_count
 
@@ -359,16 +359,16 @@ class Node(Generic[Outcome]):
                 self.engine.send_commit(proposer)  # its client is waiting
         return len(batch.items)
 
-    def _begin_term(self, term: int) -> None:
+    def _on_first_entry_of_term(self, term: int) -> None:
         """Reject the proposals of earlier terms: no entry of theirs can follow one of this term."""
         self._applied_term = term
         outdated = [sequence for sequence, pending in self._pending.items() if pending.term < term]
         for sequence in outdated:
-            self._reject(sequence)
+            self._mark_rejected(sequence)
 
     def on_snapshot_installed(self) -> None:
         """Handle an installed snapshot: the outcome of pending proposals is now unknown."""
-        self._members = self._machine.members()
+        self._applied_members = self._machine.members()
         self.membership.on_log_replaced()
         abandoned = self._pending
         self._pending = {}
@@ -376,7 +376,7 @@ class Node(Generic[Outcome]):
             if not pending.future.done():
                 pending.future.set_exception(TimedOut())
         self._reads.on_applied()
-        self._work.set()
+        self._has_work.set()
 
     async def move_leader(self, peer: str) -> None:
         """Transfer leadership and wait for it. Raises NotLeader or TransferTimedOut."""
@@ -394,7 +394,7 @@ class Node(Generic[Outcome]):
         """Wait until everything committed before this call has been applied locally."""
         return self._reads.barrier()
 
-    def _expire(self, now_s: float) -> None:
+    def _fail_overdue_proposals(self, now_s: float) -> None:
         """Fail proposals past their deadline with TimedOut; their outcome is unknown."""
         for pending in self._pending.values():
             if pending.deadline_s <= now_s and not pending.future.done():
@@ -410,11 +410,11 @@ class Node(Generic[Outcome]):
         self._reads.restart()
         self._leader_changed.set()
         if self.engine.leader is None:
-            self._leader_gone.set()
+            self._leader_lost.set()
         else:
             self.leader_changes += 1
             self._leader_waiters.announce()
-        self._work.set()
+        self._has_work.set()
 
     def on_round(self, round: int) -> None:
         """Let waiting reads proceed: a quorum has confirmed this leader in a heartbeat round."""
@@ -429,7 +429,7 @@ class Node(Generic[Outcome]):
         change_index = self.membership.newest_up_to(self.engine.commit_index)
         if change_index > self._journal.committed_index:
             self._journal.persist_commit(change_index)
-        self._work.set()
+        self._has_work.set()
 
     def on_stored(self, entries: list[Entry]) -> None:
         self.membership.on_stored(entries)

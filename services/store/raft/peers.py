@@ -102,10 +102,10 @@ class Peers:
         self._server_tls, self._client_tls = _tls_contexts(tls)
         self._members: tuple[Member, ...] = ()  # according to the local Raft state
         self._discovered: dict[int, Member] = {}  # according to peers, by ID
-        self._raft_traffic_s = float("-inf")  # when replication was last seen to work
+        self._last_raft_traffic_s = float("-inf")  # when replication last worked
         self._removed_ids: Callable[[], tuple[int, ...]] = lambda: ()
         self._peers: dict[str, Member] = {}  # members of both kinds, except this one
-        self._dialing: dict[str, asyncio.Task[None]] = {}
+        self._dialers: dict[str, asyncio.Task[None]] = {}
         self._writers: dict[str, asyncio.StreamWriter] = {}  # each peer's current connection
         self._listener: Listener | None = None
         self._tasks: asyncio.TaskGroup | None = None
@@ -140,11 +140,11 @@ class Peers:
         """Start or cancel dial tasks so that every peer with a lower ID has one."""
         if self._tasks is None:  # `start` has not run yet
             return
-        for peer in [peer for peer in self._dialing if peer not in self._peers]:
-            self._dialing.pop(peer).cancel()
+        for peer in [peer for peer in self._dialers if peer not in self._peers]:
+            self._dialers.pop(peer).cancel()
         for peer in self._peers:
-            if self._id > peer and peer not in self._dialing:
-                self._dialing[peer] = self._tasks.create_task(self._run_dialer(peer))
+            if self._id > peer and peer not in self._dialers:
+                self._dialers[peer] = self._tasks.create_task(self._run_dialer(peer))
 
     def _addresses(self, member: Member) -> list[str]:
         """Return a member's possible addresses; the local state may be stale while catching up."""
@@ -193,7 +193,7 @@ class Peers:
         assert self._listener is not None
         while True:
             await asyncio.sleep(until_tick_s(MEMBERS_POLL_S))  # until the period's next multiple
-            if asyncio.get_running_loop().time() - self._raft_traffic_s < MEMBERS_POLL_S:
+            if asyncio.get_running_loop().time() - self._last_raft_traffic_s < MEMBERS_POLL_S:
                 continue
             for writer in self._writers.values():
                 _write(writer, self._hello)  # a write detects a dead peer
@@ -244,14 +244,14 @@ class Peers:
                 failures += 1
             else:
                 connection = connections.create_task(self._serve(reader, writer, peer))
-                if await self._wait_until_outdated(connection, tls_files_version):
+                if await self._wait_for_tls_change(connection, tls_files_version):
                     # Dial again with the new certificate. The old connection serves meanwhile.
                     loop.call_later(CONNECT_S + OVERLAP_S, writer.transport.abort)
                 elif not connection.result():  # the expected member was not at this address
                     failures += 1
             await asyncio.sleep(REDIAL_S)
 
-    async def _wait_until_outdated(
+    async def _wait_for_tls_change(
         self, connection: asyncio.Task[bool], tls_files_version: object
     ) -> bool:
         """Wait until a connection ends (return False) or the TLS files change (return True)."""
@@ -277,7 +277,7 @@ class Peers:
             greeting = received[0] if received else None
             response = self._non_member_response(greeting)
             if response is not None:
-                await _send_last(writer, response)
+                await _send_and_close(writer, response)
                 return False
             if dialed is None and isinstance(greeting, Hello) and greeting.id not in self._peers:
                 await self._query_unknown_peer(greeting, reader, writer, frames)
@@ -411,7 +411,7 @@ class Peers:
                 return
             is_successful_ack = isinstance(message, Ack) and message.is_success
             if is_successful_ack or isinstance(message, Append | HeartbeatAck):
-                self._raft_traffic_s = asyncio.get_running_loop().time()
+                self._last_raft_traffic_s = asyncio.get_running_loop().time()
             if self.accepts(message):
                 self._listener.on_message(peer, message)
 
@@ -430,7 +430,7 @@ def _write(writer: asyncio.StreamWriter, message: Message) -> None:
         writer.write(messages.encode(message))
 
 
-async def _send_last(writer: asyncio.StreamWriter, message: Message) -> None:
+async def _send_and_close(writer: asyncio.StreamWriter, message: Message) -> None:
     """Send a message, flush it and close the connection."""
     _write(writer, message)
     with suppress(OSError, ssl.SSLError):

@@ -10,8 +10,8 @@ A read must see every write that was committed before it began, so it first wait
 All reads that arrive during a round share the next one. A round is restarted if its responses are
 lost or the term changes.
 
-A read moves from `_waiting` into `_round`, and then to `_awaiting_apply`. The Raft node's main loop
-drives this: `wake` asks it to run, and it then calls `start_round`.
+A read moves from `_awaiting_round` into `_round`, and then to `_awaiting_apply`. The Raft node's
+main loop drives this: `wake` asks it to run, and it then calls `start_round`.
 """
 
 import asyncio
@@ -72,11 +72,11 @@ class Reads:
         self._sequences = count(first_sequence)
         self._wake = wake
         self._deadlines: dict[Waiter, float] = {}
-        self._waiting: list[Waiter] = []  # for the next round
+        self._awaiting_round: list[Waiter] = []
         self._follower_requests: list[_FollowerRequest] = []  # for the next round
         self._round: _Round | None = None
         self._awaiting_apply: list[tuple[int, list[Waiter]]] = []  # with their read index
-        self._count = 0
+        self._reads_since_taken = 0
 
     @property
     def pending(self) -> int:
@@ -85,19 +85,19 @@ class Reads:
 
     def take_count(self) -> int:
         """Return the number of reads since the last call."""
-        reads = self._count
-        self._count = 0
+        reads = self._reads_since_taken
+        self._reads_since_taken = 0
         return reads
 
     async def barrier(self) -> None:
         """Wait until everything committed before this call has been applied locally."""
-        self._count += 1
+        self._reads_since_taken += 1
         engine = self._engine
         if engine.is_alone and engine.may_read and engine.applied_index == engine.commit_index:
             return
         waiter: Waiter = asyncio.get_running_loop().create_future()
         self._deadlines[waiter] = self._clock.monotonic_s() + READ_S
-        self._waiting.append(waiter)
+        self._awaiting_round.append(waiter)
         self._wake()
         try:
             await waiter
@@ -116,8 +116,8 @@ class Reads:
         """Start a round if reads are waiting and none is running."""
         if self._round is not None:
             return
-        self._waiting = [waiter for waiter in self._waiting if not waiter.done()]
-        if not self._waiting and not self._follower_requests:
+        self._awaiting_round = [waiter for waiter in self._awaiting_round if not waiter.done()]
+        if not self._awaiting_round and not self._follower_requests:
             return
         engine = self._engine
         now_s = self._clock.monotonic_s()
@@ -126,20 +126,22 @@ class Reads:
                 number=0,  # replaced below if heartbeats are needed
                 index=engine.commit_index,
                 started_s=now_s,
-                waiters=self._waiting,
+                waiters=self._awaiting_round,
                 follower_requests=self._follower_requests,
             )
-            self._waiting = []
+            self._awaiting_round = []
             self._follower_requests = []
             if engine.is_alone:
                 self.on_round(0)  # no other member has to confirm it
             else:
                 self._round.number = engine.start_round()
-        elif not engine.is_leader and engine.leader is not None and self._waiting:
+        elif not engine.is_leader and engine.leader is not None and self._awaiting_round:
             number = next(self._sequences)
             if self._send(engine.leader, ReadIndexRequest(number)):
-                self._round = _Round(number=number, index=0, started_s=now_s, waiters=self._waiting)
-                self._waiting = []
+                self._round = _Round(
+                    number=number, index=0, started_s=now_s, waiters=self._awaiting_round
+                )
+                self._awaiting_round = []
 
     def on_index_request(self, peer: str, request: ReadIndexRequest) -> None:
         """Queue a follower's ReadIndex request."""
@@ -170,7 +172,7 @@ class Reads:
     def restart(self) -> None:
         """Restart an unfinished round whose responses are lost or from another term."""
         if self._round is not None:
-            self._waiting += self._round.waiters
+            self._awaiting_round += self._round.waiters
             self._round = None
             self._wake()
 

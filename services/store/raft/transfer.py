@@ -49,7 +49,7 @@ class _Incoming:
     index: int
     term: int  # the sending leader's term: another leader's snapshot has different bytes
     file: File
-    received: int = 0
+    received_bytes: int = 0
 
 
 class Transfers:
@@ -75,21 +75,21 @@ class Transfers:
         self._limits = limits
         self._space = space or Space()
         self._postponed_until_s = float("-inf")
-        self._sent_s: dict[str, float] = {}  # when each peer was last sent a chunk
-        self._applied_bytes = 0  # bytes applied since the last snapshot
+        self._last_chunk_sent_s: dict[str, float] = {}  # by peer
+        self._bytes_since_snapshot = 0  # of applied entries
         # The log's end at startup. A snapshot below this index would be outdated at once.
         self._replayed_index = journal.last_index
         self._incoming: _Incoming | None = None
         self._to_install: tuple[str, Path] | None = None  # a complete snapshot's sender and file
         self._waiters: list[asyncio.Future[SnapshotFile]] = []
-        self._newest_bytes = 0
-        self._measure_newest()
+        self._newest_file_bytes = 0
+        self._update_newest_file_bytes()
         self._wake = asyncio.Event()
 
     def start_sending(self, peer: str) -> None:
         """Send a peer the first chunk; a peer with a partial snapshot requests the rest."""
         now_s = asyncio.get_running_loop().time()
-        if now_s - self._sent_s.get(peer, float("-inf")) < RESEND_S:
+        if now_s - self._last_chunk_sent_s.get(peer, float("-inf")) < RESEND_S:
             return
         newest = self._files.newest
         assert newest is not None, "the log was shortened without a snapshot"
@@ -107,7 +107,7 @@ class Transfers:
         self._send_chunk(peer, newest, message.offset if is_same_snapshot else 0)
 
     def _send_chunk(self, peer: str, snapshot: SnapshotFile, offset: int) -> None:
-        self._sent_s[peer] = asyncio.get_running_loop().time()
+        self._last_chunk_sent_s[peer] = asyncio.get_running_loop().time()
         disk = self._files.disk
         try:
             total = disk.size(snapshot.path)
@@ -131,15 +131,15 @@ class Transfers:
         incoming = self._incoming
         if incoming is None or (incoming.index, incoming.term) != (chunk.index, chunk.term):
             incoming = self._begin_receiving(chunk.index, chunk.term)
-        if chunk.offset == incoming.received:
+        if chunk.offset == incoming.received_bytes:
             with writing(self._files.incoming()):
                 incoming.file.write(chunk.data)
-            incoming.received += len(chunk.data)
-        elif chunk.offset:
+            incoming.received_bytes += len(chunk.data)
+        elif chunk.offset > 0:
             return  # a response to an earlier request
         # A repeated first chunk gets here too, and is answered with the offset to resume from.
-        if incoming.received < chunk.total_bytes:
-            self._send(peer, SnapshotRequest(engine.term, chunk.index, incoming.received))
+        if incoming.received_bytes < chunk.total_bytes:
+            self._send(peer, SnapshotRequest(engine.term, chunk.index, incoming.received_bytes))
             return
         incoming.file.close()
         self._incoming = None
@@ -157,7 +157,7 @@ class Transfers:
 
     def on_applied(self, size_bytes: int) -> None:
         """Count applied bytes, and trigger a snapshot if the log is long enough."""
-        self._applied_bytes += size_bytes
+        self._bytes_since_snapshot += size_bytes
         if self._is_snapshot_due():
             self._wake.set()
 
@@ -175,16 +175,18 @@ class Transfers:
         new_entries = self._engine.applied_index - (newest.index if newest else 0)
         return (
             new_entries >= self._limits.snapshot_entries
-            or self._applied_bytes >= self._threshold_bytes()
+            or self._bytes_since_snapshot >= self._threshold_bytes()
         )
 
     def _threshold_bytes(self) -> float:
         """Return how many applied bytes trigger a snapshot; more if snapshots are large."""
-        return max(self._limits.snapshot_bytes, self._newest_bytes * self._limits.snapshot_share)
+        return max(
+            self._limits.snapshot_bytes, self._newest_file_bytes * self._limits.snapshot_share
+        )
 
-    def _measure_newest(self) -> None:
+    def _update_newest_file_bytes(self) -> None:
         newest = self._files.newest
-        self._newest_bytes = 0 if newest is None else self._files.disk.size(newest.path)
+        self._newest_file_bytes = 0 if newest is None else self._files.disk.size(newest.path)
 
     async def run(self) -> None:
         """Take and install snapshots, one at a time, until cancelled."""
@@ -222,7 +224,7 @@ class Transfers:
         if newest is None or newest.index < index:
             if not self._space.has_room(self._machine.state.mvcc.size_bytes):
                 return False
-            covered_bytes = self._applied_bytes
+            covered_bytes = self._bytes_since_snapshot
             term = self._journal.term_at(index)
             assert term is not None
             # Entries are still applied during the write. At this count, the next snapshot is due.
@@ -234,7 +236,7 @@ class Transfers:
                 It is urgent if the next snapshot is due already. It is also urgent if a snapshot
                 from the leader is waiting to be installed, since nothing is applied until then.
                 """
-                return self._applied_bytes >= urgent_bytes or self._to_install is not None
+                return self._bytes_since_snapshot >= urgent_bytes or self._to_install is not None
 
             try:
                 await self._files.write(self._machine.state, index, term, is_urgent)
@@ -243,8 +245,8 @@ class Transfers:
                     raise
                 self._files.discard(index)
                 return False
-            self._applied_bytes -= covered_bytes
-            self._measure_newest()
+            self._bytes_since_snapshot -= covered_bytes
+            self._update_newest_file_bytes()
             limits = self._limits
             await self._journal.forget(index, limits.keep_entries, limits.keep_bytes)
             log.info("snapshot taken", index=index)
@@ -253,18 +255,18 @@ class Transfers:
     async def _install(self, peer: str, path: Path) -> None:
         """Replace the state and the log with a received snapshot, unless it is broken or stale."""
         try:
-            head, state = await self._files.disk.run(self._load, path)
+            head, state = await self._files.disk.run(self._sync_and_decode, path)
         except CorruptSnapshot as error:
             log.warning("received snapshot is broken", reason=str(error), peer=peer)
             return
         if self._acknowledge_if_redundant(peer, head):
             return
         await self._files.adopt(path, head.index, head.term)  # makes it the newest snapshot file
-        self._measure_newest()
+        self._update_newest_file_bytes()
         # Check again: the log may have advanced during the await.
         if self._acknowledge_if_redundant(peer, head):
             return
-        self._applied_bytes = 0
+        self._bytes_since_snapshot = 0
         self._machine.replace(state)
         self._engine.install(peer, head.index, head.term)
         self._on_installed()
@@ -284,7 +286,7 @@ class Transfers:
             return True
         return False
 
-    def _load(self, path: Path) -> tuple[Head, State]:
+    def _sync_and_decode(self, path: Path) -> tuple[Head, State]:
         """Sync a received file and decode it; runs in a thread."""
         with writing(path):
             self._files.disk.sync(path)

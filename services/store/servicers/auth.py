@@ -19,7 +19,7 @@ from . import passwords
 from .errors import Context, maps_errors
 
 FULL_NAME = pb.DESCRIPTOR.services_by_name["Auth"].full_name
-A = TypeVar("A")
+Response = TypeVar("Response")
 
 UNAUTHENTICATED = frozenset({"Authenticate"})
 """Methods that need no token, and ignore an expired one."""
@@ -42,7 +42,9 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
         self._store = store
         self._tokens = tokens
 
-    async def _change(self, command: commands.AuthCommand, response_type: Callable[..., A]) -> A:
+    async def _change(
+        self, command: commands.AuthCommand, response_type: Callable[..., Response]
+    ) -> Response:
         """Commit a change of users or roles, and return a response that has only a header."""
         _, revision = await self._store.write(command)
         log.info("users or roles changed", change=type(command).__name__)
@@ -83,9 +85,9 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
         while True:
             auth_revision = self._tokens.auth.revision
             try:
-                stored = self._tokens.auth.password(request.name)
+                stored_hash = self._tokens.auth.password(request.name)
                 is_correct = await loop.run_in_executor(
-                    None, passwords.matches, request.password, stored
+                    None, passwords.matches, request.password, stored_hash
                 )
                 if not is_correct:
                     raise AuthFailed
@@ -114,7 +116,7 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
     ) -> pb.AuthUserGetResponse:
         """List a user's roles; allowed for root and for that user."""
         auth = self._tokens.auth
-        user_name = await self._caller(context)
+        user_name = await self._caller_name(context)
         if user_name != request.name:
             auth.check_admin(user_name)
         roles = auth.user(request.name).roles
@@ -173,7 +175,7 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
     ) -> pb.AuthRoleGetResponse:
         """List a role's permissions; allowed for root and for users with that role."""
         auth = self._tokens.auth
-        user_name = await self._caller(context)
+        user_name = await self._caller_name(context)
         if auth.is_enabled:
             has_role = user_name and request.role in auth.user(user_name).roles
             if not has_role:
@@ -182,7 +184,7 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
         if request.role == ROOT:  # report access to the whole key range
             permissions = (Permission(b"", ALL_FROM, commands.PermissionType.READWRITE),)
         return pb.AuthRoleGetResponse(
-            header=self._store.header(), perm=map(_permission, permissions)
+            header=self._store.header(), perm=map(_permission_message, permissions)
         )
 
     @maps_errors
@@ -226,7 +228,7 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
         command = commands.RoleRevokePermission(request.role, request.key, request.range_end)
         return await self._change(command, pb.AuthRoleRevokePermissionResponse)
 
-    async def _caller(self, context: Context) -> str:
+    async def _caller_name(self, context: Context) -> str:
         """Return the caller's user name after a read barrier; "" if authentication is off."""
         await self._store.node.read_barrier()
         if not self._tokens.auth.is_enabled:
@@ -239,6 +241,8 @@ async def _hash_in_thread(password: str) -> bytes:
     return await asyncio.get_running_loop().run_in_executor(None, passwords.hash_password, password)
 
 
-def _permission(permission: Permission) -> auth_pb2.Permission:
-    type: Any = int(permission.allowed)
-    return auth_pb2.Permission(permType=type, key=permission.key, range_end=permission.end)
+def _permission_message(permission: Permission) -> auth_pb2.Permission:
+    permission_type: Any = int(permission.allowed)
+    return auth_pb2.Permission(
+        permType=permission_type, key=permission.key, range_end=permission.end
+    )

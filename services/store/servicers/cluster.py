@@ -35,7 +35,7 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
         if request.linearizable:
             self._store.reject_if_learner()
             await self._store.node.read_barrier()
-        return pb.MemberListResponse(header=self._header(), members=self._members())
+        return pb.MemberListResponse(header=self._header(), members=self._member_messages())
 
     @maps_errors
     async def MemberAdd(
@@ -46,10 +46,10 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
         check_urls(urls)
         id = self._rng.getrandbits(63) or 1
         # A new voter may raise the quorum before it runs, so all current voters must be reachable.
-        if not request.isLearner and self._reachable_voters() < len(self._voters()):
+        if not request.isLearner and self._count_reachable_voters() < len(self._voters()):
             raise UnhealthyCluster
         await self._change(MemberAdd(id, urls, request.isLearner))
-        members = self._members()
+        members = self._member_messages()
         added = next((member for member in members if id == member.ID), None)
         return pb.MemberAddResponse(header=self._header(), member=added, members=members)
 
@@ -62,7 +62,7 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
         target = next((member for member in voters if member.id == request.ID), None)
         # Removing a learner or an unreachable voter cannot cost the quorum.
         if target is not None and len(voters) > 1 and self._is_reachable(target):
-            remaining = self._reachable_voters() - 1
+            remaining = self._count_reachable_voters() - 1
             quorum = 1 + (len(voters) - 1) // 2
             if remaining < quorum:
                 raise UnhealthyCluster
@@ -70,7 +70,7 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
             await self._remove_self()
         else:
             await self._change(MemberRemove(request.ID))
-        members = [member for member in self._members() if request.ID != member.ID]
+        members = [member for member in self._member_messages() if request.ID != member.ID]
         return pb.MemberRemoveResponse(header=self._header(), members=members)
 
     @maps_errors
@@ -79,7 +79,7 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
     ) -> pb.MemberUpdateResponse:
         """Change a member's peer URLs."""
         await self._change(MemberUpdate(request.ID, tuple(request.peerURLs)))
-        return pb.MemberUpdateResponse(header=self._header(), members=self._members())
+        return pb.MemberUpdateResponse(header=self._header(), members=self._member_messages())
 
     @maps_errors
     async def MemberPromote(
@@ -87,7 +87,7 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
     ) -> pb.MemberPromoteResponse:
         """Promote a learner that has caught up."""
         await self._change(MemberPromote(request.ID))
-        return pb.MemberPromoteResponse(header=self._header(), members=self._members())
+        return pb.MemberPromoteResponse(header=self._header(), members=self._member_messages())
 
     def _header(self) -> pb.ResponseHeader:
         return self._store.header(NO_REVISION)
@@ -116,14 +116,14 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
     def _voters(self) -> tuple[Member, ...]:
         return self._store.machine.state.members.voters()
 
-    def _reachable_voters(self) -> int:
+    def _count_reachable_voters(self) -> int:
         return sum(map(self._is_reachable, self._voters()))
 
     def _is_reachable(self, member: Member) -> bool:
         is_local = member.id == self._store.identity.member_id
         return is_local or self._peers.is_connected(member_name(member.id))
 
-    def _members(self) -> list[pb.Member]:
+    def _member_messages(self) -> list[pb.Member]:
         return [
             pb.Member(
                 ID=member.id,

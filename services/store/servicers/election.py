@@ -16,7 +16,7 @@ from pybernetes.rpc.etcd.rpc_pb2 import ResponseHeader
 
 from ..core.errors import LeaseNotFound, MissingLeaderKey, NoElectionLeader, NotElected, StoreError
 from ..core.key_value import KeyValue
-from ..keyspace.candidates import Candidates, prefix, watch
+from ..keyspace.candidates import Candidates, candidate_key_range, watch
 from ..keyspace.store import Store
 from ..keyspace.watching import Hub
 from .errors import Context, abort, maps_errors
@@ -58,7 +58,7 @@ class Election(election_pb2_grpc.ElectionServicer):
     @maps_errors
     async def Proclaim(self, request: pb.ProclaimRequest, context: Context) -> pb.ProclaimResponse:
         """Update the leader's value."""
-        leader = _leader(request)
+        leader = _require_leader_key(request)
         revision = await self._candidates.change(
             leader.key, leader.rev, request.value, leader.lease
         )
@@ -72,7 +72,7 @@ class Election(election_pb2_grpc.ElectionServicer):
         record, revision = await self._candidates.first(request.name)
         if record is None:
             raise NoElectionLeader
-        return pb.LeaderResponse(header=self._store.header(revision), kv=_key_value(record))
+        return pb.LeaderResponse(header=self._store.header(revision), kv=_key_value_message(record))
 
     async def Observe(
         self, request: pb.LeaderRequest, context: Context
@@ -80,13 +80,13 @@ class Election(election_pb2_grpc.ElectionServicer):
         """Stream the current and all future leaders, and their proclaimed values."""
         try:
             while True:
-                async with aclosing(self._observe_one(request.name)) as responses:
+                async with aclosing(self._observe_current_leader(request.name)) as responses:
                     async for response in responses:
                         yield response
         except StoreError as error:
             await abort(context, error)
 
-    async def _observe_one(self, name: bytes) -> AsyncGenerator[pb.LeaderResponse, None]:
+    async def _observe_current_leader(self, name: bytes) -> AsyncGenerator[pb.LeaderResponse, None]:
         """Stream the current leader's values until its key is deleted.
 
         If there is no leader, yield nothing, and return once a candidate appears. `Observe` then
@@ -94,43 +94,43 @@ class Election(election_pb2_grpc.ElectionServicer):
         """
         record, revision = await self._candidates.first(name)
         if record is None:
-            key, end = prefix(name)
+            key, end = candidate_key_range(name)
             async with watch(self._hub, key, revision + 1, end) as next_response:
                 while response := await next_response():
                     if any(event.type == kv_pb2.Event.PUT for event in response.events):
                         return
             return
-        yield pb.LeaderResponse(header=self._store.header(revision), kv=_key_value(record))
+        yield pb.LeaderResponse(header=self._store.header(revision), kv=_key_value_message(record))
         async with watch(self._hub, record.key, revision + 1) as next_response:
             while response := await next_response():
                 for event in response.events:
                     if event.type == kv_pb2.Event.DELETE:
                         return
                     yield pb.LeaderResponse(
-                        header=_header_for(response.header, event.kv), kv=event.kv
+                        header=_set_header_revision(response.header, event.kv), kv=event.kv
                     )
 
     @maps_errors
     async def Resign(self, request: pb.ResignRequest, context: Context) -> pb.ResignResponse:
         """Give up leadership or withdraw a candidate."""
-        leader = _leader(request)
+        leader = _require_leader_key(request)
         revision = await self._candidates.leave(leader.key, leader.rev)
         return pb.ResignResponse(header=self._store.header(revision))
 
 
-def _leader(request: pb.ProclaimRequest | pb.ResignRequest) -> pb.LeaderKey:
+def _require_leader_key(request: pb.ProclaimRequest | pb.ResignRequest) -> pb.LeaderKey:
     if not request.HasField("leader"):
         raise MissingLeaderKey
     return request.leader
 
 
-def _header_for(header: ResponseHeader, kv: kv_pb2.KeyValue) -> ResponseHeader:
+def _set_header_revision(header: ResponseHeader, kv: kv_pb2.KeyValue) -> ResponseHeader:
     """Set a header's revision to that of one event in a batch."""
     header.revision = kv.mod_revision
     return header
 
 
-def _key_value(record: KeyValue) -> kv_pb2.KeyValue:
+def _key_value_message(record: KeyValue) -> kv_pb2.KeyValue:
     return kv_pb2.KeyValue(
         key=record.key,
         value=record.value,

@@ -29,7 +29,7 @@ class KV:
 
     def register(self, server: grpc.aio.Server) -> None:
         """Add the service to a server."""
-        requests: dict[str, tuple[Any, Any]] = {
+        methods: dict[str, tuple[Any, Any]] = {
             "Range": (self.range, pb.RangeRequest),
             "Put": (self.put, pb.PutRequest),
             "DeleteRange": (self.delete_range, pb.DeleteRangeRequest),
@@ -38,7 +38,7 @@ class KV:
         }
         handlers: Any = {
             name: grpc.unary_unary_rpc_method_handler(method, request.FromString)
-            for name, (method, request) in requests.items()
+            for name, (method, request) in methods.items()
         }
         server.add_generic_rpc_handlers(
             (grpc.method_handlers_generic_handler(FULL_NAME, handlers),)
@@ -138,7 +138,7 @@ def put_command(request: pb.PutRequest) -> commands.Put:
     )
 
 
-_OPERANDS = {
+_OPERAND_FIELDS = {
     commands.CompareTarget.VERSION: "version",
     commands.CompareTarget.CREATE: "create_revision",
     commands.CompareTarget.MOD: "mod_revision",
@@ -156,16 +156,16 @@ def txn_command(request: pb.TxnRequest) -> commands.Txn:
         result = _COMPARE_RESULTS.get(comparison.result)
         if target is None or result is None:
             raise InvalidCompare
-        operand = getattr(comparison, _OPERANDS[target])
+        operand = getattr(comparison, _OPERAND_FIELDS[target])
         compare.append(
             commands.Compare(result, target, comparison.key, operand, comparison.range_end)
         )
-    success = tuple(map(_operation, request.success))
-    failure = tuple(map(_operation, request.failure))
+    success = tuple(map(_operation_command, request.success))
+    failure = tuple(map(_operation_command, request.failure))
     return commands.Txn(tuple(compare), success, failure)
 
 
-def _operation(request: pb.RequestOp) -> commands.Operation:
+def _operation_command(request: pb.RequestOp) -> commands.Operation:
     match request.WhichOneof("request"):
         case "request_range":
             return range_command(request.request_range)

@@ -141,7 +141,8 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
         store = self._store
         if not store.node.engine.is_leader:
             raise NotLeader
-        if all(member.id != request.targetID for member in store.machine.state.members.voters()):
+        voter_ids = [member.id for member in store.machine.state.members.voters()]
+        if request.targetID not in voter_ids:
             raise BadTransferee
         await store.node.move_leader(member_name(request.targetID))
         return pb.MoveLeaderResponse(header=store.header())

@@ -21,7 +21,7 @@ from ..raft.transfer import Transfers
 from . import auth, cluster, election, kv, lease, lock, maintenance, watch
 from .guard import Guarded
 
-NAMES = (
+SERVICE_NAMES = (
     kv.FULL_NAME,
     watch.FULL_NAME,
     *(f"etcdserverpb.{name}" for name in ("Lease", "Cluster", "Maintenance")),
@@ -95,5 +95,5 @@ def register(
         lambda view: election.Election(view, hub, candidates.with_store(view)), store, tokens
     )
     election_pb2_grpc.add_ElectionServicer_to_server(servicer, rpc.server)
-    for name in NAMES:
+    for name in SERVICE_NAMES:
         rpc.add(name)  # for reflection and health checks

@@ -14,6 +14,7 @@ from pybernetes.tasks import TaskGroup
 
 from ..core.command import Range
 from ..core.errors import NoLeader, StoreError
+from ..core.mvcc import LOWEST_KEY
 from ..keyspace.authorized_store import AuthorizedStore, Tokens
 from ..keyspace.watching import Hub, Stream
 from .errors import CODES, Context, abort
@@ -56,7 +57,7 @@ class Watch:
             async with TaskGroup() as tasks:
                 tasks.create_task(self._handle_requests(stream, requests, context))
                 if _REQUIRE_LEADER in (context.invocation_metadata() or ()):
-                    tasks.create_task(self._end_without_leader())
+                    tasks.create_task(self._raise_on_leader_loss())
                 while True:
                     await context.write(await stream.next())
         except* _LeaderLost:
@@ -66,7 +67,7 @@ class Watch:
         if not has_leader:
             await abort(context, NoLeader())
 
-    async def _end_without_leader(self) -> None:
+    async def _raise_on_leader_loss(self) -> None:
         await self._hub.store.node.wait_for_leader_loss()
         raise _LeaderLost
 
@@ -94,7 +95,7 @@ class Watch:
             return ""
         try:
             auth_info = await self._tokens.identify(context)
-            key = create.key or b"\0"  # an empty key stands for the smallest one
+            key = create.key or LOWEST_KEY
             AuthorizedStore(self._hub.store, auth_info).check(Range(key, create.range_end))
         except StoreError as error:
             code = CODES[type(error)].name.title().replace("_", "")  # as Go: PermissionDenied

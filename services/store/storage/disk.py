@@ -1,7 +1,7 @@
 """The store's disk interface, so that tests can substitute a disk that loses unsynced data.
 
 A crash loses written data unless the file was synced, and may undo a create, rename or unlink
-unless the directory was synced. Every method blocks, except `run`.
+unless the directory was synced. The methods block, except for `run`, which returns a future.
 """
 
 import asyncio
@@ -208,7 +208,7 @@ class SystemThread:
     def __init__(self, name: str) -> None:
         self._jobs: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
         self.latency_s = 0.0
-        self._thread = OsThread(target=self._work, name=name, daemon=True)
+        self._thread = OsThread(target=self._run_jobs, name=name, daemon=True)
         self._thread.start()
 
     def run(self, work: Callable[..., T], *args: object) -> asyncio.Future[T]:
@@ -217,7 +217,7 @@ class SystemThread:
 
         def job() -> None:
             result, error = self._run_timed(work, args)
-            loop.call_soon_threadsafe(_finish, future, result, error)
+            loop.call_soon_threadsafe(_complete_future, future, result, error)
 
         self._jobs.put(job)
         return future
@@ -250,7 +250,7 @@ class SystemThread:
         self._jobs.put(None)
         self._thread.join()
 
-    def _work(self) -> None:
+    def _run_jobs(self) -> None:
         while (job := self._jobs.get()) is not None:
             job()
 
@@ -264,7 +264,9 @@ def _run_catching(
         return None, error
 
 
-def _finish(future: asyncio.Future[T], result: T | None, error: BaseException | None) -> None:
+def _complete_future(
+    future: asyncio.Future[T], result: T | None, error: BaseException | None
+) -> None:
     """Complete a job's future; runs on the event loop."""
     if future.cancelled():
         return

@@ -22,7 +22,7 @@ from .disk import DAMAGE_ADVICE, Disk, File, writing
 from .limits import LOG_LIMITS, LogLimits
 
 SUFFIX = ".snap"
-IDLE_SHARE = 4
+PAUSE_FACTOR = 4
 """After each chunk of a snapshot, pause for this multiple of the time that the chunk took."""
 
 PAUSE_MAX_S = 0.25
@@ -90,7 +90,7 @@ class SnapshotFiles:
         path = self.directory / f"{index}.new"
         chunks = snapshot.encode(state, index, term)
         # Taking the first chunk fixes which revision is encoded, so it must precede any await.
-        first = next(chunks)
+        first_chunk = next(chunks)
         loop = asyncio.get_running_loop()
         disk = self.disk
         limits = self._limits
@@ -98,9 +98,9 @@ class SnapshotFiles:
             file = disk.create(path)
         # `disk.run` calls `_write` in a thread, which goes on even if this task is cancelled. The
         # lock keeps the file from being closed under that thread.
-        in_use = Lock()
+        file_lock = Lock()
         try:
-            buffer = [first]
+            buffer = [first_chunk]
             buffered_bytes = 0
             unsynced_bytes = 0
             started_s = loop.time()
@@ -110,19 +110,19 @@ class SnapshotFiles:
                 if buffered_bytes >= limits.write_bytes:
                     unsynced_bytes += buffered_bytes
                     should_sync = unsynced_bytes >= limits.sync_bytes
-                    await disk.run(_write, path, file, in_use, b"".join(buffer), should_sync)
+                    await disk.run(_write, path, file, file_lock, b"".join(buffer), should_sync)
                     buffer = []
                     buffered_bytes = 0
                     if should_sync:
                         unsynced_bytes = 0
-                pause_s = min((loop.time() - started_s) * IDLE_SHARE, PAUSE_MAX_S)
+                pause_s = min((loop.time() - started_s) * PAUSE_FACTOR, PAUSE_MAX_S)
                 await asyncio.sleep(0 if is_urgent() else pause_s)
                 started_s = loop.time()
             should_sync = True
-            await disk.run(_write, path, file, in_use, b"".join(buffer), should_sync)
+            await disk.run(_write, path, file, file_lock, b"".join(buffer), should_sync)
         finally:
             chunks.close()
-            with in_use:
+            with file_lock:
                 file.close()
         await self.adopt(path, index, term)
 
@@ -134,31 +134,31 @@ class SnapshotFiles:
 
     async def adopt(self, path: Path, index: int, term: int) -> None:
         """Make a durable file the newest snapshot, and delete older ones; durable on return."""
-        await self.disk.run(self._adopt, path, index, term)
+        await self.disk.run(self._adopt_in_thread, path, index, term)
 
     def read(self, path: Path) -> tuple[Head, State]:
         """Decode a snapshot file, or raise CorruptSnapshot. Slow for a large file."""
         with self.disk.open(path) as file:
             return snapshot.decode(file)
 
-    def _adopt(self, path: Path, index: int, term: int) -> None:
+    def _adopt_in_thread(self, path: Path, index: int, term: int) -> None:
         """Rename the file into place and delete older snapshots; runs in a thread."""
         disk = self.disk
         if self.newest is not None and self.newest.index >= index:
             disk.unlink(path)
             return
-        final = self.directory / f"{index:020d}-{term}{SUFFIX}"
-        disk.replace(path, final)
+        final_path = self.directory / f"{index:020d}-{term}{SUFFIX}"
+        disk.replace(path, final_path)
         disk.sync_directory(self.directory)
-        self.newest = SnapshotFile(final, index, term)
+        self.newest = SnapshotFile(final_path, index, term)
         for other in disk.files(self.directory, SUFFIX):
-            if other != final:
+            if other != final_path:
                 disk.unlink(other)
 
 
-def _write(path: Path, file: File, in_use: Lock, data: bytes, should_sync: bool) -> None:
+def _write(path: Path, file: File, file_lock: Lock, data: bytes, should_sync: bool) -> None:
     """Write and optionally sync; runs in a thread."""
-    with in_use, writing(path):
+    with file_lock, writing(path):
         file.write(data)
         if should_sync:
             file.sync()

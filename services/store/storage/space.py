@@ -32,7 +32,7 @@ It is also how much free space a write must leave on the disk to fit without the
 """
 
 CHECK_S = 0.5
-REMIND_CHECKS = 10
+CHECKS_PER_REMINDER = 10
 """While nothing fits on the disk, `on_full` is called again after this many checks."""
 
 log = get_logger("space")
@@ -67,7 +67,7 @@ class Reserve(Space):
 
     def __init__(self, directory: Path) -> None:
         self._fd = os.open(directory / FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        self._bytes = os.fstat(self._fd).st_size
+        self._size_bytes = os.fstat(self._fd).st_size
         """The current size of the reserve file.
 
         The disk counts as full while any of it is missing.
@@ -83,7 +83,7 @@ class Reserve(Space):
 
     @property
     def is_full(self) -> bool:
-        return self._bytes < RESERVE_BYTES
+        return self._size_bytes < RESERVE_BYTES
 
     def has_room(self, size: int) -> bool:
         """Return whether `size` bytes fit without the reserve."""
@@ -95,16 +95,16 @@ class Reserve(Space):
 
     def admits(self, size: int) -> bool:
         """Return whether the log can accept `size` bytes, using the reserve if needed."""
-        usable_reserve = self._bytes - RESERVE_BYTES // 2  # half is kept for elections
+        usable_reserve = self._size_bytes - RESERVE_BYTES // 2  # half is kept for elections
         return size <= min(MARGIN_BYTES, usable_reserve) or self.has_room(size)
 
     def release(self) -> bool:
         """Shrink the reserve by one step; return whether any was left."""
         with self._lock:
-            if not self._bytes:
+            if not self._size_bytes:
                 return False
-            self._bytes = max(0, self._bytes - STEP_BYTES)
-            os.ftruncate(self._fd, self._bytes)
+            self._size_bytes = max(0, self._size_bytes - STEP_BYTES)
+            os.ftruncate(self._fd, self._size_bytes)
         self._on_release()
         return True
 
@@ -122,7 +122,7 @@ class Reserve(Space):
             if self.is_full and not was_full:
                 log.error("the disk is full: writes are refused until there is space")
                 on_full()
-            elif iteration % REMIND_CHECKS == 0 and not self.admits(size=1):
+            elif iteration % CHECKS_PER_REMINDER == 0 and not self.admits(size=1):
                 on_full()
             elif was_full and not self.is_full:
                 log.info("the disk has space again")
@@ -132,12 +132,12 @@ class Reserve(Space):
             await asyncio.sleep(CHECK_S)
 
     def _refill(self) -> None:
-        if not self.is_full or not self.has_room(RESERVE_BYTES - self._bytes):
+        if not self.is_full or not self.has_room(RESERVE_BYTES - self._size_bytes):
             return
         with self._lock:
             try:
                 allocate(self._fd, 0, RESERVE_BYTES)
             except OSError:  # a quota, or another program took the space: stay full
-                os.ftruncate(self._fd, self._bytes)
+                os.ftruncate(self._fd, self._size_bytes)
             else:
-                self._bytes = RESERVE_BYTES
+                self._size_bytes = RESERVE_BYTES

@@ -30,8 +30,8 @@ SECTOR_BYTES = 512
 RESERVE_APPENDS_MIN = 4
 """Preallocate only if the space lasts for this many appends; otherwise zero-filling costs more."""
 
-_HEAD = Struct("<IIIBQQ")  # payload length, header CRC, payload CRC, kind, index, term
-_FIELDS = Struct("<IIBQQ")  # the fields covered by the header checksum
+_HEADER = Struct("<IIIBQQ")  # payload length, header CRC, payload CRC, kind, index, term
+_CHECKSUMMED_FIELDS = Struct("<IIBQQ")  # the header without its own CRC
 
 
 class Kind(IntEnum):
@@ -66,10 +66,13 @@ class Record:
 
     def encode(self) -> bytes:
         """Return the on-disk encoding."""
-        checksum = zlib.crc32(self.payload)
+        payload_checksum = zlib.crc32(self.payload)
         fields = (self.kind, self.index, self.term)
-        header_checksum = zlib.crc32(_FIELDS.pack(len(self.payload), checksum, *fields))
-        return _HEAD.pack(len(self.payload), header_checksum, checksum, *fields) + self.payload
+        header_checksum = zlib.crc32(
+            _CHECKSUMMED_FIELDS.pack(len(self.payload), payload_checksum, *fields)
+        )
+        header = _HEADER.pack(len(self.payload), header_checksum, payload_checksum, *fields)
+        return header + self.payload
 
 
 def segment_start(number: int, index: int, term: int) -> Record:
@@ -85,11 +88,11 @@ class Wal:
     ) -> None:
         self._disk = disk
         self._reserve_bytes = reserve_bytes
-        self._reserved_until = 0
+        self._preallocated_until = 0
         """The offset in the open segment at which its preallocated zeros end."""
         self._directory = directory
         self._file: File | None = None
-        self._number = 0
+        self._segment_number = 0
         """The number of the open segment, which is also its file name."""
         self.segment_bytes = 0
         """The size of the records in the open segment."""
@@ -111,8 +114,9 @@ class Wal:
             data = disk.read(path)
             valid_bytes = 0
             for record, end in records(data, path, is_last=path is segments[-1]):
-                if valid_bytes == 0:
-                    _check_start(record, path, number)
+                is_first_record = valid_bytes == 0
+                if is_first_record:
+                    _check_segment_start(record, path, number)
                 visit(record)
                 valid_bytes = end
         if segments:
@@ -135,12 +139,12 @@ class Wal:
             if self._file is not None:
                 self._file.cut(self.segment_bytes)  # truncates the preallocated zeros
                 self._file.close()
-            self._open(self._number + 1, 0)
-            start = segment_start(self._number, index, term)
+            self._open(self._segment_number + 1, 0)
+            start = segment_start(self._segment_number, index, term)
             self.append(b"".join(record.encode() for record in (start, vote)))
             self._disk.sync_directory(self._directory)
         except OSError as error:
-            self._fail(error)
+            self._close_and_raise(error)
 
     def append(self, data: bytes) -> None:
         """Write encoded records. Durable on return."""
@@ -149,15 +153,15 @@ class Wal:
         try:
             self._file.write(data)
             self.segment_bytes += len(data)
-            is_beyond_reserved = self.segment_bytes > self._reserved_until
-            if is_beyond_reserved and len(data) <= self._reserve_bytes // RESERVE_APPENDS_MIN:
+            is_beyond_preallocated = self.segment_bytes > self._preallocated_until
+            if is_beyond_preallocated and len(data) <= self._reserve_bytes // RESERVE_APPENDS_MIN:
                 self._file.reserve(self._reserve_bytes)
-                self._reserved_until = self.segment_bytes + self._reserve_bytes
+                self._preallocated_until = self.segment_bytes + self._reserve_bytes
             self._file.sync()
         except OSError as error:
-            self._fail(error)
+            self._close_and_raise(error)
 
-    def _fail(self, error: OSError) -> NoReturn:
+    def _close_and_raise(self, error: OSError) -> NoReturn:
         """Close the log and raise: records written after a partial one would be unreadable."""
         self.close()
         raise DiskFailed(f"{self._directory}: {error.strerror or error}") from error
@@ -187,9 +191,9 @@ class Wal:
     def _open(self, number: int, size: int) -> None:
         """Open a segment for appending, after truncating it to `size` bytes."""
         self._file = self._disk.extend(self._directory / f"{number:016d}{SUFFIX}", size)
-        self._number = number
+        self._segment_number = number
         self.segment_bytes = size
-        self._reserved_until = size
+        self._preallocated_until = size
 
 
 def records(data: bytes, path: Path, *, is_last: bool) -> Iterator[tuple[Record, int]]:
@@ -199,19 +203,22 @@ def records(data: bytes, path: Path, *, is_last: bool) -> Iterator[tuple[Record,
     """
     offset = 0
     while offset < len(data):
-        end = offset + _HEAD.size
+        end = offset + _HEADER.size
         if end > len(data):
             break
-        length, header_checksum, checksum, kind, index, term = _HEAD.unpack_from(data, offset)
-        if zlib.crc32(_FIELDS.pack(length, checksum, kind, index, term)) != header_checksum:
-            if _has_unwritten_sector(data, offset, offset + _HEAD.size):
+        length, header_checksum, payload_checksum, kind, index, term = _HEADER.unpack_from(
+            data, offset
+        )
+        checksummed = _CHECKSUMMED_FIELDS.pack(length, payload_checksum, kind, index, term)
+        if zlib.crc32(checksummed) != header_checksum:
+            if _has_unwritten_sector(data, offset, offset + _HEADER.size):
                 break
             raise _corrupt(path, offset, "a record header has a wrong checksum")
         end += length
         if end > len(data):
             break
-        payload = data[offset + _HEAD.size : end]
-        if zlib.crc32(payload) != checksum:
+        payload = data[offset + _HEADER.size : end]
+        if zlib.crc32(payload) != payload_checksum:
             if _has_unwritten_sector(data, offset, end):
                 break
             raise _corrupt(path, offset, "a record has a wrong checksum")
@@ -240,7 +247,7 @@ def _has_unwritten_sector(data: bytes, offset: int, until: int) -> bool:
     return False
 
 
-def _check_start(record: Record, path: Path, number: int) -> None:
+def _check_segment_start(record: Record, path: Path, number: int) -> None:
     if record.kind is not Kind.SEGMENT:
         raise _corrupt(path, 0, "invalid segment header")
     format, header_number = map(int, record.payload.split())

@@ -65,7 +65,7 @@ class Incarnation:
         node = self.node
         observer = self._observer
         on_leader = node.on_leader
-        apply = node._apply
+        apply = node._apply_committed
         skip = node.on_snapshot_installed
 
         def observed_leader() -> None:
@@ -87,7 +87,7 @@ class Incarnation:
             skip()
 
         node.on_leader = observed_leader  # type: ignore[method-assign]
-        node._apply = observed_apply  # type: ignore[method-assign]
+        node._apply_committed = observed_apply  # type: ignore[method-assign]
         node.on_snapshot_installed = observed_skip  # type: ignore[method-assign]
 
     async def run(self, on_up: Callable[[], None]) -> None:

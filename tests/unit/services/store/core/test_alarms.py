@@ -4,7 +4,7 @@ from typing import Any
 import pytest
 
 from pybernetes.services.store.core import snapshot
-from pybernetes.services.store.core.alarms import RaisedAlarm, grows
+from pybernetes.services.store.core.alarms import RaisedAlarm, can_add_data
 from pybernetes.services.store.core.command import (
     Alarm,
     AlarmAction,
@@ -102,9 +102,9 @@ def test_alarms_are_part_of_a_snapshot() -> None:
 
 @pytest.mark.parametrize("command", [PUT, LeaseGrant(1, 60), Txn((), (), (PUT,))])
 def test_puts_and_lease_grants_are_subject_to_the_space_quota(command: Command) -> None:
-    assert grows(command)
+    assert can_add_data(command)
 
 
 @pytest.mark.parametrize("command", [READ, DeleteRange(b"k"), Txn((), (READ,), ()), Compact(1)])
 def test_reads_deletes_and_compaction_are_exempt_from_the_space_quota(command: Command) -> None:
-    assert not grows(command)
+    assert not can_add_data(command)

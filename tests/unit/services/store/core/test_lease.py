@@ -1,7 +1,7 @@
 import pytest
 
 from pybernetes.services.store.core.errors import LeaseNotFound, LeaseTtlTooLarge
-from pybernetes.services.store.core.lease import SLACK, TTL_MAX_S, TTL_MIN_S, Leases
+from pybernetes.services.store.core.lease import HEAP_SLACK, TTL_MAX_S, TTL_MIN_S, Leases
 
 
 def test_short_ttl_is_raised_to_the_minimum() -> None:
@@ -56,9 +56,9 @@ def test_restart_resets_deadlines_to_the_new_leaders_clock() -> None:
 
 def test_removed_leases_do_not_leak_heap_entries() -> None:
     leases = Leases()
-    for _ in range(5 * SLACK):
+    for _ in range(5 * HEAP_SLACK):
         leases.grant(1, 3_600, now_ms=0)
         leases.remove(1)
-    assert len(leases._deadlines) <= SLACK + 2
+    assert len(leases._deadlines) <= HEAP_SLACK + 2
     leases.grant(1, 3_600, now_ms=0)
     assert leases.due(3_600_000, limit=10) == (1,)
