@@ -34,10 +34,10 @@ class Session:
 
     def __init__(self, start: pb.ExecStart, protocols: Sequence[str]) -> None:
         """`protocols` are the SPDY subprotocols that the client offers."""
-        self._start = start
-        self._protocols = protocols
-        self._idle = Idle()
-        """The idle timeout: `limited` raises Disconnected if `touch` is not called for too long."""
+        self._start_request = start
+        self._offered_protocols = protocols
+        self._idle_timeout = Idle()
+        """Its `limited` raises Disconnected if `touch` is not called for too long."""
 
     async def run(self, agent: "pb_grpc.NodeAgentAsyncStub", opening: Opening) -> None:
         """Start the session at the agent, then upgrade the client.
@@ -45,8 +45,8 @@ class Session:
         Raises ApiError if it cannot start.
         """
         try:
-            async with self._idle.limited():
-                call = await start_session(agent, self._start)
+            async with self._idle_timeout.limited():
+                call = await start_session(agent, self._start_request)
                 try:
                     await self._upgrade_and_relay(call, opening)
                 finally:
@@ -63,12 +63,12 @@ class Session:
             socket = opening.websocket(
                 channels.WEBSOCKET_PROTOCOLS, message_bytes_max=channels.MESSAGE_BYTES_MAX
             )
-            console = WebSocketConsole(socket, self._start)
+            console = WebSocketConsole(socket, self._start_request)
             with suppress(Disconnected):
                 await console.send_initial_message()
             await self._relay(call, console)
             return
-        spdy_console = SpdyConsole(opening, self._start, self._protocols)
+        spdy_console = SpdyConsole(opening, self._start_request, self._offered_protocols)
         async with TaskGroup() as tasks:
             receiving = tasks.create_task(spdy_console.run(), name="exec-receive")
             await spdy_console.wait_for_streams()
@@ -82,14 +82,14 @@ class Session:
         """
         try:
             async with TaskGroup() as tasks:
-                inputs = tasks.create_task(self._relay_input(call, console), name="exec-input")
+                input_task = tasks.create_task(self._relay_input(call, console), name="exec-input")
                 await self._relay_output(call, console)
-                inputs.cancel()
+                input_task.cancel()
         except ExceptionGroup as group:
             error = _primary_error(group)
             if isinstance(error, MessageTooBig):
                 # Report it as a failed command: the official clients ignore WebSocket close codes.
-                status = channels.exit_status(self._start.command, code=1, error=str(error))
+                status = channels.exit_status(self._start_request.command, code=1, error=str(error))
             elif isinstance(error, grpc.aio.AioRpcError):
                 status = to_api_error(error).to_status()
             else:
@@ -98,10 +98,10 @@ class Session:
 
     async def _relay_input(self, call: Any, console: Console) -> None:
         """Forward all of the client's input, then ask the agent to end the call."""
-        start = self._start
+        start = self._start_request
         async with aclosing(console.inputs()) as inputs:
             async for message in inputs:
-                self._idle.touch()
+                self._idle_timeout.touch()
                 if message.channel == RESIZE:
                     size = channels.terminal_size(message.data)
                     if size is not None and start.tty:
@@ -117,24 +117,28 @@ class Session:
         await send_input(call, pb.ExecInput(detach=True))
 
     async def _relay_output(self, call: Any, console: Console) -> None:
-        start = self._start
+        start = self._start_request
         while (output := await call.read()) is not grpc.aio.EOF:
             match output.WhichOneof("output"):
                 case "stdout":
-                    await self._send(console, STDOUT, output.stdout, is_wanted=start.stdout)
+                    await self._send_output(console, STDOUT, output.stdout, is_wanted=start.stdout)
                 case "stderr":
-                    await self._send(console, STDERR, output.stderr, is_wanted=start.stderr)
+                    await self._send_output(console, STDERR, output.stderr, is_wanted=start.stderr)
                 case "exit":
-                    end = output.exit
-                    await console.finish(channels.exit_status(start.command, end.code, end.error))
+                    status = channels.exit_status(
+                        start.command, code=output.exit.code, error=output.exit.error
+                    )
+                    await console.finish(status)
                     return
 
-    async def _send(self, console: Console, channel: int, data: bytes, *, is_wanted: bool) -> None:
+    async def _send_output(
+        self, console: Console, channel: int, data: bytes, *, is_wanted: bool
+    ) -> None:
         """Send output, or drop it if the client has left: its input may still be on the way."""
         with suppress(Disconnected):
             if is_wanted:
                 await console.send(channel, data)
-            self._idle.touch()
+            self._idle_timeout.touch()
 
 
 async def start_session(agent: "pb_grpc.NodeAgentAsyncStub", start: pb.ExecStart) -> Any:
@@ -146,11 +150,11 @@ async def start_session(agent: "pb_grpc.NodeAgentAsyncStub", start: pb.ExecStart
     try:
         await call.write(pb.ExecInput(start=start))
         async with asyncio.timeout(START_TIMEOUT_S):
-            first = await call.read()
-        if first is grpc.aio.EOF:
+            first_output = await call.read()
+        if first_output is grpc.aio.EOF:
             raise Internal("the node agent closed the session before it started")
-        if first.exit.error:
-            raise Internal(first.exit.error)
+        if first_output.exit.error:
+            raise Internal(first_output.exit.error)
         has_started = True
     except TimeoutError:
         raise Timeout("timed out waiting for the node agent to start the session") from None

@@ -5,9 +5,8 @@ pair of streams, one for data and one for errors. Other clients use a websocket 
 per port, which carry one connection per port. Source: Kubernetes
 staging/src/k8s.io/kubelet/pkg/cri/streaming/portforward.
 
-Either way, `_relay` copies each connection between a `Wire`, which leads to the client, and a
-`Tunnel`, which leads through the node agent to the pod's port. `Opening` is the client's HTTP
-request to upgrade the connection.
+Either way, `_relay` copies each connection between its `ClientSide` and a `Tunnel`, which leads
+through the node agent to the pod's port. `Opening` is the client's HTTP upgrade request.
 """
 
 import asyncio
@@ -38,8 +37,8 @@ from .spdy import SocketPipe, SpdySession, SpdyStream
 from .tunnels import Tunnel, tunnel
 
 PROTOCOL = "portforward.k8s.io"
-TUNNELLED = f"SPDY/3.1+{PROTOCOL}"
-WEBSOCKET_PROTOCOLS = (TUNNELLED, channels.V4, channels.V4_BASE64)
+SPDY_OVER_WEBSOCKET = f"SPDY/3.1+{PROTOCOL}"
+WEBSOCKET_PROTOCOLS = (SPDY_OVER_WEBSOCKET, channels.V4, channels.V4_BASE64)
 
 STREAMS_MAX = 2_000
 """Two streams per open connection."""
@@ -60,7 +59,7 @@ if TYPE_CHECKING:
     Agent = pb_grpc.NodeAgentAsyncStub
 
 
-class Wire(Protocol):
+class ClientSide(Protocol):
     """The client side of one forwarded connection."""
 
     can_half_close: bool
@@ -88,23 +87,23 @@ class PortForward:
 
     def __init__(self, pod: pb.ForwardStart, ports: Sequence[int], protocols: Sequence[str]):
         """`ports` and `protocols` are those that the client requested."""
-        self._pod = pod
+        self._start_template = pod
         self._ports = ports
         self._protocols = protocols
-        self._idle = Idle()
+        self._idle_timeout = Idle()
 
     async def run(self, agent: "Agent", opening: Opening) -> None:
         """Serve until the client disconnects. Raises ApiError if the session cannot start."""
-        async with self._idle.limited():  # times out unless traffic keeps calling `idle.touch()`
+        async with self._idle_timeout.limited():
             if opening.upgrade != "websocket":
                 await self._run_spdy(agent, self._upgrade_to_spdy(opening))
                 return
-            if not self._ports and TUNNELLED not in sockets.protocols(opening.request):
+            if not self._ports and SPDY_OVER_WEBSOCKET not in sockets.protocols(opening.request):
                 raise BadRequest("at least one port is required")
             socket = opening.websocket(
                 WEBSOCKET_PROTOCOLS, message_bytes_max=channels.MESSAGE_BYTES_MAX
             )
-            if socket.protocol == TUNNELLED:
+            if socket.protocol == SPDY_OVER_WEBSOCKET:
                 await self._run_spdy(agent, SocketPipe(socket))
             else:
                 # Clients disconnect right after their last write. That must not cancel this task
@@ -119,23 +118,24 @@ class PortForward:
 
     async def _run_spdy(self, agent: "Agent", pipe: Pipe) -> None:
         session = SpdySession(pipe, streams_max=STREAMS_MAX)
-        pairs: dict[str, _Pair] = {}
+        pairs: dict[str, _StreamPair] = {}
         try:
             async with TaskGroup() as tasks, aclosing(session.opened()) as streams:
                 async for stream in streams:
-                    kind = stream.headers.get("streamtype", "")
+                    stream_type = stream.headers.get("streamtype", "")
                     port = _parse_port(stream.headers.get("port", ""))
-                    if kind not in ("data", "error") or port is None:
+                    if stream_type not in ("data", "error") or port is None:
                         await stream.reset(frames.PROTOCOL_ERROR)
                         continue
-                    key = _request_id(stream, kind)
-                    pair = pairs.get(key)
+                    request_id = _request_id(stream, stream_type)
+                    pair = pairs.get(request_id)
                     if pair is None:
-                        pair = pairs[key] = _Pair(port)
+                        pair = _StreamPair(port)
+                        pairs[request_id] = pair
                         serving = self._serve_pair(agent, pair)
                         pair.task = tasks.create_task(serving, name="port-forward")
-                        pair.task.add_done_callback(partial(_remove_pair, pairs, key))
-                    pair.add(kind, stream)
+                        pair.task.add_done_callback(partial(_remove_pair, pairs, request_id))
+                    pair.add(stream_type, stream)
                 # The session has ended, so end its connections.
                 for pair in pairs.values():
                     if pair.task is not None:
@@ -143,7 +143,7 @@ class PortForward:
         except* Disconnected as group:
             log.debug("session aborted", why=str(group.exceptions[0]))
 
-    async def _serve_pair(self, agent: "Agent", pair: "_Pair") -> None:
+    async def _serve_pair(self, agent: "Agent", pair: "_StreamPair") -> None:
         """Forward one connection, once both of its streams are open."""
         try:
             try:
@@ -153,9 +153,9 @@ class PortForward:
                 for stream in pair.streams.values():
                     await stream.reset(frames.PROTOCOL_ERROR)
                 return
-            message = await self._forward(agent, pair.port, _StreamWire(data_stream))
-            if message:
-                await error_stream.write(message.encode())
+            error_text = await self._forward(agent, pair.port, _SpdyClientSide(data_stream))
+            if error_text:
+                await error_stream.write(error_text.encode())
             await data_stream.end()
             await error_stream.end()
             # Discard remaining input, which would block the whole session if left unread.
@@ -164,14 +164,14 @@ class PortForward:
         except Disconnected as error:
             log.debug("connection aborted", why=str(error))
 
-    async def _forward(self, agent: "Agent", port: int, wire: Wire) -> str:
+    async def _forward(self, agent: "Agent", port: int, client_side: ClientSide) -> str:
         """Forward one connection until it ends; return an error message, or ""."""
         start = pb.ForwardStart()
-        start.CopyFrom(self._pod)
+        start.CopyFrom(self._start_template)
         start.port = port
         try:
-            async with tunnel(agent, start) as upstream:
-                await _relay(wire, upstream, self._idle)
+            async with tunnel(agent, start) as pod_side:
+                await _relay(client_side, pod_side, self._idle_timeout)
         except (ApiError, grpc.aio.AioRpcError) as error:
             text = error.message if isinstance(error, ApiError) else error.details()
             log.info("port-forward failed", pod=start.pod, port=port, why=text)
@@ -183,28 +183,35 @@ class PortForward:
         framing = channels.framing(socket.protocol)
         # The i-th port has the data channel 2i and the error channel 2i + 1. The first message on
         # both is the port number.
-        wires = [_ChannelWire(socket, framing, 2 * index) for index in range(len(self._ports))]
-        for wire, port in zip(wires, self._ports, strict=True):
-            for channel in (wire.channel, wire.channel + 1):
+        client_sides = [
+            _ChannelClientSide(socket, framing, data_channel=2 * index)
+            for index in range(len(self._ports))
+        ]
+        for client_side, port in zip(client_sides, self._ports, strict=True):
+            for channel in (client_side.data_channel, client_side.error_channel):
                 await socket.send(framing.encode(channel, port.to_bytes(2, "little")))
         serving = []
         async with TaskGroup() as tasks:
-            for wire, port in zip(wires, self._ports, strict=True):
-                serve_call = self._serve_channel(agent, wire, port)
+            for client_side, port in zip(client_sides, self._ports, strict=True):
+                serve_call = self._serve_channel(agent, client_side, port)
                 serving.append(tasks.create_task(serve_call, name="port-forward"))
-            reading = tasks.create_task(_read_channels(socket, framing, wires), name="reading")
+            reading = tasks.create_task(
+                _read_channels(socket, framing, client_sides), name="reading"
+            )
             await asyncio.wait(serving)
             reading.cancel()
 
-    async def _serve_channel(self, agent: "Agent", wire: "_ChannelWire", port: int) -> None:
-        message = await self._forward(agent, port, wire)
-        wire.abort()
-        if message:
-            await wire.send_error(message)
+    async def _serve_channel(
+        self, agent: "Agent", client_side: "_ChannelClientSide", port: int
+    ) -> None:
+        error_text = await self._forward(agent, port, client_side)
+        client_side.abort()
+        if error_text:
+            await client_side.send_error(error_text)
 
 
 @dataclass(slots=True)
-class _Pair:
+class _StreamPair:
     """The data and error streams of one connection, which are opened separately."""
 
     port: int
@@ -212,9 +219,9 @@ class _Pair:
     task: "asyncio.Task[None] | None" = None
     _changed: asyncio.Event = field(default_factory=asyncio.Event)
 
-    def add(self, kind: str, stream: SpdyStream) -> None:
+    def add(self, stream_type: str, stream: SpdyStream) -> None:
         """Add the data or error stream."""
-        self.streams[kind] = stream
+        self.streams[stream_type] = stream
         self._changed.set()
 
     async def wait_for_streams(self) -> tuple[SpdyStream, SpdyStream]:
@@ -226,29 +233,29 @@ class _Pair:
 
 
 async def _read_channels(
-    socket: Socket, framing: channels.Framing, wires: Sequence["_ChannelWire"]
+    socket: Socket, framing: channels.Framing, client_sides: Sequence["_ChannelClientSide"]
 ) -> None:
     """Dispatch the client's messages to the connections, and EOF when it disconnects."""
-    wires_by_channel = {wire.channel: wire for wire in wires}
+    sides_by_channel = {side.data_channel: side for side in client_sides}
     try:
         async with aclosing(sockets.channel_input(socket, framing)) as chunks:
             async for channel, data in chunks:
-                if channel in wires_by_channel:
-                    await wires_by_channel[channel].feed(data)
+                if channel in sides_by_channel:
+                    await sides_by_channel[channel].feed(data)
     except MessageTooBig as error:
-        for wire in wires:
-            await wire.send_error(str(error))
-            wire.abort()
-    for wire in wires:
-        await wire.feed(b"")
+        for client_side in client_sides:
+            await client_side.send_error(str(error))
+            client_side.abort()
+    for client_side in client_sides:
+        await client_side.feed(b"")
 
 
-def _remove_pair(pairs: dict[str, _Pair], key: str, _: object) -> None:
-    pairs.pop(key, None)
+def _remove_pair(pairs: dict[str, _StreamPair], request_id: str, _: object) -> None:
+    pairs.pop(request_id, None)
 
 
-class _StreamWire:
-    """A `Wire` over a SPDY stream."""
+class _SpdyClientSide:
+    """A `ClientSide` over a SPDY stream."""
 
     can_half_close = True
 
@@ -262,18 +269,19 @@ class _StreamWire:
         await self._stream.broken.wait()
 
 
-class _ChannelWire:
-    """A `Wire` over a pair of websocket channels, which cannot be half-closed."""
+class _ChannelClientSide:
+    """A `ClientSide` over a pair of websocket channels, which cannot be half-closed."""
 
     can_half_close = False
 
-    def __init__(self, socket: Socket, framing: channels.Framing, channel: int) -> None:
-        self.channel = channel
+    def __init__(self, socket: Socket, framing: channels.Framing, data_channel: int) -> None:
+        self.data_channel = data_channel
+        self.error_channel = data_channel + 1
         self._input: asyncio.Queue[bytes] = asyncio.Queue(QUEUED_CHUNKS_MAX)
         self._broken = asyncio.Event()
         self._socket = socket
         self._framing = framing
-        self._deadline: asyncio.TimerHandle | None = None
+        self._abort_timer: asyncio.TimerHandle | None = None
 
     async def feed(self, data: bytes) -> None:
         """Queue the client's input, waiting while the queue is full; b"" means EOF."""
@@ -283,8 +291,8 @@ class _ChannelWire:
     def abort(self) -> None:
         """End the connection, and discard its input, which would block the other ports."""
         self._broken.set()
-        if self._deadline is not None:
-            self._deadline.cancel()
+        if self._abort_timer is not None:
+            self._abort_timer.cancel()
         while not self._input.empty():
             self._input.get_nowait()
 
@@ -294,15 +302,15 @@ class _ChannelWire:
     async def write(self, data: bytes) -> None:
         """Send output, or drop it if the client has left: its input may still be on the way."""
         try:
-            for message in self._framing.messages(self.channel, data):
+            for message in self._framing.messages(self.data_channel, data):
                 await self._socket.send(message)
         except Disconnected:
-            if self._deadline is None:
-                self._deadline = asyncio.get_running_loop().call_later(DROP_OUTPUT_S, self.abort)
+            if self._abort_timer is None:
+                self._abort_timer = asyncio.get_running_loop().call_later(DROP_OUTPUT_S, self.abort)
 
     async def send_error(self, text: str) -> None:
         with suppress(Disconnected):  # nobody is left to tell
-            await self._socket.send(self._framing.encode(self.channel + 1, text.encode()))
+            await self._socket.send(self._framing.encode(self.error_channel, text.encode()))
 
     async def end(self) -> None:
         """Abort the connection: the client can only see EOF when the websocket closes."""
@@ -312,33 +320,37 @@ class _ChannelWire:
         await self._broken.wait()
 
 
-async def _relay(wire: Wire, upstream: Tunnel, idle: Idle) -> None:
+async def _relay(client_side: ClientSide, pod_side: Tunnel, idle: Idle) -> None:
     """Relay both ways until both sides reach EOF or either aborts."""
     try:
         async with TaskGroup() as tasks:
-            watch = tasks.create_task(_raise_on_abort(wire), name="port-forward-watch")
-            sending = tasks.create_task(_send(wire, upstream, idle), name="port-forward-send")
-            while data := await upstream.read():
+            abort_watcher = tasks.create_task(
+                _raise_on_abort(client_side), name="port-forward-watch"
+            )
+            sending = tasks.create_task(
+                _copy_to_pod(client_side, pod_side, idle), name="port-forward-send"
+            )
+            while data := await pod_side.read():
                 idle.touch()
-                await wire.write(data)
-            await wire.end()
+                await client_side.write(data)
+            await client_side.end()
             await sending
-            watch.cancel()
+            abort_watcher.cancel()
     except* Disconnected as group:
         log.debug("connection aborted", why=str(group.exceptions[0]))
 
 
-async def _send(wire: Wire, upstream: Tunnel, idle: Idle) -> None:
-    while data := await wire.read():
+async def _copy_to_pod(client_side: ClientSide, pod_side: Tunnel, idle: Idle) -> None:
+    while data := await client_side.read():
         idle.touch()
-        await upstream.write(data)
-    await upstream.end()
-    if not wire.can_half_close:
-        await upstream.close()
+        await pod_side.write(data)
+    await pod_side.end()
+    if not client_side.can_half_close:
+        await pod_side.close()
 
 
-async def _raise_on_abort(wire: Wire) -> None:
-    await wire.until_broken()
+async def _raise_on_abort(client_side: ClientSide) -> None:
+    await client_side.until_broken()
     raise Disconnected("the client aborted the connection")
 
 
@@ -364,11 +376,11 @@ def _parse_port(text: str) -> int | None:
     return port if 0 < port <= 65535 else None
 
 
-def _request_id(stream: SpdyStream, kind: str) -> str:
+def _request_id(stream: SpdyStream, stream_type: str) -> str:
     """Return the request ID that both streams of a pair share."""
     request_id = stream.headers.get("requestid")
     if request_id:
         return request_id
     # Old clients send no request ID, so use the error stream's number. The data stream directly
     # follows it, and a client's stream numbers go up in steps of 2.
-    return str(stream.number if kind == "error" else stream.number - 2)
+    return str(stream.number if stream_type == "error" else stream.number - 2)

@@ -55,7 +55,7 @@ class SpdyStream:
         """Set when the client resets the stream or disconnects."""
         self._session = session
         self._unread = bytearray()
-        self._changed = asyncio.Event()
+        self._data_or_eof = asyncio.Event()
 
     @property
     def is_full(self) -> bool:
@@ -65,8 +65,8 @@ class SpdyStream:
     async def read(self) -> bytes:
         """Return the next received bytes, or b"" at EOF."""
         while not self._unread and not self.is_eof:
-            self._changed.clear()
-            await self._changed.wait()
+            self._data_or_eof.clear()
+            await self._data_or_eof.wait()
         data = bytes(self._unread)
         self._unread.clear()
         self._session.on_consumed()
@@ -97,7 +97,7 @@ class SpdyStream:
         """Buffer received data."""
         self._unread += data
         self.is_eof = self.is_eof or ends
-        self._changed.set()
+        self._data_or_eof.set()
 
     def abort(self) -> None:
         """Mark the stream as aborted and wake its reader."""
@@ -112,7 +112,7 @@ class SpdySession:
         self.connection = Connection(is_server=True, streams_max=streams_max)
         self._pipe = pipe
         self._streams: dict[int, SpdyStream] = {}
-        self._consumed = asyncio.Event()
+        self._may_resume_reading = asyncio.Event()
 
     async def opened(self) -> AsyncGenerator[SpdyStream, None]:
         """Yield each stream that the client opens, until it disconnects.
@@ -154,11 +154,11 @@ class SpdySession:
         """Remove a stream that is closed in both directions."""
         if not self.connection.is_open(number):
             self._streams.pop(number, None)
-            self._consumed.set()
+            self._may_resume_reading.set()
 
     def on_consumed(self) -> None:
         """Wake the read loop after a stream's data was consumed."""
-        self._consumed.set()
+        self._may_resume_reading.set()
 
     async def _flush_if_connected(self) -> None:
         with suppress(Disconnected):  # what the client sent before it left can still be read
@@ -179,5 +179,5 @@ class SpdySession:
     async def _wait_for_readers(self) -> None:
         """Apply backpressure: wait while any stream has too much unread data."""
         while any(stream.is_full for stream in self._streams.values()):
-            self._consumed.clear()
-            await self._consumed.wait()
+            self._may_resume_reading.clear()
+            await self._may_resume_reading.wait()

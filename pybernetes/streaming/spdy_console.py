@@ -39,7 +39,7 @@ CLOSE_TIMEOUT_S = 5.0
 """How long to wait for the client to disconnect after the exit status."""
 QUEUED_INPUTS_MAX = 16
 
-_CHANNELS = {
+_CHANNEL_BY_STREAM_TYPE = {
     "stdin": STDIN,
     "stdout": STDOUT,
     "stderr": STDERR,
@@ -84,24 +84,23 @@ class SpdyConsole:
         self._streams: dict[int, SpdyStream] = {}
         self._inputs: asyncio.Queue[Input | None] = asyncio.Queue(QUEUED_INPUTS_MAX)
         """The client's input. None follows the last item, once the client has disconnected."""
-        self._changed = asyncio.Event()
-        """Set when the client opens a stream or disconnects."""
+        self._opened_or_disconnected = asyncio.Event()
         self._disconnected = asyncio.Event()
 
     async def run(self) -> None:
         """Accept streams, and read all the input that the client sends until it disconnects."""
         async with TaskGroup() as tasks:
             async for stream in self._session.opened():
-                channel = _CHANNELS.get(stream.headers.get("streamtype", ""))
+                channel = _CHANNEL_BY_STREAM_TYPE.get(stream.headers.get("streamtype", ""))
                 if channel is None or channel in self._streams:
                     await stream.reset(frames.PROTOCOL_ERROR)
                     continue
                 self._streams[channel] = stream
-                self._changed.set()
+                self._opened_or_disconnected.set()
                 if channel in (STDIN, RESIZE):
-                    tasks.create_task(self._read(channel, stream))
+                    tasks.create_task(self._queue_input(channel, stream))
             self._disconnected.set()
-            self._changed.set()
+            self._opened_or_disconnected.set()
         await self._inputs.put(None)
 
     async def wait_for_streams(self) -> None:
@@ -111,8 +110,8 @@ class SpdyConsole:
                 while not self._required_channels <= self._streams.keys():
                     if self._disconnected.is_set():
                         raise Disconnected("the client disconnected")
-                    self._changed.clear()
-                    await self._changed.wait()
+                    self._opened_or_disconnected.clear()
+                    await self._opened_or_disconnected.wait()
         except TimeoutError:
             raise Disconnected("timed out waiting for client streams") from None
 
@@ -138,7 +137,7 @@ class SpdyConsole:
             async with asyncio.timeout(CLOSE_TIMEOUT_S):
                 await self._disconnected.wait()
 
-    async def _read(self, channel: int, stream: SpdyStream) -> None:
+    async def _queue_input(self, channel: int, stream: SpdyStream) -> None:
         while data := await stream.read():
             await self._inputs.put(Input(channel, data))
         # CLOSE reports a clean end of stdin. A stream is `broken` after a reset or a disconnect.

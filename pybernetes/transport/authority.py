@@ -19,22 +19,21 @@ FRAME_HEADER_BYTES: Final = 9
 LENGTH_BYTES: Final = 3
 TYPE_OFFSET: Final = 3
 FLAGS_OFFSET: Final = 4
-HEADERS: Final = 1
-"""The type of a HEADERS frame. PADDED and PRIORITY are two of its flags."""
-PADDED = 0x8
-PRIORITY = 0x20
+HEADERS_FRAME_TYPE: Final = 1
+PADDED_FLAG = 0x8
+PRIORITY_FLAG = 0x20
 PRIORITY_BYTES: Final = 5
 FRAME_BYTES_MAX: Final = 16 << 10
 """The maximum frame size that we advertise; a longer frame is left to libnghttp2."""
 
-AUTHORITY: Final = 1
+AUTHORITY_INDEX: Final = 1
 """The index of `:authority` in HPACK's static table."""
 
-SLASH = 0b011000
-DASH = 0b010110
+SLASH_CODE = 0b011000
+DASH_CODE = 0b010110
 """The Huffman codes of `/` and `-`."""
 
-LAST_CODES: Final = ((5, 0x09), (6, 0x2D), (7, 0x7B), (8, 0xFD))
+HIGHEST_CODES: Final = ((5, 0x09), (6, 0x2D), (7, 0x7B), (8, 0xFD))
 """Pairs of a length in bits and the highest Huffman code of that length.
 
 HPACK's codes ascend with their length. So bits whose value is above the highest code are the start
@@ -45,55 +44,54 @@ of a longer code. These four lengths cover a URL's characters.
 class AuthorityRepair:
     """Filters a connection's input, replacing slashes in `:authority` with dashes."""
 
-    __slots__ = ("_buffer", "_is_needed", "_skip_bytes", "is_over")
+    __slots__ = ("_buffer", "_has_repaired", "_skip_bytes", "can_be_bypassed")
 
     def __init__(self) -> None:
         self._buffer = b""
         """The start of a frame that cannot be examined until more of it has arrived."""
         self._skip_bytes = PREFACE_BYTES
         """How many of the next bytes pass unchanged: the preface, or a frame of no interest."""
-        self._is_needed = False
-        """Whether a request of this connection has needed a repair."""
-        self.is_over = False
-        """No more repairs are needed, so the filter can be bypassed."""
+        self._has_repaired = False
+        self.can_be_bypassed = False
+        """Whether the first request needed no repair, so that later ones are not examined."""
 
     def feed(self, data: bytes) -> bytes:
         """Return the filtered bytes; a HEADERS frame is buffered until it is complete."""
         data = self._buffer + data if self._buffer else data
         self._buffer = b""
-        ready: list[bytes] = []
+        output: list[bytes] = []
         offset = 0
         while offset < len(data):
             if self._skip_bytes:
                 end = min(len(data), offset + self._skip_bytes)
                 self._skip_bytes -= end - offset
-                ready.append(data[offset:end])
+                output.append(data[offset:end])
                 offset = end
                 continue
             length = int.from_bytes(data[offset : offset + LENGTH_BYTES], "big")
             end = offset + FRAME_HEADER_BYTES + length
             if len(data) < offset + FRAME_HEADER_BYTES:
                 break  # the frame's header is incomplete
-            if data[offset + TYPE_OFFSET] != HEADERS or length > FRAME_BYTES_MAX:
+            if data[offset + TYPE_OFFSET] != HEADERS_FRAME_TYPE or length > FRAME_BYTES_MAX:
                 self._skip_bytes = end - offset
                 continue
             if len(data) < end:
                 break  # the frame's payload is incomplete
-            ready.append(self._repair(data[offset:end]))
+            output.append(self._filter_headers_frame(data[offset:end]))
             offset = end
-            if self.is_over:
-                ready.append(data[offset:])
-                return b"".join(ready)
+            if self.can_be_bypassed:
+                output.append(data[offset:])
+                return b"".join(output)
         self._buffer = data[offset:]
-        return b"".join(ready)
+        return b"".join(output)
 
-    def _repair(self, frame: bytes) -> bytes:
+    def _filter_headers_frame(self, frame: bytes) -> bytes:
         """Repair a HEADERS frame. If the first one needs no repair, the filter is finished."""
         repaired = _repair_frame(frame)
         if repaired != frame:
-            self._is_needed = True
-        elif not self._is_needed:
-            self.is_over = True
+            self._has_repaired = True
+        elif not self._has_repaired:
+            self.can_be_bypassed = True
         return repaired
 
 
@@ -116,19 +114,19 @@ def _find_authority(frame: bytes) -> tuple[int, int, bool] | None:
     flags = frame[FLAGS_OFFSET]
     offset = FRAME_HEADER_BYTES
     end = len(frame)
-    if flags & PADDED:
+    if flags & PADDED_FLAG:
         end -= frame[offset]  # the payload's first byte is the length of the padding
         offset += 1
-    if flags & PRIORITY:
+    if flags & PRIORITY_FLAG:
         offset += PRIORITY_BYTES
     while offset < end:
-        first = frame[offset]
-        if first & 0x80:  # a reference to a header in a table
+        first_byte = frame[offset]  # its top bits tell the kind of entry
+        if first_byte & 0x80:  # a reference to a header in a table
             _, offset = _read_integer(frame, offset, prefix_bits=7)
-        elif first & 0xE0 == 0x20:  # a change of the table's size
+        elif first_byte & 0xE0 == 0x20:  # a change of the table's size
             _, offset = _read_integer(frame, offset, prefix_bits=5)
         else:  # a header with a literal value
-            is_added_to_table = first & 0x40
+            is_added_to_table = first_byte & 0x40
             name_index, offset = _read_integer(
                 frame, offset, prefix_bits=6 if is_added_to_table else 4
             )
@@ -137,7 +135,7 @@ def _find_authority(frame: bytes) -> tuple[int, int, bool] | None:
                 offset += length
             is_huffman = bool(frame[offset] & 0x80)
             length, offset = _read_integer(frame, offset, prefix_bits=7)
-            if name_index == AUTHORITY:
+            if name_index == AUTHORITY_INDEX:
                 return offset, offset + length, is_huffman
             offset += length
     return None
@@ -172,8 +170,9 @@ def _without_slashes(value: bytes, *, is_huffman: bool) -> bytes:
     while symbol := _next_code(bits, remaining_bits):
         length, code = symbol
         remaining_bits -= length
-        if code == SLASH:  # codes of different lengths have different values
-            bits ^= (SLASH ^ DASH) << remaining_bits  # flip the bits in which the two differ
+        if code == SLASH_CODE:  # codes of different lengths have different values
+            differing_bits = SLASH_CODE ^ DASH_CODE
+            bits ^= differing_bits << remaining_bits
     return bits.to_bytes(len(value), "big")
 
 
@@ -182,9 +181,9 @@ def _next_code(bits: int, remaining_bits: int) -> tuple[int, int] | None:
 
     None means padding, or a character that cannot be in a URL.
     """
-    for length, last_code in LAST_CODES:
+    for length, highest_code in HIGHEST_CODES:
         if length <= remaining_bits:
             code = (bits >> (remaining_bits - length)) & ((1 << length) - 1)
-            if code <= last_code:
+            if code <= highest_code:
                 return length, code
     return None

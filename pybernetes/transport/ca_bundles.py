@@ -24,9 +24,9 @@ class CaBundle:
     def __init__(self, file: Path) -> None:
         """Read the file. Raises OSError."""
         self._file = file.absolute()
-        self._stamp = self._stamp_now()
+        self._loaded_stamp = self._read_file_stamp()
         self._pem = file.read_bytes()
-        self._removals = 0
+        self._removal_count = 0
         self._pollers: dict[asyncio.AbstractEventLoop, _Poller] = {}
 
     def newest(self) -> bytes:
@@ -34,8 +34,8 @@ class CaBundle:
 
         If the file is missing or damaged, return its last valid content.
         """
-        stamp = self._stamp_now()
-        if stamp != self._stamp:
+        stamp = self._read_file_stamp()
+        if stamp != self._loaded_stamp:
             try:
                 pem = self._file.read_bytes()
                 # Validate the certificates by loading them into a throwaway context.
@@ -45,36 +45,38 @@ class CaBundle:
             except OSError:  # out of descriptors, for example: try again next time
                 return self._pem
             else:
-                if distinct(self._pem) - distinct(pem):
-                    self._removals += 1
+                old_cas = distinct(self._pem)
+                new_cas = distinct(pem)
+                if not old_cas.issubset(new_cas):
+                    self._removal_count += 1
                 self._pem = pem
-            self._stamp = stamp
+            self._loaded_stamp = stamp
         return self._pem
 
     def removals(self) -> int:
         """Return how many reloads have removed a CA. Callers use it to detect withdrawn trust."""
         self.newest()  # reloads the file, which updates the count
-        return self._removals
+        return self._removal_count
 
     def follow(self, on_change: Callable[[], None]) -> Callable[[], None]:
         """Call `on_change` within CHECK_S of each change; return the function that stops this."""
         loop = asyncio.get_running_loop()
         if loop not in self._pollers:
-            self._pollers[loop] = _Poller(self._version)
-        self._pollers[loop].followers[on_change] = self._version()
+            self._pollers[loop] = _Poller(self._read_version)
+        self._pollers[loop].version_by_follower[on_change] = self._read_version()
         return partial(self._unfollow, loop, on_change)
 
     def _unfollow(self, loop: asyncio.AbstractEventLoop, on_change: Callable[[], None]) -> None:
         if (poller := self._pollers.get(loop)) is not None:
-            poller.followers.pop(on_change, None)
-            if not poller.followers:
+            poller.version_by_follower.pop(on_change, None)
+            if not poller.version_by_follower:
                 self._pollers.pop(loop).timer.cancel()
 
-    def _version(self) -> object:
+    def _read_version(self) -> object:
         """Return a value that changes whenever the trusted certificates do."""
-        return self.newest(), self._removals
+        return self.newest(), self._removal_count
 
-    def _stamp_now(self) -> object:
+    def _read_file_stamp(self) -> object:
         """Return a value that changes when the file does; None if it is missing."""
         try:
             file_stat = self._file.stat()
@@ -86,9 +88,9 @@ class CaBundle:
 class _Poller:
     """One timer for all followers of a bundle on an event loop."""
 
-    def __init__(self, version: Callable[[], object]) -> None:
-        self._version = version
-        self.followers: dict[Callable[[], None], object] = {}
+    def __init__(self, read_version: Callable[[], object]) -> None:
+        self._read_version = read_version
+        self.version_by_follower: dict[Callable[[], None], object] = {}
         """The last version delivered to each follower."""
         self.timer = self._schedule()
 
@@ -98,27 +100,28 @@ class _Poller:
 
     def _check(self) -> None:
         self.timer = self._schedule()
-        version = self._version()
-        for on_change in list(self.followers):
-            # An earlier follower may have removed this one.
-            if self.followers.get(on_change, version) != version:
-                self.followers[on_change] = version
+        version = self._read_version()
+        for on_change in list(self.version_by_follower):
+            if on_change not in self.version_by_follower:
+                continue  # an earlier callback has removed this follower
+            if self.version_by_follower[on_change] != version:
+                self.version_by_follower[on_change] = version
                 on_change()
 
 
 def ca_bundle(file: Path) -> CaBundle:
     """Return the bundle that the process shares for a file. Raises OSError."""
     # Only the directory is resolved, so a file that is a symlink can get a new target.
-    return _shared(file.parent.resolve() / file.name)
+    return _cached_bundle(file.parent.resolve() / file.name)
 
 
 @lru_cache(maxsize=100)
-def _shared(file: Path) -> CaBundle:
+def _cached_bundle(file: Path) -> CaBundle:
     return CaBundle(file)
 
 
 def distinct(pem: bytes) -> set[bytes]:
-    """Return the certificates of a bundle in a form that can be compared."""
+    """Return the set of certificates in a bundle, without whitespace, so that they compare."""
     return {b"".join(certificate.split()) for certificate in certificates_in(pem)}
 
 

@@ -3,9 +3,8 @@
 A stub asks the `Channel` for one `MultiCallable` per gRPC method. Calling that starts a `Call`.
 Parameters that are unused here exist only to match grpc.aio's signatures.
 
-The channel's `Connector` owns the connection. `connector.wait(waiter)` does not block: it queues a
-waiter, usually a call, and starts connecting. Later the connector calls the waiter's `begin` with
-the connection, or its `unavailable` on failure. `connector.forget(waiter)` takes it off the queue.
+The channel's `Connector` owns the connection. Without a connection, a call becomes a *waiter*: the
+connector later calls its `on_connected` or its `on_unavailable`.
 """
 
 import asyncio
@@ -128,7 +127,7 @@ class Channel:
     def get_state(self, try_to_connect: bool = False) -> grpc.ChannelConnectivity:
         """Return the connectivity state; with `try_to_connect`, start connecting if idle."""
         if try_to_connect and self.connector.state is State.IDLE:
-            self.connector.wait(_ConnectTrigger())
+            self.connector.add_waiter(_ConnectTrigger())
         return self.connector.state
 
     async def wait_for_state_change(self, last_observed_state: grpc.ChannelConnectivity) -> None:
@@ -139,14 +138,14 @@ class Channel:
     async def channel_ready(self) -> None:
         """Wait until there is a connection."""
         waiter = _ConnectTrigger()
-        self.connector.wait(waiter)
+        self.connector.add_waiter(waiter)
         try:
             while self.connector.connection is None:
                 if self.connector.state is State.SHUTDOWN:
                     raise grpc.aio.UsageError(CLOSED)
                 await self.connector.state_changed()
         finally:
-            self.connector.forget(waiter)
+            self.connector.remove_waiter(waiter)
 
     def fail_over(self) -> None:
         """Send new calls to another server, if one responds."""
@@ -165,10 +164,10 @@ class _ConnectTrigger:
 
     wait_for_ready = True
 
-    def begin(self, connection: ClientConnection) -> None:
+    def on_connected(self, connection: ClientConnection) -> None:
         """Do nothing."""
 
-    def unavailable(self, details: str) -> None:
+    def on_unavailable(self, details: str) -> None:
         """Keep waiting."""
 
 
@@ -188,9 +187,8 @@ class MultiCallable:
         self._serializer = None if serializer is bytes else serializer
         self._deserializer = None if deserializer is bytes else deserializer
         self._loop: asyncio.AbstractEventLoop | None = None
-        # The headers that all calls share, and the connection for which they were built.
-        self._connection: ClientConnection | None = None
-        self._headers: list[tuple[bytes, bytes]] = []
+        self._common_headers_connection: ClientConnection | None = None
+        self._common_headers: list[tuple[bytes, bytes]] = []
 
     @property
     def loop(self) -> asyncio.AbstractEventLoop:
@@ -209,9 +207,9 @@ class MultiCallable:
 
     def headers(self, connection: ClientConnection, call: Call) -> list[tuple[bytes, bytes]]:
         """Return a request's headers: the cached per-connection ones, then the call's own."""
-        if connection is not self._connection:
-            self._connection = connection
-            self._headers = [
+        if connection is not self._common_headers_connection:
+            self._common_headers_connection = connection
+            self._common_headers = [
                 (b":method", b"POST"),
                 (b":scheme", self.channel.scheme),
                 (b":path", self.path),
@@ -223,18 +221,18 @@ class MultiCallable:
             ]
         timeout_s = call.timeout_s
         if timeout_s is None and not call.metadata:
-            return self._headers
-        headers = self._headers + call.metadata
+            return self._common_headers
+        headers = self._common_headers + call.metadata
         if timeout_s is not None:
             # The value differs per call: indexing it would evict shared headers from HPACK's table.
             headers.append(NeverIndexedHeader(b"grpc-timeout", encode_timeout(timeout_s)))
         return headers
 
-    def wait(self, call: Call) -> None:
-        self.channel.connector.wait(call)
+    def queue_for_connection(self, call: Call) -> None:
+        self.channel.connector.add_waiter(call)
 
-    def forget(self, call: Call) -> None:
-        self.channel.connector.forget(call)
+    def remove_from_queue(self, call: Call) -> None:
+        self.channel.connector.remove_waiter(call)
 
     def run(self, main: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
         """Start a task that sends a call's requests."""
@@ -253,7 +251,7 @@ class MultiCallable:
         elif self.channel.connector.state is State.SHUTDOWN:
             raise grpc.aio.UsageError(CLOSED)
         else:
-            self.channel.connector.wait(call)
+            self.channel.connector.add_waiter(call)
         return call
 
 

@@ -7,10 +7,10 @@ So a connection's context is switched when the client's certificate is read, bef
 it:
 
 1. A connection starts with `initial_context`, whose callback sees each handshake message.
-2. At the Certificate message, `refusal` verifies the chain. It replays it to `_strict` in a
+2. At the Certificate message, `refusal` verifies the chain. It replays the chain in a second
    handshake in memory, so OpenSSL is the only verifier. The result is cached.
-3. With a valid chain, the connection continues with `_valid`, which has our CAs. With any other,
-   it gets a new context that trusts only that certificate, and that records the error.
+3. With a valid chain, the connection continues with a context that has our CAs. With any other, it
+   gets a new context that trusts only that certificate, and that records the error.
 4. After the handshake, `client_certificate_of` reads that error from the connection's context.
 
 One kind of client is still disconnected: its certificate has no authority key identifier, and its
@@ -33,8 +33,8 @@ CACHE_TTL_S: Final = 600.0
 
 _NO_CHECK_TIME: Final = 0x200000
 """OpenSSL's X509_V_FLAG_NO_CHECK_TIME: validity periods are checked beforehand."""
-_HANDSHAKE = 22  # the content type of a TLS record
-_CERTIFICATE = 11  # the type of a handshake message
+_HANDSHAKE_RECORD = 22  # the content type of a TLS record
+_CERTIFICATE_MESSAGE = 11  # the type of a handshake message
 _RECORD_START: Final = b"\x16\x03\x03"  # a handshake record of TLS 1.2
 _LENGTH_BYTES: Final = 3
 _RECORD_BYTES_MAX: Final = 1 << 14
@@ -42,7 +42,7 @@ _FOR_ANY_USE: Final = bytes.fromhex("300830060604551d2500")
 """The trust data that OpenSSL appends to a certificate that is trusted for any usage."""
 
 
-class _VerifiedContext(ssl.SSLContext):
+class _FinalContext(ssl.SSLContext):
     """The context that a connection switches to after the client's Certificate message."""
 
     refusal: str = ""
@@ -68,12 +68,13 @@ class ClientCertVerifier:
         """Take the CAs of clients (PEM), and the server's own certificate."""
         self._key_pair = key_pair
         self._now_s = now_s
-        self._strict: ssl.SSLContext = self._context(ssl.SSLContext, ca)
-        self._strict.maximum_version = ssl.TLSVersion.TLSv1_2  # TLS 1.2 sends certificates in clear
-        self._valid: ssl.SSLContext = self._context(_VerifiedContext, ca)
-        self._hello = b""
+        self._verifying_context: ssl.SSLContext = self._new_server_context(ssl.SSLContext, ca)
+        # TLS 1.2 sends certificates unencrypted, so a chain can be replayed without any keys.
+        self._verifying_context.maximum_version = ssl.TLSVersion.TLSv1_2
+        self._context_for_valid_chains: ssl.SSLContext = self._new_server_context(_FinalContext, ca)
+        self._replayed_hello = b""
         """The ClientHello that starts each in-memory handshake; made on first use."""
-        self._verdicts: BoundedCache[tuple[bytes, ...], tuple[str, float]] = BoundedCache()
+        self._cached_refusals: BoundedCache[tuple[bytes, ...], tuple[str, float]] = BoundedCache()
         """By chain, its verification error ("" if it is valid) and when that result expires."""
         self.initial_context: ReloadingContext = self._new_initial_context(ca)
         """The server context that requests client certificates and accepts any client."""
@@ -81,36 +82,36 @@ class ClientCertVerifier:
     @property
     def contexts(self) -> tuple[ssl.SSLContext, ...]:
         """The long-lived contexts that present the server's certificate."""
-        return self._strict, self._valid, self.initial_context
+        return self._verifying_context, self._context_for_valid_chains, self.initial_context
 
     def refusal(self, chain: Sequence[bytes]) -> str:
         """Return the verification error for a certificate chain (DER), or "" if it is valid."""
         now_s = self._now_s()
         key = tuple(chain)
-        # A chain that is not in the cache counts as already expired.
-        verdict, until_s = self._verdicts.get(key, ("", now_s))
-        if now_s < until_s:
-            return verdict
-        verdict = self._verify(chain)
-        self._verdicts.put(key, (verdict, now_s + CACHE_TTL_S))
-        return verdict
+        if (cached := self._cached_refusals.get(key)) is not None:
+            refusal, expires_s = cached
+            if now_s < expires_s:
+                return refusal
+        refusal = self._verify(chain)
+        self._cached_refusals.put(key, (refusal, now_s + CACHE_TTL_S))
+        return refusal
 
     def context_for(self, chain: Sequence[bytes]) -> ssl.SSLContext:
         """Return a context in which the handshake succeeds for this client chain."""
-        rejection_reason = self.refusal(chain) if chain else ""
-        if not rejection_reason:
-            return self._valid
-        context = _VerifiedContext(ssl.PROTOCOL_TLS_SERVER)
+        refusal = self.refusal(chain) if chain else ""
+        if not refusal:
+            return self._context_for_valid_chains
+        context = _FinalContext(ssl.PROTOCOL_TLS_SERVER)
         load(context, self._key_pair.newest())
         context.set_ciphers("DEFAULT:@SECLEVEL=0")  # a weak key must not abort the handshake either
-        context.refusal = rejection_reason
+        context.refusal = refusal
         _trust_for_any_use(context, chain[0])
         return context
 
     def _new_initial_context(self, ca: bytes) -> _InitialContext:
-        context: _InitialContext = self._context(_InitialContext, ca)
+        context: _InitialContext = self._new_server_context(_InitialContext, ca)
         # Load the server's certificate into all three contexts, now and whenever it changes.
-        context.follow(self._key_pair, self._strict, self._valid)
+        context.follow(self._key_pair, self._verifying_context, self._context_for_valid_chains)
         context.verifier = self
         context.verify_flags |= _NO_CHECK_TIME
         context.num_tickets = 0  # a resumed session does not present its chain
@@ -121,8 +122,8 @@ class ClientCertVerifier:
         base._msg_callback.__set__(context, self._on_handshake_message)
         return context
 
-    def _context(self, kind: Any, ca: bytes) -> Any:
-        context = kind(ssl.PROTOCOL_TLS_SERVER)
+    def _new_server_context(self, context_class: Any, ca: bytes) -> Any:
+        context = context_class(ssl.PROTOCOL_TLS_SERVER)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         trust(context, ca)
         context.verify_mode = ssl.CERT_OPTIONAL
@@ -133,20 +134,20 @@ class ClientCertVerifier:
         self, tls: Any, direction: str, version: int, content: int, kind: int, message: bytes
     ) -> None:
         """Inspect each handshake message before OpenSSL processes it."""
-        if content == _HANDSHAKE and kind == _CERTIFICATE and direction == "read":
-            chain = _certificates(message, is_tls13=version == ssl.TLSVersion.TLSv1_3)
+        if content == _HANDSHAKE_RECORD and kind == _CERTIFICATE_MESSAGE and direction == "read":
+            chain = _parse_certificate_message(message, is_tls13=version == ssl.TLSVersion.TLSv1_3)
             tls.context = self.context_for(chain)  # the new context has no callback
 
     def _verify(self, chain: Sequence[bytes]) -> str:
-        """Replay a chain to the strict context; return the error, or "" if it is valid."""
+        """Replay a chain to the verifying context; return the error, or "" if it is valid."""
         incoming = ssl.MemoryBIO()
-        server = self._strict.wrap_bio(incoming, ssl.MemoryBIO(), server_side=True)
-        self._hello = self._hello or _client_hello()
-        incoming.write(self._hello)
+        server = self._verifying_context.wrap_bio(incoming, ssl.MemoryBIO(), server_side=True)
+        self._replayed_hello = self._replayed_hello or _client_hello()
+        incoming.write(self._replayed_hello)
         try:
             server.do_handshake()
         except ssl.SSLWantReadError:
-            incoming.write(_certificate_message(chain))
+            incoming.write(_format_certificate_message(chain))
         try:
             server.do_handshake()
         except ssl.SSLWantReadError:
@@ -168,8 +169,10 @@ def client_certificate_of(tls: ssl.SSLObject | None) -> tuple[bytes | None, byte
         return None, None, ""
     if isinstance(tls.context, _InitialContext):  # a resumed session: no certificate was sent
         tls.context = tls.context.verifier.context_for((certificate,))
-    rejection_reason = tls.context.refusal if isinstance(tls.context, _VerifiedContext) else ""
-    return (None, certificate, rejection_reason) if rejection_reason else (certificate, None, "")
+    refusal = tls.context.refusal if isinstance(tls.context, _FinalContext) else ""
+    if refusal:
+        return None, certificate, refusal
+    return certificate, None, ""
 
 
 def chain_of(tls: ssl.SSLObject) -> list[bytes]:
@@ -202,11 +205,11 @@ def _client_hello() -> bytes:
     raise AssertionError("the handshake finished without a server")
 
 
-def _certificate_message(chain: Sequence[bytes]) -> bytes:
+def _format_certificate_message(chain: Sequence[bytes]) -> bytes:
     """Encode a chain as a TLS 1.2 Certificate message. Source: RFC 5246, section 7.4.2."""
     certificate_list = b"".join(_length_prefixed(certificate) for certificate in chain)
     # The inner length is that of the certificate list, and the outer that of the message body.
-    message = bytes([_CERTIFICATE]) + _length_prefixed(_length_prefixed(certificate_list))
+    message = bytes([_CERTIFICATE_MESSAGE]) + _length_prefixed(_length_prefixed(certificate_list))
     records = []
     for offset in range(0, len(message), _RECORD_BYTES_MAX):
         part = message[offset : offset + _RECORD_BYTES_MAX]
@@ -218,7 +221,7 @@ def _length_prefixed(content: bytes) -> bytes:
     return len(content).to_bytes(_LENGTH_BYTES, "big") + content
 
 
-def _certificates(message: bytes, *, is_tls13: bool) -> list[bytes]:
+def _parse_certificate_message(message: bytes, *, is_tls13: bool) -> list[bytes]:
     """Return the certificates (DER) in a message, leaf first; stop at malformed data.
 
     Source: RFC 5246, section 7.4.2, and RFC 8446, section 4.4.2.

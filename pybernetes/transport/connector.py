@@ -43,18 +43,20 @@ class Waiter(Protocol):
 
     wait_for_ready: bool
 
-    def begin(self, connection: ClientConnection) -> None:
+    def on_connected(self, connection: ClientConnection) -> None:
         """Proceed on this connection."""
 
-    def unavailable(self, details: str) -> None:
+    def on_unavailable(self, details: str) -> None:
         """Fail because no connection can be established."""
 
 
-def _for_one_server(limits: Limits) -> Limits:
+def _limits_without_failover(limits: Limits) -> Limits:
     """Return the limits for a connection that has no other server to fail over to."""
     if limits.suspect_s is None:  # these limits are not for failover
         return limits
-    return CLIENT_LIMITS if limits.keepalive_s else replace(CLIENT_LIMITS, keepalive_s=None)
+    if limits.keepalive_s:
+        return CLIENT_LIMITS
+    return replace(CLIENT_LIMITS, keepalive_s=None)  # pings stay disabled
 
 
 class Connector:
@@ -74,25 +76,24 @@ class Connector:
         """
         self._limits = limits
         self._targets = targets
-        self._tls = tls
-        self._context: ssl.SSLContext | None = None
-        """The TLS context of the newest connection."""
+        self._get_tls = tls
+        self._newest_context: ssl.SSLContext | None = None
         self._certificate_check_at = 0.0
         self._server_name = server_name
-        self._connection: ClientConnection | None = None
+        self._current: ClientConnection | None = None
         """The connection for new calls."""
-        self._connections: dict[ClientConnection, str] = {}
+        self._target_by_connection: dict[ClientConnection, str] = {}
         """The target of every open connection, including the draining ones."""
-        self._waiting: dict[Waiter, None] = {}
+        self._waiters: dict[Waiter, None] = {}
         """The calls that wait for a connection, as an ordered set."""
-        self._task: asyncio.Task[None] | None = None
+        self._connect_task: asyncio.Task[None] | None = None
         self._probes: dict[ClientConnection, asyncio.Task[None]] = {}
         """Tasks that probe other servers, keyed by the unresponsive connection."""
         self._state = State.IDLE
         self._state_changed: asyncio.Event | None = None
         self._backoff_s = BACKOFF_MIN_S
         self._retry_at = 0.0
-        self._error = ""
+        self._last_error = ""
 
     @property
     def state(self) -> grpc.ChannelConnectivity:
@@ -102,55 +103,55 @@ class Connector:
     @property
     def connection(self) -> ClientConnection | None:
         """The connection, if one is ready for requests and has the current certificate."""
-        if self._tls is not None and (now := time.monotonic()) >= self._certificate_check_at:
+        if self._get_tls is not None and (now := time.monotonic()) >= self._certificate_check_at:
             self._certificate_check_at = now + CERTIFICATE_CHECK_S
-            if self._connection is not None and self._tls() is not self._context:
-                self._close_superseded()
+            if self._current is not None and self._get_tls() is not self._newest_context:
+                self._close_draining_connections()
                 self.renew()
-        connection = self._connection
+        connection = self._current
         return connection if connection is not None and connection.is_usable else None
 
-    def wait(self, waiter: Waiter) -> None:
+    def add_waiter(self, waiter: Waiter) -> None:
         """Give the waiter a connection as soon as there is one, or fail it."""
         connection = self.connection
         if connection is not None:
-            waiter.begin(connection)
+            waiter.on_connected(connection)
             return
         loop = asyncio.get_running_loop()
         is_backing_off = self._state is State.TRANSIENT_FAILURE and loop.time() < self._retry_at
         if is_backing_off and not waiter.wait_for_ready:
-            waiter.unavailable(self._error)
+            waiter.on_unavailable(self._last_error)
             return
-        self._waiting[waiter] = None
-        if self._task is None:
-            self._task = loop.create_task(self._connect(loop))
-            self._task.add_done_callback(self._on_task_done)
+        self._waiters[waiter] = None
+        if self._connect_task is None:
+            self._connect_task = loop.create_task(self._connect_for_waiters(loop))
+            self._connect_task.add_done_callback(self._on_task_done)
 
-    def forget(self, waiter: Waiter) -> None:
-        """Remove a waiter."""
-        self._waiting.pop(waiter, None)
+    def remove_waiter(self, waiter: Waiter) -> None:
+        """Remove a waiter, if it is still queued."""
+        self._waiters.pop(waiter, None)
 
     def renew(self) -> None:
         """Make the next call open a new connection; calls in flight finish on the old one."""
-        connection = self._connection
+        connection = self._current
         if connection is not None:
             self._on_draining(connection)
             connection.leave()  # it closes after its last open request
 
     def fail_over(self) -> None:
         """Send new calls to another server, if one responds."""
-        if self._connection is not None and self._targets.may_switch():
-            self._targets.failed(self._connections[self._connection])
+        if self._current is not None and self._targets.may_switch():
+            self._targets.record_failure(self._target_by_connection[self._current])
             self.renew()
 
-    def _close_superseded(self) -> None:
+    def _close_draining_connections(self) -> None:
         """Close all connections but the current one, when the certificate is replaced.
 
         Those were already draining, but a long watch can keep such a connection open indefinitely.
         """
-        for connection in list(self._connections):
-            if connection is not self._connection:
-                connection.reason = "the connection's client certificate was replaced twice"
+        for connection in list(self._target_by_connection):
+            if connection is not self._current:
+                connection.close_reason = "the connection's client certificate was replaced twice"
                 connection.close()
 
     async def state_changed(self) -> None:
@@ -165,21 +166,21 @@ class Connector:
         try:
             await self._close_gracefully(grace)
         finally:
-            for connection in list(self._connections):
+            for connection in list(self._target_by_connection):
                 connection.abort()
         await self._wait_all_closed(CLOSE_TIMEOUT_S)
 
     async def _close_gracefully(self, grace: float | None) -> None:
-        for task in filter(None, [self._task, *self._probes.values()]):
+        for task in filter(None, [self._connect_task, *self._probes.values()]):
             task.cancel()
             await asyncio.wait([task])
-        for waiter in list(self._waiting):
-            waiter.unavailable("Channel is closed.")
-        self._waiting.clear()
-        for connection in list(self._connections):
+        for waiter in list(self._waiters):
+            waiter.on_unavailable("Channel is closed.")
+        self._waiters.clear()
+        for connection in list(self._target_by_connection):
             connection.leave()
         await self._wait_all_closed(grace or 0.0)
-        for connection in list(self._connections):
+        for connection in list(self._target_by_connection):
             for stream in connection.streams:
                 cancel: Any = getattr(stream.handler, "cancel", None)
                 if cancel is not None:
@@ -193,100 +194,102 @@ class Connector:
         deadline = asyncio.get_running_loop().time() + timeout_s
         try:
             async with asyncio.timeout_at(deadline):
-                while self._connections:
+                while self._target_by_connection:
                     await self.state_changed()
         except TimeoutError:
             return
 
     # --- connecting ---
 
-    async def _connect(self, loop: asyncio.AbstractEventLoop) -> None:
+    async def _connect_for_waiters(self, loop: asyncio.AbstractEventLoop) -> None:
         """Try all targets, retrying with backoff while there are waiters."""
-        while self._waiting:
+        while self._waiters:
             self._set_state(State.CONNECTING)
-            connection = await self._connect_first(loop, self._targets.in_order())
+            connection = await self._connect_to_any(loop, self._targets.in_order())
             if connection is not None:
                 self._backoff_s = BACKOFF_MIN_S
-                self._connection = connection
-                self._targets.connected()
+                self._current = connection
+                self._targets.record_connection()
                 self._set_state(State.READY)
-                waiting = list(self._waiting)
-                self._waiting = {}
-                for waiter in waiting:
-                    waiter.begin(connection)
+                waiters = list(self._waiters)
+                self._waiters = {}
+                for waiter in waiters:
+                    waiter.on_connected(connection)
                 continue
             delay_s = self._backoff_s
             self._backoff_s = min(BACKOFF_MAX_S, 2 * delay_s)
             self._retry_at = loop.time() + delay_s
             self._set_state(State.TRANSIENT_FAILURE)
-            for waiter in [waiter for waiter in self._waiting if not waiter.wait_for_ready]:
-                del self._waiting[waiter]
-                waiter.unavailable(self._error)
-            if self._waiting:
+            for waiter in [waiter for waiter in self._waiters if not waiter.wait_for_ready]:
+                del self._waiters[waiter]
+                waiter.on_unavailable(self._last_error)
+            if self._waiters:
                 await asyncio.sleep(delay_s)
-        # clear immediately: a waiter arriving before the done callback needs a new task
-        self._task = None
+        # Clear this now: a waiter that arrives before the done callback runs needs a new task.
+        self._connect_task = None
 
     def _on_task_done(self, task: "asyncio.Task[None]") -> None:
         """Forget a finished task, and raise its exception so that the event loop logs it."""
-        if self._task is task:
-            self._task = None
+        if self._connect_task is task:
+            self._connect_task = None
         if not task.cancelled():
             task.result()
 
-    async def _connect_first(
+    async def _connect_to_any(
         self, loop: asyncio.AbstractEventLoop, targets: list[str]
     ) -> ClientConnection | None:
         """Try the targets in order; one that is slow to respond does not hold up the next."""
-        self._error = self._targets.problem  # "", unless the file that lists them is unusable
+        self._last_error = self._targets.file_error  # usually ""
         if len(targets) == 1:
-            return await self._attempt(loop, targets[0])
+            return await self._try_target(loop, targets[0])
         attempts: list[asyncio.Task[ClientConnection | None]] = []
-        first: ClientConnection | None = None
+        winner: ClientConnection | None = None
         try:
-            while first is None and (targets or not all(task.done() for task in attempts)):
+            while winner is None and (targets or not all(task.done() for task in attempts)):
                 if targets:
-                    attempts.append(loop.create_task(self._attempt(loop, targets.pop(0))))
+                    attempts.append(loop.create_task(self._try_target(loop, targets.pop(0))))
                 # Start the next attempt when one has failed, or after STAGGER_S at the latest.
                 await asyncio.wait(
                     [task for task in attempts if not task.done()],
                     timeout=STAGGER_S if targets else None,
                     return_when=asyncio.FIRST_COMPLETED,
                 )
-                results = (task.result() for task in attempts if task.done())
-                first = next(filter(None, results), None)
+                connections = (task.result() for task in attempts if task.done())
+                winner = next(filter(None, connections), None)  # a failed attempt returns None
         finally:
             # Cancel the attempts that still run, and close every connection but the winner.
             for attempt in attempts:
                 was_running = attempt.cancel()
                 connection = None if was_running else attempt.result()
-                if connection is not None and connection is not first:
+                if connection is not None and connection is not winner:
                     connection.close()
-        return first if first is not None and first.is_usable else None
+        return winner if winner is not None and winner.is_usable else None
 
-    async def _attempt(
+    async def _try_target(
         self, loop: asyncio.AbstractEventLoop, target: str
     ) -> ClientConnection | None:
-        """Connect to one target; on failure, note the reason in `_error` and return None."""
+        """Connect to one target; on failure, note the reason in `_last_error` and return None."""
         try:
             async with asyncio.timeout(self._limits.connect_timeout_s):
-                return await self._open(loop, target)
+                return await self._open_connection(loop, target)
         except TimeoutError:
             reason = "no response"
         except OSError as error:  # includes ssl.SSLError and ConnectionError
             reason = error.strerror or str(error) or type(error).__name__
         except UnicodeError:
             reason = "invalid host name"
-        self._error = f"failed to connect to all addresses; last error: {target}: {reason}"
+        self._last_error = f"failed to connect to all addresses; last error: {target}: {reason}"
         return None
 
-    async def _open(self, loop: asyncio.AbstractEventLoop, target: str) -> ClientConnection:
+    async def _open_connection(
+        self, loop: asyncio.AbstractEventLoop, target: str
+    ) -> ClientConnection:
         """Connect to one target and wait for its SETTINGS."""
         ready: asyncio.Future[None] = loop.create_future()
 
-        def lost(connection: ClientConnection) -> None:
+        def on_lost(connection: ClientConnection) -> None:
             if not ready.done():
-                ready.set_exception(ConnectionError(connection.reason))
+                ready.set_exception(ConnectionError(connection.close_reason))
                 ready.exception()  # stops asyncio from logging it if `ready` is never awaited
             self._on_lost(connection)
 
@@ -295,20 +298,20 @@ class Connector:
                 ready.set_result(None)
 
         connection = ClientConnection(
-            _for_one_server(self._limits),
+            _limits_without_failover(self._limits),
             on_ready=on_ready,
-            on_lost=lost,
+            on_lost=on_lost,
             on_goaway=self._on_draining,
             on_silent=self._on_unresponsive,
         )
         transport: asyncio.BaseTransport
-        self._context = self._tls() if self._tls else None
+        self._newest_context = self._get_tls() if self._get_tls else None
         if target.startswith("unix:"):
             transport, _ = await loop.create_unix_connection(
                 lambda: connection,
                 target.removeprefix("unix:").removeprefix("//"),
-                ssl=self._context,
-                server_hostname=(self._server_name or "localhost") if self._tls else None,
+                ssl=self._newest_context,
+                server_hostname=(self._server_name or "localhost") if self._get_tls else None,
             )
         else:
             host, _, port = target.rpartition(":")
@@ -317,13 +320,13 @@ class Connector:
                 lambda: connection,
                 host,
                 int(port),
-                ssl=self._context,
-                server_hostname=(self._server_name or host) if self._tls else None,
+                ssl=self._newest_context,
+                server_hostname=(self._server_name or host) if self._get_tls else None,
             )
             # The connection calls `before_tick` once in each keepalive period.
-            connection.before_tick = partial(self._prepare_failover, connection, transport)
+            connection.before_tick = partial(self._apply_failover_limits, connection, transport)
             connection.before_tick()
-        self._connections[connection] = target
+        self._target_by_connection[connection] = target
         try:
             await ready
         except asyncio.CancelledError:  # another server was faster, or the attempt timed out
@@ -332,10 +335,10 @@ class Connector:
         if not connection.is_usable:
             transport.abort()
         elif connection.limits.suspect_s is not None:
-            connection.restart_keepalive()  # else the first period lasts the handshake timeout
+            connection.restart_keepalive()  # or the first ping would wait for the handshake timeout
         return connection
 
-    def _prepare_failover(
+    def _apply_failover_limits(
         self, connection: ClientConnection, transport: asyncio.BaseTransport
     ) -> None:
         """Apply the limits for failover once there is another server.
@@ -353,20 +356,21 @@ class Connector:
         """Return the `:authority` for requests on this connection."""
         if self._server_name is not None:
             return self._server_name
-        target = self._connections.get(connection, "localhost")
+        target = self._target_by_connection.get(connection, "localhost")
         return "localhost" if target.startswith("unix:") else target
 
     def _on_unresponsive(self, connection: ClientConnection) -> None:
         """Probe other servers when a ping is overdue: the peer is frozen or busy."""
         if connection not in self._probes and self._state is not State.SHUTDOWN:
-            probe = self._probes[connection] = connection.loop.create_task(self._probe(connection))
+            probe = connection.loop.create_task(self._probe(connection))
+            self._probes[connection] = probe
             probe.add_done_callback(lambda _: self._on_task_done(self._probes.pop(connection)))
 
     async def _probe(self, silent: ClientConnection) -> None:
         """Abort an unresponsive connection, but only if another server responds first."""
-        target = self._connections.get(silent)
+        target = self._target_by_connection.get(silent)
         others = [address for address in self._targets.in_order() if address != target]
-        other = await self._connect_first(silent.loop, others)
+        other = await self._connect_to_any(silent.loop, others)
         if other is not None:
             other.close()
             if silent.is_silent:
@@ -374,24 +378,27 @@ class Connector:
 
     def _on_draining(self, connection: ClientConnection) -> None:
         """Stop using a draining connection; the next call opens a new one."""
-        if connection is self._connection:
-            self._connection = None
+        if connection is self._current:
+            self._current = None
             self._set_state(State.IDLE)
 
     def _on_lost(self, connection: ClientConnection) -> None:
         """Remove a closed connection; its target is tried last for a while."""
-        target = self._connections.pop(connection, None)
-        if connection is self._connection:
-            self._connection = None
+        target = self._target_by_connection.pop(connection, None)
+        if connection is self._current:
+            self._current = None
             self._set_state(State.IDLE)
             if target is not None:
-                self._targets.failed(target)
+                self._targets.record_failure(target)
         elif self._state is State.SHUTDOWN:
-            self._set_state(State.SHUTDOWN)  # wakes `_wait_all_closed`
+            self._wake_observers()  # `_wait_all_closed` is one
 
     def _set_state(self, state: grpc.ChannelConnectivity) -> None:
         if self._state is not State.SHUTDOWN:
             self._state = state
+        self._wake_observers()
+
+    def _wake_observers(self) -> None:
         if self._state_changed is not None:
             self._state_changed.set()
             self._state_changed = None

@@ -11,7 +11,7 @@ import grpc
 
 from .http2 import ServerStream
 from .inbox import Inbox
-from .messages import prefix, too_large
+from .messages import UNCOMPRESSED, pack_prefix, too_large
 from .metadata import Pairs, from_headers, to_headers
 from .methods import Method
 from .peer import Peer, auth_context, peer_name
@@ -30,21 +30,21 @@ class Context:
     Initial values are class attributes, because setting them per call takes time.
     """
 
-    _code: grpc.StatusCode | None = None
-    _details = ""
-    _trailing: Sequence[tuple[str, Any]] = ()
-    _metadata: tuple[tuple[str, Any], ...] | None = None
+    _status_code: grpc.StatusCode | None = None
+    _status_details = ""
+    _trailing_metadata: Sequence[tuple[str, Any]] = ()
+    _request_metadata: tuple[tuple[str, Any], ...] | None = None
     _deadline: float | None = None
-    _timer: asyncio.TimerHandle | None = None  # fires at the deadline
-    _callbacks: list[Callable[[Any], None]] | None = None
+    _deadline_timer: asyncio.TimerHandle | None = None
+    _done_callbacks: list[Callable[[Any], None]] | None = None
     _has_aborted = False
-    _inbox: Inbox | None = None  # the queue of streamed requests; None for a unary request
+    _request_inbox: Inbox | None = None  # None for a method with a single request
     _drained: asyncio.Future[None] | None = None  # resolved when a blocked `write` may go on
-    _has_responded = False  # the response's headers have been sent
+    _has_sent_headers = False
     _is_finished = False
     _is_cancelled = False
 
-    # The subclass sets these, and also `_deadline`, `_timer`, `_inbox` and `_is_cancelled`.
+    # The subclass sets these, and also the deadline, the inbox and `_is_cancelled`.
     _stream: ServerStream
     _method: Method
     _send_max: int
@@ -57,11 +57,11 @@ class Context:
 
         One task reads at a time.
         """
-        if self._inbox is None:
+        if self._request_inbox is None:
             raise grpc.aio.UsageError(
                 "a unary request cannot be read: it was passed to the handler"
             )
-        message = await self._inbox.get(self._stream)
+        message = await self._request_inbox.get(self._stream)
         if message is not None:
             return self._method.parse(message)
         if self._is_cancelled:
@@ -83,7 +83,7 @@ class Context:
         """Send one response; wait while the stream's send buffer is full."""
         if self._is_finished:
             raise grpc.aio.UsageError(FINISHED)
-        self._send(self._method.format(message))
+        self._send_message(self._method.format(message))
         stream = self._stream
         while not stream.is_writable and stream.is_open:
             if self._drained is None:
@@ -93,25 +93,25 @@ class Context:
 
     async def send_initial_metadata(self, initial_metadata: Pairs) -> None:
         """Send the response's headers now."""
-        if self._has_responded:
+        if self._has_sent_headers:
             raise grpc.aio.UsageError("Initial metadata already sent")
-        self._respond(to_headers(initial_metadata))
+        self._send_headers(to_headers(initial_metadata))
 
-    def _respond(self, extra: Sequence[tuple[bytes, bytes]] = ()) -> None:
-        self._has_responded = True
+    def _send_headers(self, extra: Sequence[tuple[bytes, bytes]] = ()) -> None:
+        self._has_sent_headers = True
         self._stream.respond((*RESPONSE_HEADERS, *extra))
 
-    def _send(self, raw: Any) -> None:
+    def _send_message(self, raw: Any) -> None:
         """Queue one message, given as bytes or chunks; raise RpcStatus if it is too large."""
         is_chunked = type(raw) is list or type(raw) is tuple
         chunks = raw if is_chunked else (raw,)
         size = sum(map(len, raw)) if is_chunked else len(raw)
         if size > self._send_max:
             raise too_large("SERVER", "Sent", size, self._send_max)
-        if not self._has_responded:
-            self._respond()
+        if not self._has_sent_headers:
+            self._send_headers()
         stream = self._stream
-        head = prefix(0, size)  # 0 means not compressed
+        head = pack_prefix(UNCOMPRESSED, size)
         if size <= SMALL_BYTES:
             stream.send(b"".join((head, *chunks)) if is_chunked else head + raw)
             return
@@ -130,9 +130,9 @@ class Context:
         self._has_aborted = True
         if trailing_metadata:
             self.set_trailing_metadata(trailing_metadata)
-        self._code = grpc.StatusCode.UNKNOWN if code is OK else code
-        self._details = details or self._details
-        self._end()
+        self._status_code = grpc.StatusCode.UNKNOWN if code is OK else code
+        self._status_details = details or self._status_details
+        self._send_status()
         raise grpc.aio.AbortError("Locally aborted.")
 
     async def abort_with_status(self, status: Any) -> NoReturn:
@@ -141,58 +141,58 @@ class Context:
 
     def set_code(self, code: grpc.StatusCode) -> None:
         """Set the status code of a call that is not aborted."""
-        self._code = code
+        self._status_code = code
 
     def set_details(self, details: str) -> None:
         """Set the status message."""
-        self._details = details
+        self._status_details = details
 
     def set_trailing_metadata(self, trailing_metadata: Pairs) -> None:
         """Set the trailing metadata; raise ValueError if it is invalid."""
         pairs = tuple(trailing_metadata)
         to_headers(pairs)  # only to validate them
-        self._trailing = pairs
+        self._trailing_metadata = pairs
 
     def code(self) -> grpc.StatusCode | None:
         """Return the status code set so far."""
-        return self._code
+        return self._status_code
 
     def details(self) -> str:
         """Return the status message set so far."""
-        return self._details
+        return self._status_details
 
     def trailing_metadata(self) -> Sequence[tuple[str, Any]]:
         """Return the trailing metadata set so far."""
-        return self._trailing
+        return self._trailing_metadata
 
-    def _end(self) -> None:
+    def _send_status(self) -> None:
         """Send the status and finish the call."""
         if self._is_finished:
             return
-        code = OK if self._code is None else self._code
-        # The value of a StatusCode is a pair of its number and its name.
-        trailers = [(b"grpc-status", b"%d" % code.value[0])]
-        if self._details:
-            trailers.append((b"grpc-message", encode_details(self._details)))
-        trailers += to_headers(self._trailing)
-        if self._has_responded:
+        code = OK if self._status_code is None else self._status_code
+        code_number, _code_name = code.value
+        trailers = [(b"grpc-status", b"%d" % code_number)]
+        if self._status_details:
+            trailers.append((b"grpc-message", encode_details(self._status_details)))
+        trailers += to_headers(self._trailing_metadata)
+        if self._has_sent_headers:
             self._stream.trailers(trailers)
         else:
             # gRPC's "Trailers-Only" response: headers and status in one block.
             self._stream.respond((*RESPONSE_HEADERS, *trailers), end=True)
-        self._finish()
+        self._clean_up()
 
-    def _finish(self) -> None:
+    def _clean_up(self) -> None:
         """Mark the call as finished, and wake its reader, writer and callbacks."""
         self._is_finished = True
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
-        if self._inbox is not None:
-            self._inbox.end()
+        if self._deadline_timer is not None:
+            self._deadline_timer.cancel()
+            self._deadline_timer = None
+        if self._request_inbox is not None:
+            self._request_inbox.end()
         self._wake_writer()
-        callbacks = self._callbacks
-        self._callbacks = None
+        callbacks = self._done_callbacks
+        self._done_callbacks = None
         for callback in callbacks or ():
             self._loop.call_soon(callback, self)
 
@@ -215,9 +215,9 @@ class Context:
 
     def invocation_metadata(self) -> tuple[tuple[str, Any], ...]:
         """Return the caller's metadata, in order."""
-        if self._metadata is None:
-            self._metadata = from_headers(self._stream.headers)
-        return self._metadata
+        if self._request_metadata is None:
+            self._request_metadata = from_headers(self._stream.headers)
+        return self._request_metadata
 
     def auth_context(self) -> Mapping[str, list[bytes]]:
         """Return the caller's TLS authentication properties."""
@@ -252,9 +252,9 @@ class Context:
 
     def add_done_callback(self, callback: Callable[[Any], None]) -> None:
         """Call back with this context once the call has ended."""
-        if self._callbacks is None:
-            self._callbacks = []
-        self._callbacks.append(callback)
+        if self._done_callbacks is None:
+            self._done_callbacks = []
+        self._done_callbacks.append(callback)
 
     def set_compression(self, compression: grpc.Compression) -> None:
         """Do nothing: responses are never compressed."""

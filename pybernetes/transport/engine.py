@@ -77,7 +77,7 @@ HEADER_BLOCK_BYTES_MAX: Final = 1 << 20
 
 _GOAWAY_START: Final = bytes.fromhex("000008 07 00 00000000 00000000")
 """A GOAWAY frame up to its error code: length, type, flags, stream ID and last stream ID."""
-KEEPALIVE: Final = b"keepaliv"
+KEEPALIVE_PING: Final = b"keepaliv"
 """The payload of our pings, which must have eight bytes."""
 
 
@@ -100,36 +100,33 @@ class Http2Connection(asyncio.Protocol):
                 max_inbound_header_count=limits.headers_max,
             ),
         )
-        self._receive: Callable[[bytes], object] = self.engine.receive_data
+        self._feed_engine: Callable[[bytes], object] = self.engine.receive_data
         """Feeds bytes to the engine. A subclass may replace it, to repair the bytes first."""
         self.is_open = False
         self._transport = CLOSED  # a stand-in while there is no transport
         self._is_receiving = False
         """Whether `data_received` is running, which flushes at its end anyway."""
-        self._is_scheduled = False
-        """Whether a call of `flush` is scheduled."""
+        self._is_flush_scheduled = False
         self._is_write_paused = False
-        self._has_received = False
-        """Whether any bytes have arrived in the current keepalive period."""
-        self._has_settings = False
+        self._has_received_in_period = False
+        self._has_peer_settings = False
         """Whether the peer's SETTINGS have arrived, which completes the handshake."""
-        self._is_ping_pending = False
-        self._control_level = 0.0
+        self._has_sent_ping = False
+        self._control_frame_level = 0.0
         """A leaky bucket: each PING or SETTINGS frame of the peer adds 1, and time drains it."""
-        self._last_control_s = 0.0
+        self._last_control_frame_s = 0.0
         self._stalled_s = 0.0
         """How long writing has been paused, counted in whole keepalive periods."""
-        self._is_suspected = False
-        """Whether `on_ping_overdue` was called for the pending ping."""
-        self._timer: asyncio.TimerHandle | None = None
+        self._has_reported_overdue = False
+        self._tick_timer: asyncio.TimerHandle | None = None
 
     # --- hooks for subclasses ---
 
-    def handle(self, events: list[Event]) -> None:
+    def handle_events(self, events: list[Event]) -> None:
         """Handle the engine's events."""
         raise NotImplementedError
 
-    def flushed(self) -> None:
+    def on_flushed(self) -> None:
         """Hook called after bytes were written: streams may be writable again."""
 
     def on_tick(self) -> None:
@@ -155,20 +152,20 @@ class Http2Connection(asyncio.Protocol):
         self.is_open = True
         self.engine.initiate_connection(self.settings())
         self.engine.set_local_window_size(self.limits.connection_window_bytes)
-        self._timer = self.loop.call_later(self.limits.handshake_timeout_s, self._tick)
+        self._tick_timer = self.loop.call_later(self.limits.handshake_timeout_s, self._tick)
         self.flush()
 
     def data_received(self, data: bytes) -> None:
         """Process received bytes, and send all resulting output in one write."""
         if not self.is_open:
             return
-        self._has_received = True
+        self._has_received_in_period = True
         self._is_receiving = True
         try:
-            self._receive(data)
-            self.handle(self.engine.events())
+            self._feed_engine(data)
+            self.handle_events(self.engine.events())
         except NGH2Error as error:
-            self._fail(error)
+            self._close_after_engine_error(error)
         finally:
             self._is_receiving = False
         self.flush()
@@ -195,16 +192,16 @@ class Http2Connection(asyncio.Protocol):
         """Mark the connection as closed and stop the keepalive timer."""
         self.is_open = False
         self._transport = CLOSED
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
+        if self._tick_timer is not None:
+            self._tick_timer.cancel()
+            self._tick_timer = None
 
     # --- writing ---
 
     def schedule_flush(self) -> None:
         """Schedule one flush for everything queued in this loop iteration."""
-        if not self._is_receiving and not self._is_scheduled:
-            self._is_scheduled = True
+        if not self._is_receiving and not self._is_flush_scheduled:
+            self._is_flush_scheduled = True
             self.loop.call_soon(self.flush)
 
     def schedule_data_flush(self) -> None:
@@ -212,14 +209,14 @@ class Http2Connection(asyncio.Protocol):
 
         Go's gRPC pings whenever it receives data, to estimate the bandwidth-delay product.
         """
-        self._control_level = 0.0
-        if not self._is_receiving and not self._is_scheduled:
-            self._is_scheduled = True
+        self._control_frame_level = 0.0
+        if not self._is_receiving and not self._is_flush_scheduled:
+            self._is_flush_scheduled = True
             self.loop.call_soon(self.flush)
 
     def flush(self) -> None:
         """Write as much as flow control allows."""
-        self._is_scheduled = False
+        self._is_flush_scheduled = False
         if not self.is_open:
             return
         engine = self.engine
@@ -233,14 +230,14 @@ class Http2Connection(asyncio.Protocol):
                 wrote = True
                 events = engine.events()
                 if events:
-                    self.handle(events)
+                    self.handle_events(events)
                 if len(data) < WRITE_CHUNK_BYTES:
                     break
         except NGH2Error as error:
-            self._fail(error)
+            self._close_after_engine_error(error)
             return
         if wrote:
-            self.flushed()
+            self.on_flushed()
 
     def close(self) -> None:
         """Close after flushing the transport's buffer; open calls are lost.
@@ -254,7 +251,7 @@ class Http2Connection(asyncio.Protocol):
         """Close at once."""
         self._transport.abort()
 
-    def goaway(self, code: ErrorCode) -> None:
+    def close_with_goaway(self, code: ErrorCode) -> None:
         """Send GOAWAY with an error code, and close."""
         if self.is_open:
             log.warning("closing connection", code=code.name)
@@ -262,19 +259,19 @@ class Http2Connection(asyncio.Protocol):
             self.flush()
             self.close()
 
-    def queue_frame(self, frame: Callable[[], None]) -> None:
-        """Call `frame`, an engine method that queues a connection-level frame, and flush soon.
+    def queue_frame(self, queue_in_engine: Callable[[], None]) -> None:
+        """Call an engine method that queues a connection-level frame, and flush soon.
 
         If the engine can no longer send, the connection is closed.
         """
         try:
-            frame()
+            queue_in_engine()
         except ConnectionStateError as error:
             log.debug("connection is closing", error=str(error))
             self.close()
         self.schedule_flush()
 
-    def _fail(self, error: NGH2Error) -> None:
+    def _close_after_engine_error(self, error: NGH2Error) -> None:
         """Close after a fatal engine error. The engine cannot send, so GOAWAY is built by hand."""
         if not self.is_open:
             return
@@ -299,65 +296,70 @@ class Http2Connection(asyncio.Protocol):
         if kind is ConnectionClosed:
             self.close()
         elif kind is PingReceived:
-            self._count_control()
+            self._count_control_frame()
         elif kind is SettingsReceived:
-            self._has_settings = True
-            self._count_control()
+            self._has_peer_settings = True
+            self._count_control_frame()
 
-    def _count_control(self) -> None:
+    def _count_control_frame(self) -> None:
         """Count a PING or SETTINGS frame, and close the connection if the peer sends too many."""
         now = self.loop.time()
         level_after_leak = (
-            self._control_level - (now - self._last_control_s) * self.limits.control_per_s
+            self._control_frame_level
+            - (now - self._last_control_frame_s) * self.limits.control_per_s
         )
-        self._control_level = max(0.0, level_after_leak) + 1.0
-        self._last_control_s = now
-        if self._control_level > self.limits.control_burst:
-            self.goaway(ErrorCode.ENHANCE_YOUR_CALM)
+        self._control_frame_level = max(0.0, level_after_leak) + 1.0
+        self._last_control_frame_s = now
+        if self._control_frame_level > self.limits.control_burst:
+            self.close_with_goaway(ErrorCode.ENHANCE_YOUR_CALM)
 
     @property
     def is_silent(self) -> bool:
         """Whether nothing has arrived since our last ping."""
-        return self._is_ping_pending and not self._has_received
+        return self._has_sent_ping and not self._has_received_in_period
 
     def restart_keepalive(self) -> None:
         """Start the next keepalive period now; the peer has responded in the current one."""
-        if self._timer is not None:
-            self._timer.cancel()
+        if self._tick_timer is not None:
+            self._tick_timer.cancel()
             self._tick()
 
     def _tick(self) -> None:
         """Check the peer's liveness, once per keepalive period.
 
-        After a period without input, a ping is sent. If the silence lasts, the peer first becomes a
-        suspect (only with `Limits.suspect_s`), and then the connection is aborted. While writing is
+        After a period without input, a ping is sent. If the silence lasts, the ping is reported as
+        overdue (only with `Limits.suspect_s`), and then the connection is aborted. While writing is
         paused no ping gets through, so the stall timeout applies instead.
         """
-        self._timer = None
+        self._tick_timer = None
         limits = self.limits
-        if not self._has_settings or not self.is_open:  # the handshake timed out, or we failed
+        if not self._has_peer_settings or not self.is_open:  # a handshake timeout, or an error
             self.abort()
             return
         wait_s = limits.keepalive_s or limits.handshake_timeout_s
-        if self._has_received:
-            self._has_received = self._is_ping_pending = self._is_suspected = False
+        if self._has_received_in_period:
+            self._has_received_in_period = False
+            self._has_sent_ping = False
+            self._has_reported_overdue = False
         elif self._is_write_paused:
             self._stalled_s += wait_s
             if self._stalled_s >= limits.stall_timeout_s:
                 self.abort()
                 return
-        elif self._is_ping_pending and limits.suspect_s is not None and not self._is_suspected:
-            self._is_suspected = True
+        elif (
+            self._has_sent_ping and limits.suspect_s is not None and not self._has_reported_overdue
+        ):
+            self._has_reported_overdue = True
             self.on_ping_overdue()
             wait_s = limits.keepalive_timeout_s
-        elif self._is_ping_pending:
+        elif self._has_sent_ping:
             self.abort()
             return
         elif limits.keepalive_s is not None:
-            self._is_ping_pending = True
-            self.queue_frame(partial(self.engine.ping, KEEPALIVE))
+            self._has_sent_ping = True
+            self.queue_frame(partial(self.engine.ping, KEEPALIVE_PING))
             self.flush()
             wait_s = limits.suspect_s or limits.keepalive_timeout_s
         self.on_tick()
         if self.is_open:
-            self._timer = self.loop.call_later(wait_s, self._tick)
+            self._tick_timer = self.loop.call_later(wait_s, self._tick)

@@ -33,7 +33,7 @@ from .streams import MultiplexedConnection, Stream
 
 log = get_logger("http2")
 
-DRAIN: Final = b"draining"
+DRAIN_PING: Final = b"draining"
 """The payload of the ping whose acknowledgement shows that the peer has the shutdown notice."""
 DRAIN_TIMEOUT_S: Final = 1.0
 """How long to wait for the peer to acknowledge the shutdown notice before refusing new streams."""
@@ -96,7 +96,7 @@ class ServerStream(Stream):
         self, connection: "ServerConnection", stream_id: int, headers: tuple[Any, ...]
     ) -> None:
         # This does the work of `Stream.__init__` too, which saves a call per request.
-        self._carrier = self._connection = connection  # `_carrier` is the base class's name for it
+        self._connection: ServerConnection = connection
         self.engine = connection.engine
         self.stream_id = stream_id
         self.headers: tuple[tuple[bytes, bytes], ...] = headers
@@ -148,7 +148,7 @@ class ServerStream(Stream):
             if not self.is_complete:
                 connection.reset_after_flush(self)
 
-    def drained(self) -> None:
+    def on_drained(self) -> None:
         """Notify the handler that the stream is writable."""
         self.handler.writable()
 
@@ -166,8 +166,8 @@ Accept = Callable[[ServerStream], StreamHandler]
 class ServerConnection(MultiplexedConnection):
     """The server side of an HTTP/2 connection.
 
-    The base class reads and writes the socket. It passes incoming bytes to `_receive` and the
-    resulting events to `handle`. It calls `flushed` after writing, and `on_tick` periodically.
+    The base class reads and writes the socket. It passes incoming bytes to `_feed_engine`, and
+    calls `handle_events`, `on_flushed` and `on_tick`.
     """
 
     role = Role.SERVER
@@ -182,24 +182,23 @@ class ServerConnection(MultiplexedConnection):
         anonymous: AnonymousConnections | None = None,
     ) -> None:
         super().__init__(limits or Limits())
-        self._repair = AuthorityRepair()
-        self._receive = self._receive_repaired
+        self._authority_repair = AuthorityRepair()
+        self._feed_engine = self._receive_repaired
         self._anonymous = anonymous or AnonymousConnections()
         """The listener's unauthenticated connections. At its limit, it aborts the oldest one."""
-        self._key = object()
+        self._anonymous_key = object()
         """This connection's key in `_anonymous`; avoids a reference cycle through `peer`."""
         self._on_opened = on_opened
         self._accept = accept
         self._on_closed = on_closed
         self._streams: dict[int, ServerStream] = {}
-        self._waiting = {}
-        """The streams that are blocked from sending, by ID. The base class wakes them."""
-        self._ending: dict[int, ServerStream] = {}
+        self._blocked_streams = {}
+        """The base class adds these streams, and wakes them."""
+        self._early_responses: dict[int, ServerStream] = {}
         """The streams to reset once their early response has been written."""
         self._peer: Peer | None = None
         self._is_draining = False
-        self._is_refusing = False
-        """Whether the final GOAWAY has been sent, so that new streams are refused."""
+        self._has_sent_final_goaway = False
         self._idle_s = 0.0
         self.unfinished_bytes = 0
         """Buffered bytes of incomplete messages; the gRPC server counts and limits them."""
@@ -208,7 +207,7 @@ class ServerConnection(MultiplexedConnection):
     def peer(self) -> Peer:
         """The client of this connection."""
         if self._peer is None:
-            on_authenticated = partial(self._anonymous.discard, self._key)
+            on_authenticated = partial(self._anonymous.discard, self._anonymous_key)
             self._peer = peer_of(self._transport, on_authenticated)
         return self._peer
 
@@ -219,11 +218,11 @@ class ServerConnection(MultiplexedConnection):
 
     def _receive_repaired(self, data: bytes) -> None:
         """Pass bytes to the engine, repairing any `:authority` header that holds a URL."""
-        self.engine.receive_data(self._repair.feed(data))
-        if self._repair.is_over:  # no more repairs are needed, so bypass this method
-            self._receive = self.engine.receive_data
+        self.engine.receive_data(self._authority_repair.feed(data))
+        if self._authority_repair.can_be_bypassed:
+            self._feed_engine = self.engine.receive_data
 
-    def handle(self, events: list[Event]) -> None:
+    def handle_events(self, events: list[Event]) -> None:
         """Dispatch each event to its stream."""
         streams = self._streams
         event: Any
@@ -239,7 +238,7 @@ class ServerConnection(MultiplexedConnection):
                 stream = streams.pop(event.stream_id, None)
                 if stream is not None:
                     self._on_stream_closed(stream, event.error_code)
-            elif kind is PingAcknowledged and event.opaque_data == DRAIN:
+            elif kind is PingAcknowledged and event.opaque_data == DRAIN_PING:
                 self._send_final_goaway()
             else:
                 self.control(event)  # the base class handles all other events
@@ -281,27 +280,27 @@ class ServerConnection(MultiplexedConnection):
         stream.reset(ErrorCode.INTERNAL_ERROR)
 
     def _on_stream_closed(self, stream: ServerStream, code: int) -> None:
-        if self._waiting:
-            self._waiting.pop(stream.stream_id, None)
-        if self._ending:
-            self._ending.pop(stream.stream_id, None)
+        if self._blocked_streams:
+            self._blocked_streams.pop(stream.stream_id, None)
+        if self._early_responses:
+            self._early_responses.pop(stream.stream_id, None)
         stream.close(code)
-        if self._is_refusing and not self._streams:
-            self.loop.call_soon(self._finish)
+        if self._has_sent_final_goaway and not self._streams:
+            self.loop.call_soon(self._flush_and_close_if_idle)
 
     # --- called by streams ---
 
     def reset_after_flush(self, stream: ServerStream) -> None:
         """Record a stream whose response is complete before its request."""
-        self._ending[stream.stream_id] = stream
+        self._early_responses[stream.stream_id] = stream
 
-    def flushed(self) -> None:
+    def on_flushed(self) -> None:
         """Wake writers, and reset streams whose early response has been written."""
-        super().flushed()
-        if self._ending and not self._is_write_paused:
-            for stream in list(self._ending.values()):
+        super().on_flushed()
+        if self._early_responses and not self._is_write_paused:
+            for stream in list(self._early_responses.values()):
                 if stream.queued_bytes == 0:
-                    del self._ending[stream.stream_id]
+                    del self._early_responses[stream.stream_id]
                     if stream.reset_delay_s:
                         self.loop.call_later(stream.reset_delay_s, stream.reset, ErrorCode.NO_ERROR)
                     else:
@@ -319,19 +318,18 @@ class ServerConnection(MultiplexedConnection):
             return
         self._is_draining = True
         self.queue_frame(self.engine.send_shutdown_notice)
-        self.queue_frame(partial(self.engine.ping, DRAIN))
+        self.queue_frame(partial(self.engine.ping, DRAIN_PING))
         self.loop.call_later(DRAIN_TIMEOUT_S, self._send_final_goaway)
 
     def _send_final_goaway(self) -> None:
-        if self._is_refusing or not self.is_open:
+        if self._has_sent_final_goaway or not self.is_open:
             return
-        self._is_refusing = True
+        self._has_sent_final_goaway = True
         self.queue_frame(partial(self.engine.send_goaway, ErrorCode.NO_ERROR))
         if not self._streams:
-            self.loop.call_soon(self._finish)
+            self.loop.call_soon(self._flush_and_close_if_idle)
 
-    def _finish(self) -> None:
-        """Write what is queued, and close the draining connection if it has no streams left."""
+    def _flush_and_close_if_idle(self) -> None:
         self.flush()
         if not self._streams:
             self.close()
@@ -340,8 +338,9 @@ class ServerConnection(MultiplexedConnection):
         """Drain the connection if it has been idle for too long."""
         limits = self.limits
         timeout_s = limits.idle_timeout_s
-        if self._key in self._anonymous:
-            timeout_s = min(timeout_s or limits.anonymous_idle_s, limits.anonymous_idle_s)
+        if self._anonymous_key in self._anonymous:
+            anonymous_s = limits.anonymous_idle_s
+            timeout_s = min(timeout_s, anonymous_s) if timeout_s else anonymous_s
         if self._streams:
             self._idle_s = 0.0
         elif timeout_s is not None:
@@ -356,17 +355,17 @@ class ServerConnection(MultiplexedConnection):
             self._on_opened(self)
         super().connection_made(transport)
         if self.peer.certificate is None:
-            self._anonymous.add(self._key, self.abort)
+            self._anonymous.add(self._anonymous_key, self.abort)
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Close every stream."""
         super().connection_lost(exc)
-        self._receive = self.engine.receive_data  # break the reference cycle
-        self._anonymous.discard(self._key)
+        self._feed_engine = self.engine.receive_data  # break the reference cycle
+        self._anonymous.discard(self._anonymous_key)
         streams = list(self._streams.values())
         self._streams.clear()
-        self._waiting.clear()
-        self._ending.clear()
+        self._blocked_streams.clear()
+        self._early_responses.clear()
         for stream in streams:
             stream.close(None)
         if self._on_closed is not None:

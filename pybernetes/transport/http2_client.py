@@ -1,8 +1,7 @@
 """The HTTP/2 client connection: requests and responses on one connection.
 
 The *engine* implements the protocol without doing I/O: it turns received bytes into events. The
-base class, `MultiplexedConnection`, feeds the engine, passes its events to `handle`, and sends
-keepalive pings. Its method `control` handles the events that concern the whole connection.
+base class feeds the engine, passes its events to `handle_events`, and sends keepalive pings.
 """
 
 from collections.abc import Callable
@@ -52,12 +51,12 @@ class ClientStream(Stream):
     def __init__(
         self, connection: "ClientConnection", stream_id: int, handler: ResponseHandler
     ) -> None:
-        self._carrier = connection
+        self._connection = connection
         self.engine = connection.engine
         self.stream_id = stream_id
         self.handler = handler
 
-    def drained(self) -> None:
+    def on_drained(self) -> None:
         """Notify the handler that the stream is writable."""
         self.handler.writable()
 
@@ -91,11 +90,11 @@ class ClientConnection(MultiplexedConnection):
         self._on_goaway = on_goaway
         self._on_silent = on_silent
         self._streams: dict[int, ClientStream] = {}
-        self._waiting = {}
+        self._blocked_streams = {}
         """The streams whose send queue is full, by ID. The base class adds and wakes them."""
         self._is_ready = False
         self._is_draining = False
-        self.reason = "connection closed by the peer"
+        self.close_reason = "connection closed by the peer"
         """Why the connection ended; reported to the calls that fail with it."""
 
     @property
@@ -124,9 +123,9 @@ class ClientConnection(MultiplexedConnection):
             stream.is_ended = True
         self.schedule_data_flush()
         # After a ping is answered, the keepalive timer still runs until that ping's timeout. A
-        # client with `suspect_s` can fail over, so it restarts the timer to notice silence sooner.
-        is_ping_answered = self._is_ping_pending and self._has_received
-        if is_ping_answered and self.limits.suspect_s is not None:
+        # client that can fail over restarts the timer, to notice silence sooner.
+        is_ping_answered = self._has_sent_ping and self._has_received_in_period
+        if is_ping_answered and self.limits.suspect_s is not None:  # only set for failover
             self.restart_keepalive()
         return stream
 
@@ -138,7 +137,7 @@ class ClientConnection(MultiplexedConnection):
         """Report the silent server to the connection's owner, which may look for another one."""
         self._on_silent(self)
 
-    def handle(self, events: list[Event]) -> None:
+    def handle_events(self, events: list[Event]) -> None:
         """Dispatch each event to its stream."""
         streams = self._streams
         event: Any
@@ -151,12 +150,13 @@ class ClientConnection(MultiplexedConnection):
             if kind is GoAwayReceived:
                 self._handle_goaway(event)
                 continue
-            stream = streams.get(getattr(event, "stream_id", 0))
+            stream_id = getattr(event, "stream_id", 0)  # 0 stands for the whole connection
+            stream = streams.get(stream_id)
             if stream is None:
                 self.control(event)
             elif kind is StreamClosed:
                 del streams[event.stream_id]
-                self._waiting.pop(event.stream_id, None)
+                self._blocked_streams.pop(event.stream_id, None)
                 stream.release(event.error_code)
                 stream.handler.closed(event.error_code)
                 if self._is_draining and not streams:
@@ -186,7 +186,7 @@ class ClientConnection(MultiplexedConnection):
         """Stop starting requests; the engine closes those that the server did not process."""
         if event.error_code != ErrorCode.NO_ERROR:
             text = event.debug_data.decode("utf-8", "replace")
-            self.reason = f"GOAWAY received: error {event.error_code} {text}".rstrip()
+            self.close_reason = f"GOAWAY received: error {event.error_code} {text}".rstrip()
         if not self._is_draining:
             self._is_draining = True
             self._on_goaway(self)
@@ -204,11 +204,11 @@ class ClientConnection(MultiplexedConnection):
         super().connection_lost(exc)
         self.before_tick = lambda: None  # the old callback may keep the transport alive
         if exc is not None:
-            self.reason = str(exc) or type(exc).__name__
+            self.close_reason = str(exc) or type(exc).__name__
         self._on_lost(self)
         streams = list(self._streams.values())
         self._streams.clear()
-        self._waiting.clear()
+        self._blocked_streams.clear()
         for stream in streams:
             stream.release(None)
             stream.handler.closed(None)
@@ -220,5 +220,5 @@ class ClientConnection(MultiplexedConnection):
 
     def abort(self) -> None:
         """Close at once, because the peer is unresponsive."""
-        self.reason = "keepalive watchdog timeout"
+        self.close_reason = "keepalive watchdog timeout"
         super().abort()

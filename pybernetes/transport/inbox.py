@@ -25,17 +25,16 @@ class Inbox:
 
     A message that is larger than the flow-control window would then never arrive: the peer would
     wait for our report, and we for the rest of the message. So while the queue is empty, the bytes
-    of an incomplete message are reported in advance. We call these bytes "credited", and count
-    them so that `get` does not report them a second time.
+    of an incomplete message are reported in advance.
     """
 
     __slots__ = (
-        "_credited",
+        "_advance_bytes",
         "_has_ended",
         "_loop",
         "_messages",
         "_reader",
-        "_unreported",
+        "_unreported_bytes",
         "_waiter",
     )
 
@@ -45,9 +44,9 @@ class Inbox:
         self._messages: deque[bytes] = deque()
         self._waiter: asyncio.Future[None] | None = None
         self._has_ended = False
-        self._unreported = 0
+        self._unreported_bytes = 0
         """The bytes to include in the next call of `stream.consumed`."""
-        self._credited = 0
+        self._advance_bytes = 0
         """The bytes of the next message that were reported in advance, while it was incomplete."""
 
     @property
@@ -72,7 +71,7 @@ class Inbox:
             self.wake()
         elif not self._messages:
             stream.consumed(len(data))
-            self._credited += len(data)
+            self._advance_bytes += len(data)
 
     def end(self) -> None:
         """Mark the end of the stream."""
@@ -95,17 +94,16 @@ class Inbox:
             self._waiter = self._loop.create_future()
             await self._waiter
         message = messages.popleft()
-        # Count the message and its length prefix as consumed, except what was credited in advance.
         size = PREFIX_BYTES + len(message)
-        credited = min(self._credited, size)
-        self._credited -= credited
-        self._unreported += size - credited
+        already_reported = min(self._advance_bytes, size)
+        self._advance_bytes -= already_reported
+        self._unreported_bytes += size - already_reported
         if not messages:
             # Part of the next message may have arrived while the queue was not empty, so `feed`
-            # did not report it. Credit that part by adding it to the report just below.
-            self._credited = self._reader.pending_bytes
-            self._unreported += self._credited
-        if not messages or self._unreported >= REPORT_BYTES:
-            stream.consumed(self._unreported)
-            self._unreported = 0
+            # did not report it. Report it in advance now.
+            self._advance_bytes = self._reader.pending_bytes
+            self._unreported_bytes += self._advance_bytes
+        if not messages or self._unreported_bytes >= REPORT_BYTES:
+            stream.consumed(self._unreported_bytes)
+            self._unreported_bytes = 0
         return message

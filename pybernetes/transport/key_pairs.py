@@ -11,7 +11,7 @@ from pybernetes.logs import get_logger
 
 from .ca_bundles import CaBundle, trust
 
-_SETTINGS = (
+_COPIED_SETTINGS = (
     "check_hostname",
     "verify_mode",
     "verify_flags",
@@ -25,18 +25,18 @@ log = get_logger("tls")
 
 
 class KeyPair:
-    """The newest matching certificate and key that two files have held."""
+    """The files of a certificate and its key, reloaded on change, keeping the last valid pair."""
 
     def __init__(self, cert: Path, key: Path) -> None:
         """Read the files. Raises OSError."""
         self._files = (cert.absolute(), key.absolute())
-        self._stamp = self._stamp_now()
+        self._loaded_stamp = self._read_file_stamp()
         self._pem = (cert.read_bytes(), key.read_bytes())
 
     def newest(self) -> tuple[bytes, bytes]:
         """Return certificate and key (PEM). Files that are missing or mismatched are ignored."""
-        stamp = self._stamp_now()
-        if stamp != self._stamp:
+        stamp = self._read_file_stamp()
+        if stamp != self._loaded_stamp:
             cert, key = self._files
             try:
                 pem = (cert.read_bytes(), key.read_bytes())
@@ -47,10 +47,10 @@ class KeyPair:
                 return self._pem
             else:
                 self._pem = pem
-            self._stamp = stamp
+            self._loaded_stamp = stamp
         return self._pem
 
-    def _stamp_now(self) -> object:
+    def _read_file_stamp(self) -> object:
         """Return a value that changes when either file does; None if one is missing."""
         try:
             return [
@@ -72,70 +72,73 @@ class ReloadingContext(ssl.SSLContext):
     """An SSLContext that reloads its certificate and CAs for each new connection.
 
     OpenSSL cannot remove a CA from a context, so new connections go to a successor once the CAs
-    have changed. It has its own session cache and ticket keys: no earlier session is resumed.
+    have changed. The successor has its own session cache and ticket keys, so no earlier session is
+    resumed.
     """
 
     bundle: CaBundle | None = None
-    _protocols: tuple[str, ...] = ()
+    _alpn_protocols: tuple[str, ...] = ()
     _successor: "ReloadingContext | None" = None
 
     def follow(self, pair: KeyPair, *others: ssl.SSLContext) -> None:
         """Load a key pair now and whenever it changes, also into `others`. Raises OSError."""
         self.pair = pair
-        self._others = others
-        self._loaded: tuple[bytes, bytes] | None = None
-        self._reload()
+        self._other_contexts = others
+        self._loaded_pem: tuple[bytes, bytes] | None = None
+        self._reload_key_pair()
 
     def follow_ca(self, bundle: CaBundle) -> None:
         """Trust the CAs of a bundle, now and whenever it changes. Raises OSError."""
-        self._trusted = bundle.newest()
+        self._trusted_pem = bundle.newest()
         self.bundle = bundle
-        trust(self, self._trusted)
+        trust(self, self._trusted_pem)
 
     def version(self) -> object:
         """Return a value that changes when a client should replace its open connections.
 
         That is when the key pair has changed, or a CA has been removed from the bundle.
         """
-        return self.pair.newest(), self.bundle and self.bundle.removals()
+        key_pair_pem = self.pair.newest()
+        ca_removals = None if self.bundle is None else self.bundle.removals()
+        return key_pair_pem, ca_removals
 
     def set_alpn_protocols(self, alpn_protocols: Iterable[str]) -> None:
         """Set the protocols, for successors too."""
-        self._protocols = tuple(alpn_protocols)
-        super().set_alpn_protocols(self._protocols)
+        self._alpn_protocols = tuple(alpn_protocols)
+        super().set_alpn_protocols(self._alpn_protocols)
         if self._successor is not None:
-            self._successor.set_alpn_protocols(self._protocols)
+            self._successor.set_alpn_protocols(self._alpn_protocols)
 
     def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
         """Start an event loop's connection with the current context."""
-        return ssl.SSLContext.wrap_bio(self._refresh(), *arguments, **options)
+        return ssl.SSLContext.wrap_bio(self._refresh_current_context(), *arguments, **options)
 
     def wrap_socket(self, *arguments: Any, **options: Any) -> ssl.SSLSocket:
         """Start a blocking connection with the current context."""
-        return ssl.SSLContext.wrap_socket(self._refresh(), *arguments, **options)
+        return ssl.SSLContext.wrap_socket(self._refresh_current_context(), *arguments, **options)
 
     def successor(self, ca: bytes) -> "ReloadingContext":
         """Return a context like this one that trusts other CAs."""
         context = ReloadingContext(self.protocol)
-        for name in _SETTINGS:
+        for name in _COPIED_SETTINGS:
             setattr(context, name, getattr(self, name))
         trust(context, ca)
         context.follow(self.pair)
         return context
 
-    def _refresh(self) -> "ReloadingContext":
+    def _refresh_current_context(self) -> "ReloadingContext":
         """Pick up changed files, and return the context for a new connection."""
-        if self.bundle is not None and (ca := self.bundle.newest()) != self._trusted:
+        if self.bundle is not None and (ca := self.bundle.newest()) != self._trusted_pem:
             self._successor = self.successor(ca)
-            self._trusted = ca
-            self._successor.set_alpn_protocols(self._protocols)
+            self._trusted_pem = ca
+            self._successor.set_alpn_protocols(self._alpn_protocols)
         current = self._successor or self
-        current._reload()
+        current._reload_key_pair()
         return current
 
-    def _reload(self) -> None:
+    def _reload_key_pair(self) -> None:
         pem = self.pair.newest()
-        if pem != self._loaded:
-            for context in (self, *self._others):
+        if pem != self._loaded_pem:
+            for context in (self, *self._other_contexts):
                 load(context, pem)
-            self._loaded = pem
+            self._loaded_pem = pem

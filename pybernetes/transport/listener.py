@@ -37,7 +37,9 @@ Without a limit, a flood of new connections would displace handshakes before the
 ACCEPT_PAUSE_S: Final = 0.5
 """How long a listener pauses when out of descriptors or memory; clients wait in the backlog."""
 
-_EXHAUSTED: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
+_OUT_OF_RESOURCES_ERRNOS: Final = frozenset(
+    {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}
+)
 
 Distributor = Callable[[str, socket.socket], socket.socket | None]
 distributor: Final[ContextVar[Distributor]] = ContextVar(
@@ -91,13 +93,14 @@ async def listen(
             ssl_handshake_timeout=None if tls is None else handshake_s,
             start_serving=False,
         )
-    # These hold "sock" if this process inherited a socket for the address, else "host" and "port".
     arguments = activation.server_arguments(address)
     if tls is None:
         return await loop.create_server(protocol, **arguments, backlog=BACKLOG, start_serving=False)
-    sockets = (
-        [arguments["sock"]] if "sock" in arguments else _bind(arguments["host"], arguments["port"])
-    )
+    has_inherited_socket = "sock" in arguments
+    if has_inherited_socket:
+        sockets = [arguments["sock"]]
+    else:
+        sockets = _bind(arguments["host"], arguments["port"])
     distribute = partial(distributor.get(), address)
     return _TlsListener(sockets, protocol, tls, anonymous, handshake_s, distribute)
 
@@ -118,9 +121,10 @@ def _bind(host: str | None, port: int) -> list[socket.socket]:
             try:
                 sock = socket.create_server(address, family=family, backlog=BACKLOG)
             except OSError as error:
-                has_no_ipv6 = error.errno in (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL)
+                is_unavailable = error.errno in (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL)
+                lacks_ipv6 = family == socket.AF_INET6 and is_unavailable
                 has_ipv4 = any(other_family == socket.AF_INET for other_family, _ in addresses)
-                if not (family == socket.AF_INET6 and has_no_ipv6 and has_ipv4):
+                if not (lacks_ipv6 and has_ipv4):
                     raise
             else:
                 sockets.append(on_failure.enter_context(sock))
@@ -143,22 +147,22 @@ class _TlsListener:
         self.sockets = sockets
         self._distribute = distribute
         self._loop = asyncio.get_running_loop()
-        self._connect = partial(
+        self._start_handshake = partial(
             self._loop.connect_accepted_socket, protocol, ssl=tls, ssl_handshake_timeout=handshake_s
         )
         self._anonymous = anonymous
         self._handshakes: dict[asyncio.Task[Any], socket.socket] = {}
-        self._open: WeakKeyDictionary[ssl.SSLObject, socket.socket] = WeakKeyDictionary()
+        self._established: WeakKeyDictionary[ssl.SSLObject, socket.socket] = WeakKeyDictionary()
         """The established connections, which must be checked again if a CA is removed."""
         self._revocations: Revocations | None = None
         if isinstance(tls, ReloadingContext) and tls.bundle is not None:
-            # This watches the CA bundle, and calls `_close_revoked` whenever a CA is removed.
-            self._revocations = Revocations(tls.bundle, tls.pair, self._close_revoked)
+            # This watches the CA bundle, and calls `_close_all_revoked` whenever a CA is removed.
+            self._revocations = Revocations(tls.bundle, tls.pair, self._close_all_revoked)
 
     async def start_serving(self) -> None:
         for listening in self.sockets:
             listening.setblocking(False)
-            self._resume(listening)
+            self._start_accepting(listening)
 
     def close(self) -> None:
         if self._revocations is not None:
@@ -173,7 +177,7 @@ class _TlsListener:
         if self._handshakes:
             await asyncio.wait(self._handshakes)
 
-    def _resume(self, listening: socket.socket) -> None:
+    def _start_accepting(self, listening: socket.socket) -> None:
         if listening in self.sockets:
             self._loop.add_reader(listening.fileno(), self._accept, listening)
 
@@ -184,20 +188,20 @@ class _TlsListener:
             except BlockingIOError:
                 return
             except OSError as error:
-                if error.errno not in _EXHAUSTED:
+                if error.errno not in _OUT_OF_RESOURCES_ERRNOS:
                     continue  # the client has already disconnected
                 # Free a descriptor for the next attempt. If no connection can be closed, pause.
                 if not self._anonymous.close_oldest():
                     log.error("cannot accept connections", error=str(error))
                     self._loop.remove_reader(listening.fileno())
-                    self._loop.call_later(ACCEPT_PAUSE_S, self._resume, listening)
+                    self._loop.call_later(ACCEPT_PAUSE_S, self._start_accepting, listening)
                 return
             if (connection := self._distribute(accepted)) is None:
                 continue
             with suppress(OSError):  # macOS refuses once the client has reset the connection
                 connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             self._anonymous.add(connection, partial(_shut_down, connection))
-            handshake = self._loop.create_task(self._connect(connection))
+            handshake = self._loop.create_task(self._start_handshake(connection))
             self._handshakes[handshake] = connection
             handshake.add_done_callback(self._on_handshake_done)
 
@@ -214,12 +218,12 @@ class _TlsListener:
         if self._revocations is None or transport.is_closing():
             return
         tls = transport.get_extra_info("ssl_object")
-        self._open[tls] = connection
+        self._established[tls] = connection
         if self._revocations.has_removals:  # the handshake may have begun before the removal
             self._close_if_revoked(tls, connection)
 
-    def _close_revoked(self) -> None:
-        for tls, connection in list(self._open.items()):
+    def _close_all_revoked(self) -> None:
+        for tls, connection in list(self._established.items()):
             self._close_if_revoked(tls, connection)
 
     def _close_if_revoked(self, tls: ssl.SSLObject, connection: socket.socket) -> None:

@@ -14,19 +14,21 @@ import grpc
 from .status import RpcStatus
 
 PREFIX_BYTES: Final = 5
+UNCOMPRESSED: Final = 0
+_COMPRESSED: Final = 1
 ACCEPTED_ENCODINGS: Final = (b"identity", b"gzip")
 
 _GZIP_WBITS: Final = 16 + zlib.MAX_WBITS
 """The value with which zlib expects a gzip header."""
 
-prefix = Struct(">BI").pack
-"""`prefix(0, length)` is the header of an uncompressed message."""
+pack_prefix = Struct(">BI").pack
+"""`pack_prefix(flag, length)` returns the five bytes that precede a message."""
 
 
 class MessageReader:
     """Splits a byte stream into messages, buffering an incomplete one."""
 
-    __slots__ = ("_buffered_bytes", "_bytes_max", "_chunks", "_needed", "_side", "encoding")
+    __slots__ = ("_buffered_bytes", "_bytes_max", "_chunks", "_needed_bytes", "_side", "encoding")
 
     def __init__(self, side: str, bytes_max: int, encoding: bytes = b"identity") -> None:
         """`side` is `CLIENT` or `SERVER`, for error messages."""
@@ -35,7 +37,7 @@ class MessageReader:
         self.encoding = encoding
         self._chunks: list[bytes] = []
         self._buffered_bytes = 0
-        self._needed = 0
+        self._needed_bytes = 0
         """How many bytes must be buffered before parsing can make progress."""
 
     @property
@@ -48,7 +50,7 @@ class MessageReader:
         if self._chunks:
             self._chunks.append(data)
             self._buffered_bytes += len(data)
-            if self._buffered_bytes < self._needed:
+            if self._buffered_bytes < self._needed_bytes:
                 return ()
             data = b"".join(self._chunks)
             self._chunks.clear()
@@ -56,27 +58,27 @@ class MessageReader:
         messages: list[bytes] = []
         start = 0
         size = len(data)
-        needed = PREFIX_BYTES
+        needed_bytes = PREFIX_BYTES
         while size - start >= PREFIX_BYTES:
             length = int.from_bytes(data[start + 1 : start + PREFIX_BYTES], "big")
             if length > self._bytes_max:
                 raise too_large(self._side, "Received", length, self._bytes_max)
             end = start + PREFIX_BYTES + length
             if end > size:
-                needed = end - start
+                needed_bytes = end - start
                 break
             message = data[start + PREFIX_BYTES : end]
             flag = data[start]
-            messages.append(message if flag == 0 else self._inflate(flag, message))
+            messages.append(message if flag == UNCOMPRESSED else self._inflate(flag, message))
             start = end
         if start < size:
             self._chunks.append(data[start:] if start else data)
             self._buffered_bytes = size - start
-            self._needed = needed
+            self._needed_bytes = needed_bytes
         return messages
 
     def _inflate(self, flag: int, message: bytes) -> bytes:
-        if flag != 1:
+        if flag != _COMPRESSED:
             raise RpcStatus(grpc.StatusCode.INTERNAL, f"Bad gRPC frame type {flag:#04x}")
         if self.encoding != b"gzip":
             raise RpcStatus(

@@ -14,8 +14,8 @@ class Method:
     __slots__ = (
         "_deserialize",
         "_serialize",
-        "behaviour",
         "failed",
+        "handler_function",
         "name",
         "started",
         "streams_requests",
@@ -27,21 +27,22 @@ class Method:
         self.name = name
         self.streams_requests = bool(handler.request_streaming)
         self.streams_responses = bool(handler.response_streaming)
-        behaviour: Any = (
+        handler_function: Any = (
             handler.unary_unary
             or handler.unary_stream
             or handler.stream_unary
             or handler.stream_stream
         )
-        self.behaviour: Callable[..., Any] = behaviour
+        self.handler_function: Callable[..., Any] = handler_function
         """The servicer's function that implements the method."""
-        # Numbers of calls. server_call.py increments `started`; `ended` counts the results.
-        self.started = self.succeeded = 0
+        # These count calls, for metrics.
+        self.started = 0
+        self.succeeded = 0
         self.failed: dict[grpc.StatusCode, int] = {}
-        self._deserialize = _codec(handler.request_deserializer)
-        self._serialize = _codec(handler.response_serializer)
+        self._deserialize = _unless_identity(handler.request_deserializer)
+        self._serialize = _unless_identity(handler.response_serializer)
 
-    def ended(self, code: grpc.StatusCode | None) -> None:
+    def count_finished(self, code: grpc.StatusCode | None) -> None:
         """Count a finished call; None means OK."""
         if code is None or code is OK:
             self.succeeded += 1
@@ -64,7 +65,7 @@ class Methods:
 
     def __init__(self) -> None:
         self._by_path: dict[bytes, Method] = {}
-        self._generic: list[Any] = []
+        self._generic_handlers: list[Any] = []
 
     def add_registered_method_handlers(
         self, service: str, handlers: Mapping[str, "grpc.RpcMethodHandler[Any, Any]"]
@@ -76,7 +77,7 @@ class Methods:
 
     def add_generic_rpc_handlers(self, handlers: Iterable[Any]) -> None:
         """Add generic handlers, which are consulted for unregistered paths."""
-        self._generic += handlers
+        self._generic_handlers += handlers
 
     def __iter__(self) -> Iterator[Method]:
         """Iterate over the methods that were registered or found by a generic handler."""
@@ -88,7 +89,7 @@ class Methods:
         if method is not None:
             return method
         name = path.decode("latin-1")
-        for generic in self._generic:
+        for generic in self._generic_handlers:
             handler = generic.service(_Details(name))
             if handler is not None:
                 return self._by_path.setdefault(path, Method(name, handler))
@@ -103,6 +104,6 @@ class _Details(grpc.HandlerCallDetails):
         self.invocation_metadata = ()
 
 
-def _codec(function: Any) -> Any:
+def _unless_identity(function: Any) -> Any:
     """Return a serializer or deserializer, or None if it is `bytes` and need not be called."""
     return None if function is bytes else function

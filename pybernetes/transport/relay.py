@@ -77,8 +77,8 @@ class Relay:
         """Authenticates every call whose client has no certificate."""
         self._connections: dict[str, RelayedConnection] = {}
         self._connecting: set[asyncio.Task[None]] = set()
-        self._is_empty = asyncio.Event()
-        self._is_empty.set()
+        self._no_connections = asyncio.Event()
+        self._no_connections.set()
 
     async def authenticate(
         self, name: str, method: str, headers: Callable[[], Sequence[tuple[bytes, bytes]]]
@@ -98,7 +98,7 @@ class Relay:
         """End all connections; called once the server has stopped."""
         try:
             async with asyncio.timeout(CLOSE_TIMEOUT_S):
-                await self._is_empty.wait()
+                await self._no_connections.wait()
         except TimeoutError:
             for connection in list(self._connections.values()):
                 connection.abort()
@@ -109,7 +109,7 @@ class Relay:
     def opened(self, connection: "RelayedConnection") -> None:
         """Connect a client to the server."""
         self._connections[SCHEME + connection.name] = connection
-        self._is_empty.clear()
+        self._no_connections.clear()
         task = asyncio.get_running_loop().create_task(self._connect(connection))
         self._connecting.add(task)
         task.add_done_callback(self._connecting.discard)
@@ -118,27 +118,27 @@ class Relay:
         """Unregister a client connection."""
         del self._connections[SCHEME + connection.name]
         if not self._connections:
-            self._is_empty.set()
+            self._no_connections.set()
 
     async def _connect(self, connection: "RelayedConnection") -> None:
         loop = asyncio.get_running_loop()
         try:
-            with socket.socket(socket.AF_UNIX) as inner:
-                inner.setblocking(False)
-                inner.bind("\0" + connection.name)
-                inner.connect(self.address)  # Unix sockets connect at once, or fail
-                connected = socket.socket(fileno=inner.detach())
+            with socket.socket(socket.AF_UNIX) as unix_socket:
+                unix_socket.setblocking(False)
+                unix_socket.bind("\0" + connection.name)
+                unix_socket.connect(self.address)  # Unix sockets connect at once, or fail
+                connected = socket.socket(fileno=unix_socket.detach())
             await loop.create_unix_connection(partial(_ServerEnd, connection), sock=connected)
         except OSError as error:
             log.warning("cannot relay a connection", peer=connection.peer.address, error=str(error))
             connection.abort()
 
 
-class _End(asyncio.Protocol):
+class _RelayEnd(asyncio.Protocol):
     """One of two connections, each of which writes what the other reads, with back pressure."""
 
     transport: asyncio.Transport
-    other: "_End | None" = None
+    other: "_RelayEnd | None" = None
     abort_timer: asyncio.TimerHandle | None = None
 
     def data_received(self, data: bytes) -> None:
@@ -165,7 +165,7 @@ class _End(asyncio.Protocol):
             other.abort_timer = loop.call_later(CLOSE_TIMEOUT_S, other.transport.abort)
 
 
-class RelayedConnection(_End):
+class RelayedConnection(_RelayEnd):
     """The client side of a relayed connection."""
 
     peer: Peer
@@ -189,7 +189,7 @@ class RelayedConnection(_End):
         self._relay = relay
         self._anonymous = anonymous
         self._release = release
-        self._early: list[bytes] | None = []
+        self._early_data: list[bytes] | None = []
         """Data received before the server is connected; None once it is connected."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -202,21 +202,21 @@ class RelayedConnection(_End):
 
     def data_received(self, data: bytes) -> None:
         """Forward data, or buffer it until the server is connected."""
-        if self._early is None:
+        if self._early_data is None:
             super().data_received(data)
         else:
-            self._early.append(data)
+            self._early_data.append(data)
 
-    def join(self, server: _End) -> None:
+    def join(self, server: _RelayEnd) -> None:
         """Start relaying."""
-        early = self._early
-        self._early = None
+        early_data = self._early_data
+        self._early_data = None
         if self.transport.is_closing():
             server.transport.close()
             return
         self.other = server
         server.other = self
-        server.transport.writelines(early or ())
+        server.transport.writelines(early_data or ())
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Close the server's end too."""
@@ -234,7 +234,7 @@ class RelayedConnection(_End):
         self.transport.abort()
 
 
-class _ServerEnd(_End):
+class _ServerEnd(_RelayEnd):
     """The side of a relayed connection that leads to grpc.aio."""
 
     def __init__(self, client: RelayedConnection) -> None:

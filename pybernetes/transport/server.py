@@ -61,20 +61,18 @@ class Server:
         """
         self.receive_max = receive_max
         self.send_max = send_max
-        # A cache that `ServerCall.write_now` maintains: the last small message, and the same with
-        # its gRPC length prefix. A message that goes to many calls is thus framed only once.
-        self.shared = (b"", b"")
+        self.last_broadcast = (b"", b"")
+        """The last small message of `ServerCall.write_now`, and its framed bytes, for reuse."""
         self.failure = failure
         self._limits = limits or Limits()
         self.methods = methods or Methods()
         self._listeners: list[Listener] = []
-        self._anonymous = AnonymousConnections()
+        self._anonymous_connections = AnonymousConnections()
         """Limits the unauthenticated connections, so that they cannot lock out other clients."""
         self._connections: set[ServerConnection] = set()
         self._tasks: set[asyncio.Task[None]] = set()
-        self._idle = asyncio.Event()
-        """Set while no connection is open."""
-        self._idle.set()
+        self._no_connections = asyncio.Event()
+        self._no_connections.set()
         self._stopped = asyncio.Event()
 
     # --- called by generated code ---
@@ -96,7 +94,7 @@ class Server:
 
         Raises OSError if the address cannot be bound.
         """
-        listener = await listen(address, self.connection, tls, self._anonymous)
+        listener = await listen(address, self.connection, tls, self._anonymous_connections)
         self._listeners.append(listener)
         return port_of(listener)
 
@@ -112,7 +110,7 @@ class Server:
         for connection in list(self._connections):
             connection.drain()
         if grace:
-            await self._wait_idle(grace)
+            await self._wait_for_no_connections(grace)
         cancelled_calls = 0
         for connection in list(self._connections):
             for stream in connection.streams:
@@ -123,7 +121,7 @@ class Server:
             connection.close()
         if cancelled_calls:
             log.info("calls cancelled", calls=cancelled_calls)
-        await self._wait_idle(CLOSE_TIMEOUT_S)
+        await self._wait_for_no_connections(CLOSE_TIMEOUT_S)
         for connection in list(self._connections):
             connection.abort()
         while self._tasks:
@@ -143,10 +141,10 @@ class Server:
             return True
         return False
 
-    async def _wait_idle(self, timeout_s: float) -> None:
+    async def _wait_for_no_connections(self, timeout_s: float) -> None:
         try:
             async with asyncio.timeout(timeout_s):
-                await self._idle.wait()
+                await self._no_connections.wait()
         except TimeoutError:
             return
 
@@ -155,27 +153,27 @@ class Server:
     def connection(self) -> ServerConnection:
         """Return the protocol for a new connection; another listener may use this too."""
         return ServerConnection(
-            self._accept_own,
+            self._accept_trusted,
             self._limits,
-            on_opened=self._opened,
-            on_closed=self._closed,
-            anonymous=self._anonymous,
+            on_opened=self._on_connection_opened,
+            on_closed=self._on_connection_closed,
+            anonymous=self._anonymous_connections,
         )
 
-    def _accept_own(self, stream: ServerStream) -> StreamHandler:
-        """Accept a stream on one of this server's own connections, and mark it as authenticated."""
+    def _accept_trusted(self, stream: ServerStream) -> StreamHandler:
+        """Mark the client of one of this server's own listeners as authenticated, and accept."""
         # Either TLS has verified the client, or the listener trusts every client.
         stream.peer.authenticated()
         return self.accept(stream)
 
-    def _opened(self, connection: ServerConnection) -> None:
+    def _on_connection_opened(self, connection: ServerConnection) -> None:
         self._connections.add(connection)
-        self._idle.clear()
+        self._no_connections.clear()
 
-    def _closed(self, connection: ServerConnection) -> None:
+    def _on_connection_closed(self, connection: ServerConnection) -> None:
         self._connections.discard(connection)
         if not self._connections:
-            self._idle.set()
+            self._no_connections.set()
 
     def accept(self, stream: ServerStream) -> StreamHandler:
         """Return the call for a stream, or reject a request that is not a valid gRPC call."""

@@ -1,21 +1,11 @@
-"""One gRPC call on the server: from the stream's bytes to the handler, and back.
+"""One gRPC call on the server: from the HTTP/2 stream's bytes to the service's handler, and back.
 
-A method with a single request starts when that request is complete. One with a stream of requests
-starts at once. The "handler" is the service's function for the method, `method.behaviour`.
-
-The base class, `Context`, is what the handler sees. It holds the status to send (`_code`,
-`_details`, and the metadata `_trailing`), and `_has_responded`, which is true once the response
-headers are sent. Its `_end` sends the status and then calls `_finish`, which only cleans up.
-
-On the wire, each message follows a prefix: one byte that is 0 if the message is uncompressed, and
-four bytes of length. `prefix(0, length)` builds it.
-
-The HTTP/2 connection calls `data_received`, `end_received`, `writable` and `closed`. A single
-request is collected in `_request`, with a `_reader` if it arrives in pieces or compressed. A
-stream of requests goes to the `_inbox`, from which the handler reads.
+The handler of a method with a single request starts when that request is complete. The handler of a
+method with a stream of requests starts at once.
 """
 
 import asyncio
+from collections.abc import Sequence
 from typing import Any, Protocol
 
 import grpc
@@ -23,17 +13,17 @@ import grpc
 from .context import OK_TRAILERS, RESPONSE_HEADERS, SMALL_BYTES, Context
 from .http2 import ServerStream
 from .inbox import Inbox
-from .messages import PREFIX_BYTES, MessageReader, prefix
+from .messages import PREFIX_BYTES, UNCOMPRESSED, MessageReader, pack_prefix
 from .methods import Method
 from .status import OK, RpcStatus, decode_timeout
 
 
-class Owner(Protocol):
+class CallServer(Protocol):
     """The server interface that a call uses."""
 
     receive_max: int
     send_max: int
-    shared: tuple[bytes, bytes]
+    last_broadcast: tuple[bytes, bytes]
     """The last message broadcast with `write_now`, and its framed bytes."""
 
     def failure(self, error: Exception, method: str) -> tuple[grpc.StatusCode, str, Any]:
@@ -44,107 +34,124 @@ class Owner(Protocol):
 
 
 class ServerCall(Context):
-    """Receives the events of one HTTP/2 stream: reads requests, runs the handler, ends the call."""
+    """Receives the events of one HTTP/2 stream: reads requests, runs the handler, ends the call.
 
-    _reader: MessageReader | None = None
-    _request: bytes | None = None
-    _pending_bytes = 0
-    _running: asyncio.Task[None] | None = None
+    The handler gets this object as its context. The base class stores the status that the handler
+    sets. Its `_send_status` sends that status and then calls `_clean_up`.
+    """
 
-    def __init__(self, stream: ServerStream, method: Method, owner: Owner) -> None:
+    # These are shared with the base class.
+    _status_code: grpc.StatusCode | None
+    _status_details: str
+    _trailing_metadata: Sequence[tuple[str, Any]]
+    _deadline: float | None
+    _deadline_timer: asyncio.TimerHandle | None
+    _request_inbox: Inbox | None  # only for a method with a stream of requests
+    _has_sent_headers: bool
+    _is_finished: bool
+    _is_cancelled: bool
+
+    _single_request: bytes | None = None
+    _single_request_reader: MessageReader | None = None  # only if the fast path does not apply
+    _unfinished_bytes = 0  # the buffered part of an incomplete message
+    _handler_task: asyncio.Task[None] | None = None
+
+    def __init__(self, stream: ServerStream, method: Method, server: CallServer) -> None:
         self._stream = stream
         self._method = method
-        method.started += 1  # for metrics, like `method.ended` below
-        self._send_max = owner.send_max
-        self._owner = owner
+        method.started += 1  # for metrics
+        self._send_max = server.send_max
+        self._server = server
         self._loop = stream.connection.loop
         fields = stream.fields
         timeout = fields.get(b"grpc-timeout")
         if timeout is not None:
             timeout_s = decode_timeout(timeout)
             if timeout_s is None:
-                self._reject(RpcStatus(grpc.StatusCode.INTERNAL, "malformed grpc-timeout"))
+                self._fail_and_cancel_handler(grpc.StatusCode.INTERNAL, "malformed grpc-timeout")
                 return
             self._deadline = self._loop.time() + timeout_s
         if method.streams_requests:
             encoding = fields.get(b"grpc-encoding", b"identity")
-            self._inbox = Inbox(self._loop, MessageReader("SERVER", owner.receive_max, encoding))
-            self._start(self)  # the context is also the iterator of the requests
+            reader = MessageReader("SERVER", server.receive_max, encoding)
+            self._request_inbox = Inbox(self._loop, reader)
+            request_iterator = self  # iterating a context reads from its inbox
+            self._start_handler(request_iterator)
 
-    # --- stream callbacks ---
+    # --- called by the HTTP/2 connection ---
 
     def data_received(self, data: bytes) -> None:
-        """Split the data into messages; unread ones hold the flow-control window."""
+        """Split a chunk of the request body into messages."""
         if self._is_finished:
             return
-        if self._reader is None and self._inbox is None and self._request is None:
-            # Fast path: the chunk is exactly one uncompressed message.
+        if (
+            self._single_request_reader is None
+            and self._request_inbox is None
+            and self._single_request is None
+        ):
+            # Fast path: the first chunk of a single request is exactly one uncompressed message.
             size = len(data) - PREFIX_BYTES
             if (
                 size >= 0
-                and data[0] == 0
+                and data[0] == UNCOMPRESSED
                 and int.from_bytes(data[1:PREFIX_BYTES], "big") == size
-                and size <= self._owner.receive_max
+                and size <= self._server.receive_max
             ):
-                self._request = data[PREFIX_BYTES:]
+                self._single_request = data[PREFIX_BYTES:]
                 return
         try:
-            if self._inbox is not None:
-                self._inbox.feed(data, self._stream)
-                self._track_pending(self._inbox.pending_bytes)
+            if self._request_inbox is not None:
+                self._request_inbox.feed(data, self._stream)
+                pending_bytes = self._request_inbox.pending_bytes
             else:
-                self._track_pending(self._collect(data))
+                pending_bytes = self._collect_single_request(data)
+            self._track_unfinished(pending_bytes)
         except RpcStatus as status:
-            self._reject(status)
+            self._fail_and_cancel_handler(status.code, status.details)
 
-    def _collect(self, data: bytes) -> int:
-        """Assemble the unary request; return the buffered bytes of an incomplete message."""
-        if self._reader is None:
+    def _collect_single_request(self, data: bytes) -> int:
+        """Add a chunk to the request; return the buffered bytes of an incomplete message."""
+        if self._single_request_reader is None:
             encoding = self._stream.fields.get(b"grpc-encoding", b"identity")
-            self._reader = MessageReader("SERVER", self._owner.receive_max, encoding)
+            self._single_request_reader = MessageReader(
+                "SERVER", self._server.receive_max, encoding
+            )
         self._stream.consumed(len(data))  # reopens the flow-control window
-        for message in self._reader.feed(data):
-            if self._request is not None:
+        for message in self._single_request_reader.feed(data):
+            if self._single_request is not None:
                 raise RpcStatus(grpc.StatusCode.INTERNAL, "Too many requests in one call")
-            self._request = message
-        return self._reader.pending_bytes
+            self._single_request = message
+        return self._single_request_reader.pending_bytes
 
-    def _track_pending(self, pending_bytes: int) -> None:
+    def _track_unfinished(self, pending_bytes: int) -> None:
         """Count this call's incomplete message against the connection's limit."""
         connection = self._stream.connection
-        connection.unfinished_bytes += pending_bytes - self._pending_bytes
-        self._pending_bytes = pending_bytes
+        connection.unfinished_bytes += pending_bytes - self._unfinished_bytes
+        self._unfinished_bytes = pending_bytes
         if connection.unfinished_bytes > connection.limits.unfinished_bytes_max:
             raise RpcStatus(grpc.StatusCode.RESOURCE_EXHAUSTED, "Too many unfinished messages")
 
-    def _finish(self) -> None:
-        if self._pending_bytes:
-            self._stream.connection.unfinished_bytes -= self._pending_bytes
-            self._pending_bytes = 0
-        self._method.ended(self._code)
-        super()._finish()
-
     def end_received(self) -> None:
-        """Run a unary method, or signal EOF to a streaming one."""
+        """End the stream of requests, or start the handler with the single request."""
         if self._is_finished:
             return
-        if self._inbox is not None:
-            if self._inbox.pending_bytes:
-                self._reject(RpcStatus(grpc.StatusCode.INTERNAL, "Incomplete gRPC frame"))
-            self._inbox.end()
+        if self._request_inbox is not None:
+            if self._request_inbox.pending_bytes:
+                self._fail_and_cancel_handler(grpc.StatusCode.INTERNAL, "Incomplete gRPC frame")
+            self._request_inbox.end()
             return
-        if self._reader is not None and self._reader.pending_bytes:
-            self._reject(RpcStatus(grpc.StatusCode.INTERNAL, "Incomplete gRPC frame"))
-        elif self._request is None:
-            self._reject(RpcStatus(grpc.StatusCode.INTERNAL, "Missing request message"))
+        if self._single_request_reader is not None and self._single_request_reader.pending_bytes:
+            self._fail_and_cancel_handler(grpc.StatusCode.INTERNAL, "Incomplete gRPC frame")
+        elif self._single_request is None:
+            self._fail_and_cancel_handler(grpc.StatusCode.INTERNAL, "Missing request message")
         else:
             try:
-                request = self._method.parse(self._request)
+                request = self._method.parse(self._single_request)
             except Exception as error:
                 self._on_exception(error)
                 return
-            self._request = None
-            self._start(request)
+            self._single_request = None
+            self._start_handler(request)
 
     def writable(self) -> None:
         """Wake the handler's blocked write."""
@@ -152,40 +159,43 @@ class ServerCall(Context):
 
     def closed(self, error_code: int | None) -> None:
         """Cancel the handler if the stream closed before the call finished."""
-        if not self._is_finished:
-            self._is_cancelled = True
-            self._code = grpc.StatusCode.CANCELLED
-            self._finish()
-            self._cancel()
-        else:
+        if self._is_finished:
             self._wake_writer()
+            return
+        self._is_cancelled = True
+        self._status_code = grpc.StatusCode.CANCELLED
+        self._clean_up()  # no status can be sent on a closed stream
+        self._cancel_handler()
 
     # --- running ---
 
-    def _start(self, request: Any) -> None:
-        """Run the method in a task, until its deadline."""
-        run = self._stream_responses if self._method.streams_responses else self._respond_once
-        self._running = self._owner.run(run(request))
+    def _start_handler(self, request: Any) -> None:
+        """Run the handler in a task, with the single request or an iterator of requests."""
+        if self._method.streams_responses:
+            responding = self._respond_with_stream(request)
+        else:
+            responding = self._respond_once(request)
+        self._handler_task = self._server.run(responding)
         if self._deadline is not None:
-            self._timer = self._loop.call_at(self._deadline, self._on_deadline)
+            self._deadline_timer = self._loop.call_at(self._deadline, self._on_deadline)
 
     async def _respond_once(self, request: Any) -> None:
         try:
-            response = self._method.behaviour(request, self)
+            response = self._method.handler_function(request, self)
             if hasattr(response, "__await__"):
                 response = await response
-            self._end_with_response(response)
+            self._send_response_and_status(response)
         except asyncio.CancelledError:
-            self._on_cancelled()
+            self._on_handler_cancelled()
         except Exception as error:
             self._on_exception(error)
         finally:
-            self._running = None
+            self._handler_task = None
 
-    async def _stream_responses(self, request: Any) -> None:
+    async def _respond_with_stream(self, request: Any) -> None:
         responses: Any = None
         try:
-            responses = self._method.behaviour(request, self)
+            responses = self._method.handler_function(request, self)
             if hasattr(responses, "__aiter__"):
                 async for response in responses:
                     await self.write(response)
@@ -194,13 +204,13 @@ class ServerCall(Context):
             else:
                 for response in responses:
                     await self.write(response)
-            self._end()
+            self._send_status()
         except asyncio.CancelledError:
-            self._on_cancelled()
+            self._on_handler_cancelled()
         except Exception as error:
             self._on_exception(error)
         finally:
-            self._running = None
+            self._handler_task = None
             if hasattr(responses, "aclose"):
                 await responses.aclose()
 
@@ -213,90 +223,95 @@ class ServerCall(Context):
         stream = self._stream
         if self._is_finished or not stream.is_writable or not stream.is_open:
             return False
-        # A broadcast passes the same bytes object to many calls. The first call stores the framed
-        # message in `owner.shared`, and the others send that without framing it again.
-        owner = self._owner
-        last_message, last_frame = owner.shared
-        if message is last_message and self._has_responded:
+        # A broadcast passes the same bytes object to many calls, so only the first call frames it.
+        server = self._server
+        last_message, last_frame = server.last_broadcast
+        if message is last_message and self._has_sent_headers:
             stream.send(last_frame)
             return True
         if type(message) is bytes and len(message) <= min(SMALL_BYTES, self._send_max):
-            owner.shared = (message, prefix(0, len(message)) + message)
+            server.last_broadcast = (message, pack_prefix(UNCOMPRESSED, len(message)) + message)
         try:
-            self._send(self._method.format(message))
+            self._send_message(self._method.format(message))
         except RpcStatus as status:
-            self._reject(status)
+            self._fail_and_cancel_handler(status.code, status.details)
         return True
 
     # --- completion ---
 
-    def _end_with_response(self, response: Any) -> None:
-        """End a unary call with its response, in one write if it is small."""
+    def _send_response_and_status(self, response: Any) -> None:
+        """End a call that has a single response. A small response takes only one write."""
         if self._is_finished:
             return
         try:
-            if self._code is not None and self._code is not OK:
-                self._end()
+            if self._status_code is not None and self._status_code is not OK:
+                self._send_status()
                 return
             raw = self._method.format(response)
             is_small = type(raw) is bytes and len(raw) <= SMALL_BYTES and len(raw) <= self._send_max
-            if is_small and not (self._has_responded or self._trailing or self._details):
-                self._has_responded = True
+            has_extra_trailers = self._trailing_metadata or self._status_details
+            if is_small and not self._has_sent_headers and not has_extra_trailers:
+                self._has_sent_headers = True
                 self._stream.respond_complete(
-                    RESPONSE_HEADERS, prefix(0, len(raw)) + raw, OK_TRAILERS
+                    RESPONSE_HEADERS, pack_prefix(UNCOMPRESSED, len(raw)) + raw, OK_TRAILERS
                 )
-                self._finish()
+                self._clean_up()
                 return
-            self._send(raw)
-            self._end()
+            self._send_message(raw)
+            self._send_status()
         except Exception as error:
             self._on_exception(error)
 
     def _on_exception(self, error: Exception) -> None:
-        """Finish the call with the status for a handler's exception."""
+        """Finish the call with the status for an exception of the handler or a serializer."""
         if self._is_finished:
             return
         if isinstance(error, RpcStatus):
-            self._code = error.code
-            self._details = error.details
+            self._status_code = error.code
+            self._status_details = error.details
         else:
-            code, details, trailing = self._owner.failure(error, self._method.name)
+            code, details, trailing = self._server.failure(error, self._method.name)
             # For an unexpected exception, keep a status code that the handler has set.
-            if code is grpc.StatusCode.UNKNOWN and self._code is not None:
-                code = self._code
-            self._code = code
-            self._details = details
+            if code is grpc.StatusCode.UNKNOWN and self._status_code is not None:
+                code = self._status_code
+            self._status_code = code
+            self._status_details = details
             if trailing:
-                self._trailing = tuple(trailing)
-        self._end()
+                self._trailing_metadata = tuple(trailing)
+        self._send_status()
 
-    def _on_cancelled(self) -> None:
+    def _on_handler_cancelled(self) -> None:
         """End a call whose handler was cancelled, or cancelled itself."""
         if not self._is_finished:
-            self._code = grpc.StatusCode.CANCELLED
-            self._details = "CANCELLED"
-            self._end()
+            self._status_code = grpc.StatusCode.CANCELLED
+            self._status_details = "CANCELLED"
+            self._send_status()
 
-    def _reject(self, status: RpcStatus) -> None:
-        """Finish the call with an error status, and cancel its handler."""
+    def _fail_and_cancel_handler(self, code: grpc.StatusCode, details: str) -> None:
         if self._is_finished:
             return
-        self._is_cancelled = self._running is not None
-        self._code = status.code
-        self._details = status.details
-        self._end()
-        self._cancel()
+        self._is_cancelled = self._handler_task is not None
+        self._status_code = code
+        self._status_details = details
+        self._send_status()
+        self._cancel_handler()
 
     def _on_deadline(self) -> None:
-        self._timer = None
+        self._deadline_timer = None
         self._is_cancelled = True
-        self._reject(RpcStatus(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded"))
+        self._fail_and_cancel_handler(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded")
 
     def stop(self) -> None:
         """Cancel the call because the server is shutting down."""
-        self._reject(RpcStatus(grpc.StatusCode.UNAVAILABLE, "Cancelling all calls"))
+        self._fail_and_cancel_handler(grpc.StatusCode.UNAVAILABLE, "Cancelling all calls")
 
-    def _cancel(self) -> None:
-        running = self._running
-        if running is not None:
-            running.cancel()
+    def _clean_up(self) -> None:
+        if self._unfinished_bytes:
+            self._stream.connection.unfinished_bytes -= self._unfinished_bytes
+            self._unfinished_bytes = 0
+        self._method.count_finished(self._status_code)
+        super()._clean_up()
+
+    def _cancel_handler(self) -> None:
+        if self._handler_task is not None:
+            self._handler_task.cancel()

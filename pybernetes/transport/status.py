@@ -17,7 +17,7 @@ NO_CREDENTIALS: Final = "Unauthorized: no valid client certificate or other cred
 CODES: Final[dict[int, grpc.StatusCode]] = {code.value[0]: code for code in grpc.StatusCode}
 """The status codes by their number on the wire."""
 
-_BY_HTTP: Final = {
+_CODE_BY_HTTP_STATUS: Final = {
     400: grpc.StatusCode.INTERNAL,
     401: grpc.StatusCode.UNAUTHENTICATED,
     403: grpc.StatusCode.PERMISSION_DENIED,
@@ -28,7 +28,7 @@ _BY_HTTP: Final = {
     504: grpc.StatusCode.UNAVAILABLE,
 }
 
-_BY_RESET: Final = {
+_CODE_BY_RESET_ERROR: Final = {
     0x7: grpc.StatusCode.UNAVAILABLE,  # REFUSED_STREAM: certainly not processed
     0x8: grpc.StatusCode.CANCELLED,
     0xB: grpc.StatusCode.RESOURCE_EXHAUSTED,  # ENHANCE_YOUR_CALM
@@ -47,7 +47,7 @@ _UNIT_S: Final = {
 _TIMEOUT_DIGITS_MAX: Final = 8
 _TIMEOUT_COUNT_MAX: Final = 99_999_999
 
-_PLAIN = re.compile(r"([!-$&-~]([ -$&-~]*[!-$&-~])?)?")
+_NEEDS_NO_ESCAPES = re.compile(r"([!-$&-~]([ -$&-~]*[!-$&-~])?)?")
 """Text that needs no escapes: printable ASCII without `%`, and without a space at either end."""
 
 
@@ -62,12 +62,12 @@ class RpcStatus(Exception):
 
 def code_of_http(status: int) -> grpc.StatusCode:
     """Map the HTTP status of a response without a gRPC status to a gRPC code."""
-    return _BY_HTTP.get(status, grpc.StatusCode.UNKNOWN)
+    return _CODE_BY_HTTP_STATUS.get(status, grpc.StatusCode.UNKNOWN)
 
 
 def code_of_reset(error_code: int) -> grpc.StatusCode:
     """Map an RST_STREAM error code to a gRPC code."""
-    return _BY_RESET.get(error_code, grpc.StatusCode.INTERNAL)
+    return _CODE_BY_RESET_ERROR.get(error_code, grpc.StatusCode.INTERNAL)
 
 
 def code_of_text(text: bytes) -> grpc.StatusCode:
@@ -80,15 +80,16 @@ def code_of_text(text: bytes) -> grpc.StatusCode:
 
 def encode_details(details: str) -> bytes:
     """Return a `grpc-message`: UTF-8 with everything but printable ASCII percent-encoded."""
-    if _PLAIN.fullmatch(details):
+    if _NEEDS_NO_ESCAPES.fullmatch(details):
         return details.encode("ascii")
     raw = details.encode("utf-8", "replace")
-    ends = (0, len(raw) - 1)
+    outer_indexes = (0, len(raw) - 1)
     encoded = bytearray()
     for index, byte in enumerate(raw):
         character = chr(byte)
         is_visible = "!" <= character <= "~" and character != "%"
-        is_inner_space = character == " " and index not in ends  # HTTP strips the outer ones
+        # HTTP strips the outer spaces.
+        is_inner_space = character == " " and index not in outer_indexes
         if is_visible or is_inner_space:
             encoded.append(byte)
         else:

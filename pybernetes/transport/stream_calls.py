@@ -2,13 +2,11 @@
 
 The base class `Call` provides:
 
-- `_route`: the method's serializers, size limits and event loop.
+- `_method`: the method's serializers, size limits and event loop.
 - `_stream`: the HTTP/2 stream; None while there is none.
-- `_code`: the final status; None while the call is in progress. `fail` sets it from this side, and
-  `error` returns it as an exception.
-
-The hook `ended` receives the server's status, and may correct it. The hook `finished` runs once the
-call is over, for whatever reason. `OneResponse` is the subclass that awaits a single response.
+- `_final_code`: the status code; None while the call is in progress.
+- `_is_cancelled`: whether this side has cancelled the call.
+- `fail`, which ends the call with a local error, and `error`, which returns the exception to raise.
 """
 
 import asyncio
@@ -17,7 +15,7 @@ from typing import Any
 
 import grpc
 
-from .call import FINISHED, HALF_CLOSED, Call, Headers, OneResponse, Route
+from .call import FINISHED, HALF_CLOSED, Call, ChannelMethod, Headers, OneResponse
 from .inbox import Inbox
 from .messages import MessageReader
 from .status import OK, RpcStatus
@@ -28,9 +26,9 @@ Requests = AsyncIterable[Any] | Iterable[Any]
 class ManyResponses(Call):
     """A call with many responses: iterate it, or `read` it."""
 
-    def __init__(self, route: Route, *arguments: Any) -> None:
-        self._inbox = Inbox(route.loop, MessageReader("CLIENT", route.receive_max))
-        super().__init__(route, *arguments)
+    def __init__(self, method: ChannelMethod, *arguments: Any) -> None:
+        self._inbox = Inbox(method.loop, MessageReader("CLIENT", method.receive_max))
+        super().__init__(method, *arguments)
 
     def headers_received(self, headers: Headers) -> None:
         """Record the response's compression algorithm."""
@@ -47,16 +45,16 @@ class ManyResponses(Call):
         except RpcStatus as status:
             self.fail(status)
 
-    def ended(self, code: grpc.StatusCode, details: str) -> None:
+    def on_server_status(self, code: grpc.StatusCode, details: str) -> None:
         """Treat an OK status in the middle of a message as an INTERNAL error."""
         if code is OK and self._inbox.pending_bytes:
             code = grpc.StatusCode.INTERNAL
             details = "Incomplete gRPC frame"
-        super().ended(code, details)
+        super().on_server_status(code, details)
 
-    def finished(self) -> None:
+    def on_finished(self) -> None:
         """Signal the end of the stream to the reader."""
-        super().finished()
+        super().on_finished()
         self._inbox.end()
 
     async def read(self) -> Any:
@@ -75,7 +73,7 @@ class ManyResponses(Call):
             raise self.error()
         if raw is not None:
             return self.parse_response(raw)
-        if self._code is not OK:
+        if self._final_code is not OK:
             raise self.error()
         return grpc.aio.EOF
 
@@ -101,21 +99,21 @@ class ManyRequests(Call):
 
     _drained: asyncio.Future[None] | None = None
     """Resolved when a full send buffer has room again."""
-    _feeder: asyncio.Task[None] | None = None
+    _sender_task: asyncio.Task[None] | None = None
     _has_done_writing = False
 
     def feed(self, requests: Requests) -> None:
         """Send all of the requests in a task, then half-close."""
-        self._feeder = self._route.run(self._feed(requests))
+        self._sender_task = self._method.run(self._send_all(requests))
 
-    async def _feed(self, requests: Requests) -> None:
+    async def _send_all(self, requests: Requests) -> None:
         try:
             if isinstance(requests, AsyncIterable):
                 async for request in requests:
-                    await self._send(request)
+                    await self._send_request(request)
             else:
                 for request in requests:
-                    await self._send(request)
+                    await self._send_request(request)
             await self.done_writing()
         except (asyncio.InvalidStateError, grpc.RpcError):
             return  # the call has finished and reports its own status
@@ -124,17 +122,17 @@ class ManyRequests(Call):
 
     async def write(self, request: Any) -> None:
         """Send one request; wait while the stream's send buffer is full."""
-        if self._feeder is not None:
+        if self._sender_task is not None:
             raise grpc.aio.UsageError("requests were given as an iterable")
         try:
-            await self._send(request)
+            await self._send_request(request)
         except asyncio.CancelledError:
             self.cancel()
             raise
 
-    async def _send(self, request: Any) -> None:
-        if self._code is not None:
-            if self._code is OK or self._is_cancelled:
+    async def _send_request(self, request: Any) -> None:
+        if self._final_code is not None:
+            if self._final_code is OK or self._is_cancelled:
                 raise asyncio.InvalidStateError(FINISHED)
             raise self.error()
         if self._has_done_writing:
@@ -145,20 +143,19 @@ class ManyRequests(Call):
             stream = self._stream
             if stream is None:
                 raise asyncio.InvalidStateError(FINISHED)
-        # A refused call is retried once. Use that retry up: streamed requests cannot be resent.
-        self._was_refused = True
-        frame = self.frame(request)
-        if self._code is not None:  # `frame` fails the call if the request is too large
+        self._may_retry = False  # streamed requests cannot be sent again
+        frame = self.frame_request(request)
+        if self._final_code is not None:  # the request was too large, which has failed the call
             raise self.error()
         stream.send(frame)
-        while not stream.is_writable and self._code is None:
+        while not stream.is_writable and self._final_code is None:
             if self._drained is None:
-                self._drained = self._route.loop.create_future()
+                self._drained = self._method.loop.create_future()
             await asyncio.shield(self._drained)
 
     async def done_writing(self) -> None:
         """Half-close the stream; nothing can be written afterwards."""
-        if self._code is not None or self._has_done_writing:
+        if self._final_code is not None or self._has_done_writing:
             return
         self._has_done_writing = True
         if self._stream is None:
@@ -172,12 +169,12 @@ class ManyRequests(Call):
             self._drained.set_result(None)
             self._drained = None
 
-    def finished(self) -> None:
+    def on_finished(self) -> None:
         """Wake a blocked writer and stop the request iterator."""
-        super().finished()
+        super().on_finished()
         self.writable()
-        if self._feeder is not None:
-            self._feeder.cancel()
+        if self._sender_task is not None:
+            self._sender_task.cancel()
 
 
 class UnaryUnaryCall(OneResponse):
@@ -185,11 +182,11 @@ class UnaryUnaryCall(OneResponse):
 
     def __init__(self, request: Any, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self._request = self.frame(request)
+        self._framed_request = self.frame_request(request)
 
     def body(self) -> bytes | None:
         """Return the whole request."""
-        return self._request
+        return self._framed_request
 
 
 class UnaryStreamCall(ManyResponses):
@@ -197,11 +194,11 @@ class UnaryStreamCall(ManyResponses):
 
     def __init__(self, request: Any, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self._request = self.frame(request)
+        self._framed_request = self.frame_request(request)
 
     def body(self) -> bytes | None:
         """Return the whole request."""
-        return self._request
+        return self._framed_request
 
 
 class StreamUnaryCall(ManyRequests, OneResponse):

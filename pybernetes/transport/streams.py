@@ -1,7 +1,7 @@
 """HTTP/2 stream behaviour shared by client and server: send queue, flow control, reset.
 
-A stream's "carrier" is its connection. The "engine" is that connection's protocol state, from the
-library ngh2. It only queues frames; they reach the socket when the connection is flushed.
+The *engine* is the protocol state of a stream's connection, from the library ngh2. It only queues
+frames; they reach the socket when the connection is flushed.
 """
 
 from typing import Final
@@ -35,9 +35,9 @@ class Stream:
     _queued_estimate = 0
     """An upper bound of the queued bytes, so that the engine is asked only when it matters."""
 
-    def __init__(self, carrier: "MultiplexedConnection", stream_id: int) -> None:
-        self._carrier = carrier
-        self.engine = carrier.engine
+    def __init__(self, connection: "MultiplexedConnection", stream_id: int) -> None:
+        self._connection = connection
+        self.engine = connection.engine
         self.stream_id = stream_id
 
     @property
@@ -61,11 +61,11 @@ class Stream:
                 self._queued_estimate = self.engine.queued_body_size(self.stream_id)
                 if self._queued_estimate > HIGH_WATER_BYTES:
                     self.is_writable = False
-                    self._carrier.add_blocked_stream(self)
+                    self._connection.add_blocked_stream(self)
             if end:
                 self.sent(end=True)
             else:
-                self._carrier.schedule_data_flush()
+                self._connection.schedule_data_flush()
 
     def trailers(self, headers: Headers) -> None:
         """End the message with trailers, after all that is queued."""
@@ -82,7 +82,7 @@ class Stream:
 
         `end` says that they include END_STREAM.
         """
-        self._carrier.schedule_data_flush()
+        self._connection.schedule_data_flush()
         if end:
             self.is_ended = True
 
@@ -94,7 +94,7 @@ class Stream:
                 self.engine.reset_stream(self.stream_id, code)
             except ConnectionStateError as error:
                 log.debug("connection closed before the stream ended", error=str(error))
-            self._carrier.schedule_flush()
+            self._connection.schedule_flush()
 
     def consumed(self, size: int) -> None:
         """Replenish the flow-control window by `size` consumed bytes."""
@@ -105,14 +105,14 @@ class Stream:
                 self.engine.acknowledge_received_data(size, self.stream_id)
             except ConnectionStateError as error:
                 log.debug("connection closed before the stream ended", error=str(error))
-            self._carrier.schedule_flush()
+            self._connection.schedule_flush()
 
     def lost(self, error: NGH2Error) -> None:
         """Abandon a stream that the engine rejects because the peer has reset it."""
         log.debug("stream is gone", error=str(error))
         self.reset(ErrorCode.INTERNAL_ERROR)
 
-    def drained(self) -> None:
+    def on_drained(self) -> None:
         """Hook called when the send queue has drained."""
         raise NotImplementedError
 
@@ -141,23 +141,25 @@ class Stream:
 class MultiplexedConnection(Http2Connection):
     """A connection that tracks which of its streams are waiting for their send queue to drain."""
 
-    _waiting: dict[int, Stream]
+    _blocked_streams: dict[int, Stream]
     """The blocked streams by ID. Subclasses create it."""
 
     def add_blocked_stream(self, stream: Stream) -> None:
         """Track a blocked stream; abort the connection if the total queue exceeds its limit."""
-        self._waiting[stream.stream_id] = stream
+        self._blocked_streams[stream.stream_id] = stream
         if self.engine.queued_body_size() > self.limits.queued_bytes_max:
             log.warning("peer is not reading")
             self.loop.call_soon(self.abort)
 
-    def flushed(self) -> None:
+    def on_flushed(self) -> None:
         """Wake the streams whose send queue has drained.
 
         The base class calls this after a flush.
         """
-        if self._waiting:
-            unblocked = [stream for stream in self._waiting.values() if stream.unblock_if_drained()]
+        if self._blocked_streams:
+            unblocked = [
+                stream for stream in self._blocked_streams.values() if stream.unblock_if_drained()
+            ]
             for stream in unblocked:
-                del self._waiting[stream.stream_id]
-                stream.drained()
+                del self._blocked_streams[stream.stream_id]
+                stream.on_drained()

@@ -61,10 +61,10 @@ class Targets:
             self._addresses = target.split(",") if is_list(target) else [target]
         self._failed_at: dict[str, float] = {}
         self._connected_at = 0.0
-        self.problem = ""
+        self.file_error = ""
         """Why the file could not be used when it was last read."""
         with suppress(OSError, ValueError):  # reported at the first connection
-            self._read()
+            self._reload_file()
 
     def in_order(self) -> list[str]:
         """Return the addresses, preferred first and recently failed last.
@@ -72,13 +72,13 @@ class Targets:
         Reads the file again; if it is missing or damaged, the last list stays in use.
         """
         try:
-            self._read()
-            self.problem = ""
+            self._reload_file()
+            self.file_error = ""
         except (OSError, ValueError) as error:
             problem = f"{self._file}: {getattr(error, 'strerror', None) or error}"
-            if problem != self.problem:
+            if problem != self.file_error:
                 log.warning("cannot read the list of servers", error=problem)
-            self.problem = problem
+            self.file_error = problem
         cutoff_s = time.monotonic() - AVOIDED_S
         self._failed_at = {
             address: failed_s
@@ -88,11 +88,11 @@ class Targets:
         # Addresses without a recent failure tie at the cutoff, so they come first, as listed.
         return sorted(self._addresses, key=lambda address: self._failed_at.get(address, cutoff_s))
 
-    def failed(self, address: str) -> None:
+    def record_failure(self, address: str) -> None:
         """Try this address last for a while."""
         self._failed_at[address] = time.monotonic()
 
-    def connected(self) -> None:
+    def record_connection(self) -> None:
         """Record that a server has just been chosen."""
         self._connected_at = time.monotonic()
 
@@ -103,7 +103,7 @@ class Targets:
             and len(self.in_order()) > 1
         )
 
-    def _read(self) -> None:
+    def _reload_file(self) -> None:
         if self._file is not None:
             addresses = list(dict.fromkeys(self._file.read_text().split()))
             _check_addresses(addresses)

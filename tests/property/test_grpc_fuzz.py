@@ -251,7 +251,7 @@ async def test_calls_terminate_on_malformed_server_traffic(seed: int) -> None:
             on_goaway=connector._on_draining,
         )
         connection.connection_made(wire)
-        connector._connection = connection
+        connector._current = connection
         server = ngh2.Connection(ngh2.Role.SERVER)
         server.initiate_connection({})
         connection.data_received(server.data_to_send())

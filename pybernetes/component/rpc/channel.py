@@ -53,7 +53,8 @@ def dial(
     is_third_party = not keepalive or target.startswith("unix:")
     if is_third_party:
         limits = replace(limits, keepalive_s=None)
-    if (pair or pair_for(is_third_party=is_third_party)) is Pair.GRPCIO:
+    implementation = pair or pair_for(is_third_party=is_third_party)
+    if implementation is Pair.GRPCIO:
         return _dial_grpcio(target, tls, server_name, limits)
     from pybernetes.transport.channel import Channel
 
@@ -87,13 +88,13 @@ def _context_loader(tls: TlsFiles | Path) -> Callable[[], ssl.SSLContext]:
     """Return a function that reloads the TLS files, keeping the last good context on errors."""
     latest = rpc_client_ssl_context(tls)
 
-    def read() -> ssl.SSLContext:
+    def reload() -> ssl.SSLContext:
         nonlocal latest
         with suppress(OSError):  # includes ssl.SSLError
             latest = rpc_client_ssl_context(tls)
         return latest
 
-    return read
+    return reload
 
 
 def _dial_grpcio(
@@ -121,7 +122,7 @@ def _dial_grpcio(
     bundle = CaBundle(tls if isinstance(tls, Path) else tls.ca)
     client_key_pair = None if isinstance(tls, Path) else key_pair(tls.cert, tls.key)
 
-    def read() -> tuple[bytes, ...]:
+    def read_pem() -> tuple[bytes, ...]:
         """Return the current PEM files, in the order of `grpc.ssl_channel_credentials`."""
         ca = bundle.newest()
         if client_key_pair is None:
@@ -132,5 +133,5 @@ def _dial_grpcio(
     def open_channel(pem: tuple[bytes, ...]) -> grpc.aio.Channel:
         return grpc.aio.secure_channel(target, grpc.ssl_channel_credentials(*pem), options)
 
-    renewing = RenewingChannel(read, open_channel)
+    renewing = RenewingChannel(read_pem, open_channel)
     return cast("grpc.aio.Channel", renewing)

@@ -17,7 +17,7 @@ import grpc
 
 from pybernetes.transport.targets import STAGGER_S, Targets
 
-from .grpcio_channel import KINDS
+from .grpcio_channel import CALL_KINDS
 
 State = grpc.ChannelConnectivity
 
@@ -37,19 +37,26 @@ class FailoverChannel:
 
     def __init__(self, targets: Targets, open_channel: Callable[[str], grpc.aio.Channel]) -> None:
         self._targets = targets
-        self._open = open_channel
+        self._open_channel = open_channel
         self._channels: dict[str, grpc.aio.Channel] = {}
-        self._address: str | None = None
+        self._chosen_address: str | None = None
         """The server in use; None until one is chosen."""
-        self._choosing = asyncio.Lock()
+        self._choice_lock = asyncio.Lock()
         self._starting: set[asyncio.Task[Any]] = set()
         """A task for each call that is still waiting for a server."""
 
     def __getattr__(self, name: str) -> Any:
         """Return the method factories that generated stubs use, such as `unary_unary`."""
-        if name not in KINDS:
+        if name not in CALL_KINDS:
             raise AttributeError(name)
-        return lambda *method, **codecs: partial(self._call, name, method, codecs)
+
+        def make_stub_method(*method_arguments: Any, **serializers: Any) -> Callable[..., Any]:
+            def method_on(channel: grpc.aio.Channel) -> Any:
+                return getattr(channel, name)(*method_arguments, **serializers)
+
+            return partial(self._call, method_on)
+
+        return make_stub_method
 
     async def __aenter__(self) -> Self:
         return self
@@ -68,29 +75,29 @@ class FailoverChannel:
 
     async def channel_ready(self) -> None:
         """Wait until there is a connection."""
-        await self._choose()
+        await self._wait_for_server()
 
     def fail_over(self) -> None:
         """Send new calls to another server, if one responds.
 
         Does nothing if there is only one server, or if the current one was chosen just now.
         """
-        if self._address is not None and self._targets.may_switch():
-            self._targets.failed(self._address)
-            self._address = None
+        if self._chosen_address is not None and self._targets.may_switch():
+            self._targets.record_failure(self._chosen_address)
+            self._chosen_address = None
 
     def _connected_channel(self) -> grpc.aio.Channel | None:
         """Return the channel of the server in use. If it is not connected, drop that choice."""
-        if self._address is not None:
-            channel = self._channels[self._address]
+        if self._chosen_address is not None:
+            channel = self._channels[self._chosen_address]
             if channel.get_state() is State.READY:
                 return channel
-            self._address = None  # lost, or replaced because of new certificates
+            self._chosen_address = None  # lost, or replaced because of new certificates
         return None
 
-    async def _choose(self) -> grpc.aio.Channel:
+    async def _wait_for_server(self) -> grpc.aio.Channel:
         """Wait until a server is connected, and return its channel."""
-        async with self._choosing:
+        async with self._choice_lock:
             loop = asyncio.get_running_loop()
             while (channel := self._connected_channel()) is None:
                 # A round lasts until every address has had its head start, plus one more interval.
@@ -98,23 +105,23 @@ class FailoverChannel:
                 addresses = self._targets.in_order()
                 started_s = loop.time()
                 round_ends_s = started_s + STAGGER_S * (len(addresses) + 1)
-                while self._address is None and loop.time() < round_ends_s:
-                    self._address = self._first_ready(addresses, loop.time() - started_s)
-                    if self._address is None:
+                while self._chosen_address is None and loop.time() < round_ends_s:
+                    self._chosen_address = self._first_connected(addresses, loop.time() - started_s)
+                    if self._chosen_address is None:
                         await asyncio.sleep(POLL_S)
             return channel
 
-    def _first_ready(self, addresses: list[str], waited_s: float) -> str | None:
+    def _first_connected(self, addresses: list[str], waited_s: float) -> str | None:
         """Start connecting, and return the first address that is connected, or None.
 
         An address gets a head start of STAGGER_S over the next one, unless it has failed.
         """
         for address in addresses:
             if address not in self._channels:
-                self._channels[address] = self._open(address)
+                self._channels[address] = self._open_channel(address)
             state = self._channels[address].get_state(try_to_connect=True)
             if state is State.READY:
-                self._targets.connected()
+                self._targets.record_connection()
                 return address
             if state is not State.TRANSIENT_FAILURE:
                 # Deduct this address's head start. If that is not over, try no further address.
@@ -123,39 +130,39 @@ class FailoverChannel:
                     break
         return None
 
-    def _call(self, kind: str, method: Any, codecs: Any, *request: Any, **options: Any) -> Any:
+    def _call(
+        self, method_on: Callable[[grpc.aio.Channel], Any], *request: Any, **options: Any
+    ) -> Any:
         """Make a call on the server in use, or return one that first waits for a server.
 
-        The call is `channel.<kind>(*method, **codecs)(*request, **options)`. `kind` is a factory
-        such as `unary_unary`, to which a generated stub passes the method's path and its
-        serializers.
+        `method_on` returns the stub's method on a plain channel.
         """
         # The plain channel must not wait for its server, which may never recover.
         wait_for_ready = options.pop("wait_for_ready", None)
         if (channel := self._connected_channel()) is not None:
-            return getattr(channel, kind)(*method, **codecs)(*request, **options)
+            return method_on(channel)(*request, **options)
         loop = asyncio.get_running_loop()
         timeout_s = options.get("timeout")
         started_s = loop.time()
 
-        async def start() -> Any:
-            limits_s = [] if wait_for_ready else [FAIL_AFTER_S]
+        async def start_when_connected() -> Any:
+            timeouts_s = [] if wait_for_ready else [FAIL_AFTER_S]
             if timeout_s is not None:
-                limits_s.append(timeout_s)
+                timeouts_s.append(timeout_s)
             with suppress(TimeoutError):
-                async with asyncio.timeout(min(limits_s, default=None)):
-                    chosen_channel = await self._choose()
+                async with asyncio.timeout(min(timeouts_s, default=None)):
+                    chosen_channel = await self._wait_for_server()
                 if timeout_s is not None:
                     options["timeout"] = timeout_s - (loop.time() - started_s)
-                return getattr(chosen_channel, kind)(*method, **codecs)(*request, **options)
+                return method_on(chosen_channel)(*request, **options)
             # No server was connected in time.
             code = (
                 grpc.StatusCode.DEADLINE_EXCEEDED if wait_for_ready else grpc.StatusCode.UNAVAILABLE
             )
-            details = f"failed to connect to all addresses {self._targets.problem}".rstrip()
+            details = f"failed to connect to all addresses {self._targets.file_error}".rstrip()
             raise grpc.aio.AioRpcError(code, grpc.aio.Metadata(), grpc.aio.Metadata(), details)
 
-        task = loop.create_task(start())
+        task = loop.create_task(start_when_connected())
         self._starting.add(task)
         task.add_done_callback(self._starting.discard)
         return _WaitingCall(task)

@@ -46,7 +46,7 @@ class GrpcioServer(grpc.GenericRpcHandler):
     ) -> None:
         """`failure` maps a handler's exception to a gRPC status. Raises OSError."""
         self._methods = methods
-        self._failure = failure
+        self._status_for_error = failure
         self._handlers: dict[Method, Any] = {}
         self._listeners: list[Listener] = []
         options = server_options(Limits(), receive_max=receive_max, send_max=send_max)
@@ -112,16 +112,18 @@ class GrpcioServer(grpc.GenericRpcHandler):
             is_cancelled = all(isinstance(leaf, grpc.aio.BaseError) for leaf in leaves(error))
             if is_cancelled:
                 raise asyncio.CancelledError from error
-            await context.abort(*self._failure(error, method.name))
+            await context.abort(*self._status_for_error(error, method.name))
         finally:
-            method.ended(grpc.StatusCode.CANCELLED if is_cancelled else _status_of(context))
+            method.count_finished(
+                grpc.StatusCode.CANCELLED if is_cancelled else _status_of(context)
+            )
 
 
 async def _respond(method: Method, request: Any, context: Any) -> Any:
     """Run a method; return its only response, or None once it has written a stream of them."""
     if not method.streams_requests:
         request = method.parse(request)
-    responses = method.behaviour(request, context)
+    responses = method.handler_function(request, context)
     if not hasattr(responses, "__aiter__"):
         return await responses
     async with aclosing(responses):  # closes the generator in this task, even if cancelled

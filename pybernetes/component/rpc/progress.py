@@ -137,7 +137,7 @@ class Progress:
         while pending := self.left(revision, ignore_blocked=ignore_blocked):
             try:
                 async with asyncio.timeout_at(deadline_s):
-                    await self._next_change()
+                    await self._wait_until_moved()
             except TimeoutError:
                 return pending
         return []
@@ -145,9 +145,9 @@ class Progress:
     async def reach(self, cache: Cache, revision: int) -> None:
         """Wait until one cache reflects a revision."""
         while cache.revision < revision:
-            await self._next_change()
+            await self._wait_until_moved()
 
-    async def _next_change(self) -> None:
+    async def _wait_until_moved(self) -> None:
         waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._waiters.add(waiter)
         try:

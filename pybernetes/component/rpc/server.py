@@ -96,10 +96,10 @@ class RpcServer:
         self._tls = tls
         # The peer on a Unix socket is not one of our services, so it gets the default
         # implementation.
-        self._pair = pair or pair_for(is_third_party=listen.startswith("unix:"))
+        self._implementation = pair or pair_for(is_third_party=listen.startswith("unix:"))
         self._receive_max = receive_max
         self._send_max = send_max
-        self._services: list[str] = []
+        self._service_names: list[str] = []
         self._methods = Methods()
         # Generated `add_..._to_server` functions take this method table for a grpc.aio server. Both
         # implementations serve from it, and each is created only when it is first needed.
@@ -129,7 +129,7 @@ class RpcServer:
 
     def add(self, service_full_name: str) -> None:
         """Register a service name for reflection and health checks."""
-        self._services.append(service_full_name)
+        self._service_names.append(service_full_name)
 
     @property
     def accept(self) -> "GrpcAccept":
@@ -154,7 +154,7 @@ class RpcServer:
         if binds and not activation.is_inherited(self.listen):
             _check_bindable(self.listen)
         health_pb2_grpc.add_HealthServicer_to_server(self.health, self.server)
-        names = (*self._services, health_pb2.DESCRIPTOR.services_by_name["Health"].full_name)
+        names = (*self._service_names, health_pb2.DESCRIPTOR.services_by_name["Health"].full_name)
         Reflection(names, self._reflected_files).add_to(self.server)
         port = await self._bind() if binds else 0
         for server in self._servers_in_use:
@@ -165,14 +165,14 @@ class RpcServer:
         return port
 
     async def _bind(self) -> int:
-        server = self._h2 if self._pair is Pair.H2 else self._grpcio
+        server = self._h2 if self._implementation is Pair.H2 else self._grpcio
         context = None if self._tls is None else rpc_server_ssl_context(self._tls)
         return await server.listen(self.listen, context)
 
     def set_serving(self, is_serving: bool) -> None:
         """Set the health status of the process and all its services."""
         # In gRPC's health protocol, the name "" stands for the whole server.
-        self.health.set(serving=is_serving, services=("", *self._services))
+        self.health.set(serving=is_serving, services=("", *self._service_names))
 
     async def drain(self, grace_s: float) -> None:
         """Report NOT_SERVING, give calls in flight `grace_s` to finish, then cancel them."""

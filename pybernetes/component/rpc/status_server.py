@@ -52,11 +52,15 @@ class StatusServer:
         clock: Clock,
     ) -> None:
         self._rpc = rpc
-        self._admit = None if tls is None else admit
+        self._authorize = None if tls is None else admit
         self._metrics = Metrics(collect)
-        self._live = HealthChecks({"ping": _check_ping})
-        self._ready = HealthChecks({"ping": _check_ping, "serving": self._check_serving})
-        self._health_checks = {"healthz": self._ready, "readyz": self._ready, "livez": self._live}
+        self._liveness = HealthChecks({"ping": _check_ping})
+        self._readiness = HealthChecks({"ping": _check_ping, "serving": self._check_serving})
+        self._health_checks = {
+            "healthz": self._readiness,
+            "readyz": self._readiness,
+            "livez": self._liveness,
+        }
         self._handlers: dict[str, Handler] = {}
         self._front: Front | None = None
         """The TCP listener, which passes gRPC calls to `rpc` and other requests to `_serve`."""
@@ -112,24 +116,24 @@ class StatusServer:
 
     async def _require_allowed(self, request: Request) -> None:
         """Authorize the caller, except for health checks, and check the method. Raises ApiError."""
-        endpoint = request.path.strip("/").partition("/")[0]
-        if endpoint not in self._health_checks and self._admit is not None:
-            await self._admit(request)
+        endpoint, _, _subpath = request.path.strip("/").partition("/")
+        if endpoint not in self._health_checks and self._authorize is not None:
+            await self._authorize(request)
         if request.method not in ("GET", "HEAD"):
             raise MethodNotAllowed("Method Not Allowed")
 
     def _build_response(self, request: Request) -> tuple[int, str, bytes]:
         """Return the status, content type and body. Raises ApiError."""
-        endpoint, *rest = request.path.strip("/").split("/")
+        endpoint, *subpath = request.path.strip("/").split("/")
         checks = self._health_checks.get(endpoint)
         if checks is not None:
-            result = checks.respond(endpoint, rest, Query(request.query))
-            if result is not None:  # None if `rest` names an unknown check
+            result = checks.respond(endpoint, subpath, Query(request.query))
+            if result is not None:  # None if `subpath` names an unknown check
                 status, text = result
                 return status, TEXT_TYPE, text.encode()
-        match endpoint, *rest:
+        match endpoint, *subpath:
             case ["metrics"]:
                 return 200, CONTENT_TYPE, self._metrics.text()
             case ["metrics", "slis"]:
-                return 200, CONTENT_TYPE, exposition(self._ready.metrics())
+                return 200, CONTENT_TYPE, exposition(self._readiness.metrics())
         raise NotFound("404 page not found")

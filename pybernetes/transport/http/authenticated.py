@@ -47,23 +47,24 @@ def authenticated(
     or None if they are invalid.
     """
 
-    async def decide(stream: ServerStream, buffer: _BufferedStream) -> None:
+    async def authenticate_and_dispatch(stream: ServerStream, buffer: _BufferedStream) -> None:
         try:
             peer = await check(stream.peer, stream.path.decode("latin-1"), stream.headers)
-            buffer.task = None  # the check is done, so closing the stream must not cancel this task
+            # The check is done, so closing the stream must not cancel this task.
+            buffer.check_task = None
             stream.checked_peer = peer
             handler = grpc(stream) if peer is not None and stream.is_open else refuse(stream)
-            buffer.release(handler)
+            buffer.forward_to(handler)
         except Exception as error:
             log.warning("cannot authenticate a call", error=repr(error))
             stream.respond(_UNAVAILABLE, end=True)
-            buffer.release(CLOSED_HANDLER)
+            buffer.forward_to(CLOSED_HANDLER)
 
     def accept(stream: ServerStream) -> StreamHandler:
         if stream.peer.certificate is not None:
             return grpc(stream)
         buffer = _BufferedStream()
-        buffer.task = run(decide(stream, buffer))
+        buffer.check_task = run(authenticate_and_dispatch(stream, buffer))
         return buffer
 
     return accept
@@ -76,10 +77,10 @@ class _BufferedStream:
         self._handler: StreamHandler | None = None
         self._chunks: list[bytes] = []
         self._has_ended = False
-        self.task: asyncio.Task[None] | None = None
+        self.check_task: asyncio.Task[None] | None = None
         """The pending authentication check."""
 
-    def release(self, handler: StreamHandler) -> None:
+    def forward_to(self, handler: StreamHandler) -> None:
         """Pass the buffered events, and all later ones, to `handler`."""
         self._handler = handler
         chunks = self._chunks
@@ -106,7 +107,7 @@ class _BufferedStream:
 
     def closed(self, error_code: int | None) -> None:
         self._chunks.clear()
-        if self.task is not None:
-            self.task.cancel()
+        if self.check_task is not None:
+            self.check_task.cancel()
         if self._handler is not None:
             self._handler.closed(error_code)

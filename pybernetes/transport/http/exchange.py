@@ -57,14 +57,16 @@ class Exchange:
         """Return the final response's head. Raises Unavailable without one, or Disconnected."""
         reader = self._reader
         status = 0
-        with _parsing():
+        with _malformed_as_unavailable():
             # Read on while the head is incomplete (status 0), and skip interim 1xx responses.
             while status < 200 and status != SWITCHING_PROTOCOLS:
                 if not await self._receive():
                     raise Unavailable("error trying to reach service: EOF")
                 self.has_response = True
                 status = reader.read_head(self._method.encode())
-        fields = [(name.decode("latin-1"), _text(value)) for name, value in reader.end_to_end()]
+        fields = [
+            (name.decode("latin-1"), _decode_value(value)) for name, value in reader.end_to_end()
+        ]
         return Head(status, fields, reader.length)
 
     async def body(self) -> AsyncGenerator[bytes, None]:
@@ -75,7 +77,7 @@ class Exchange:
                 if reader.ends_with_connection:
                     return
                 raise Unavailable("error trying to reach service: unexpected EOF")
-            with _parsing():
+            with _malformed_as_unavailable():
                 chunk = reader.read_body()
             if chunk:
                 yield chunk
@@ -83,12 +85,13 @@ class Exchange:
 
     async def _receive(self) -> bool:
         """Wait for unparsed bytes; return False at EOF."""
-        self._reader.pending = self._reader.pending or await self._pipe.read()
+        if not self._reader.pending:
+            self._reader.pending = await self._pipe.read()
         return bool(self._reader.pending)
 
 
 @contextmanager
-def _parsing() -> Iterator[None]:
+def _malformed_as_unavailable() -> Iterator[None]:
     """Turn a parser's HttpError into Unavailable."""
     try:
         yield
@@ -97,7 +100,7 @@ def _parsing() -> Iterator[None]:
         raise Unavailable(text) from None
 
 
-def _text(value: bytes) -> str:
+def _decode_value(value: bytes) -> str:
     """Decode a header value as UTF-8, falling back to Latin-1."""
     try:
         return value.decode()

@@ -35,7 +35,7 @@ log = get_logger("http")
 
 ALPN: Final = ("h2", "http/1.1")
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-ABORT_S: Final = 1.0
+ABORT_TIMEOUT_S: Final = 1.0
 """Time for the event loop to process aborted connections."""
 
 GRPC: Final = b"application/grpc"
@@ -96,7 +96,7 @@ class Front:
         self.port = 0
         self._tasks = tasks
         self._clock = clock
-        self._context = context
+        self._tls_context = context
         if isinstance(grpc, Relay) and grpc_check is not None:
             grpc.check = grpc_check
         elif callable(grpc) and grpc_check is not None:
@@ -105,18 +105,18 @@ class Front:
             grpc = authenticated(grpc, grpc_check, self.run)
         self._grpc = grpc
         self._http2_limits = http2_limits or Limits()
-        self._server: Listener | None = None
+        self._listener: Listener | None = None
         self._sweeper: asyncio.Task[None] | None = None
-        """The task of `_sweep`. It is also the sign that `tasks` still accepts new tasks."""
+        """The task of `_sweep`. A failing task group cancels it, and then accepts no new tasks."""
         self._connections: set[Connection] = set()
-        self._http1: set[Http1Connection] = set()
-        """The HTTP/1.1 connections, which add themselves by calling `opened`."""
+        self._http1_connections: set[Http1Connection] = set()
         # These two events are opposites, because a task can only wait for an event to be set.
-        self._is_empty = asyncio.Event()
-        self._is_empty.set()
+        self._no_connections = asyncio.Event()
+        self._no_connections.set()
         self._has_connections = asyncio.Event()
         if context is not None:
-            context.set_alpn_protocols(ALPN[::-1] if isinstance(grpc, Relay) else ALPN)
+            prefers_http1 = isinstance(grpc, Relay)
+            context.set_alpn_protocols(ALPN[::-1] if prefers_http1 else ALPN)
 
     @property
     def connections_open(self) -> int:
@@ -126,43 +126,43 @@ class Front:
     async def start(self, listen: str) -> int:
         """Bind `host:port` and serve; return the port. Raises OSError."""
         try:
-            self._server = await listen_on(
+            self._listener = await listen_on(
                 listen,
                 lambda: _ProtocolSniffer(self),
-                self._context,
+                self._tls_context,
                 self.anonymous,
                 self.limits.handshake_s,
             )
-            await self._server.start_serving()
+            await self._listener.start_serving()
         except OSError as error:
             raise OSError(f"cannot listen on {listen}: {error.strerror or error}") from error
-        self.port = port_of(self._server)
+        self.port = port_of(self._listener)
         self._sweeper = self._tasks.create_task(self._sweep(), name="http-sweep")
         return self.port
 
     async def drain(self, grace_s: float) -> None:
         """Stop accepting, give requests in flight `grace_s` seconds to finish, then abort them."""
-        if self._server is not None:
-            listener = self._server
-            self._server = None
+        if self._listener is not None:
+            listener = self._listener
+            self._listener = None
             listener.close()
-            if self._context is not None:  # a plain server would wait for its connections
+            if self._tls_context is not None:  # a plain server would wait for its connections
                 await listener.wait_closed()
         for connection in list(self._connections):
             connection.drain()
-        if not await self._wait_closed(grace_s):
+        if not await self._wait_for_no_connections(grace_s):
             log.info("requests aborted", connections=len(self._connections))
             for connection in list(self._connections):
                 connection.abort()
-            await self._wait_closed(ABORT_S)
+            await self._wait_for_no_connections(ABORT_TIMEOUT_S)
         if self._sweeper is not None:
             self._sweeper.cancel()
             self._sweeper = None
 
-    async def _wait_closed(self, wait_s: float) -> bool:
+    async def _wait_for_no_connections(self, wait_s: float) -> bool:
         try:
             async with asyncio.timeout(wait_s):
-                await self._is_empty.wait()
+                await self._no_connections.wait()
         except TimeoutError:
             return False
         return True
@@ -178,7 +178,7 @@ class Front:
             await asyncio.sleep(until_tick_s(self.limits.sweep_s))
             self._update_date_header()
             now = loop.time()
-            for connection in list(self._http1):
+            for connection in list(self._http1_connections):
                 connection.check_timeouts(now)
 
     def _update_date_header(self) -> None:
@@ -191,7 +191,7 @@ class Front:
     def is_closing(self) -> bool:
         """Whether new connections are rejected, because of a drain or task cancellation."""
         sweeper = self._sweeper
-        return self._server is None or sweeper is None or sweeper.cancelling() > 0
+        return self._listener is None or sweeper is None or sweeper.cancelling() > 0
 
     def admit(self, connection: Connection) -> bool:
         """Register a connection; return False if closing or at the connection limit."""
@@ -200,7 +200,7 @@ class Front:
         if not self._connections:
             self._update_date_header()
             self._has_connections.set()
-            self._is_empty.clear()
+            self._no_connections.clear()
         self._connections.add(connection)
         return True
 
@@ -209,10 +209,12 @@ class Front:
         self._connections.discard(connection)
         self.anonymous.discard(connection)
         if not self._connections:
-            self._is_empty.set()
+            self._no_connections.set()
             self._has_connections.clear()
 
-    def take(self, transport: asyncio.Transport, *, is_http2: bool) -> asyncio.Protocol | None:
+    def create_protocol(
+        self, transport: asyncio.Transport, *, is_http2: bool
+    ) -> asyncio.Protocol | None:
         """Return the protocol for a new connection, or None if it is rejected."""
         connection: Http1Connection | RelayedConnection | ServerConnection
         if not is_http2:
@@ -223,9 +225,9 @@ class Front:
             connection = self._http2_connection(self._grpc)
         return connection if self.admit(connection) else None
 
-    def opened(self, connection: Http1Connection) -> None:
+    def register_http1(self, connection: Http1Connection) -> None:
         """Register an HTTP/1.1 connection for timeout checks."""
-        self._http1.add(connection)
+        self._http1_connections.add(connection)
 
     def run(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None] | None:
         """Run a coroutine in a task; return None instead if the server has stopped."""
@@ -234,9 +236,9 @@ class Front:
             return None
         return self._tasks.create_task(coroutine, name="http")
 
-    def closed(self, connection: Http1Connection) -> None:
+    def unregister_http1(self, connection: Http1Connection) -> None:
         """Unregister an HTTP/1.1 connection."""
-        self._http1.discard(connection)
+        self._http1_connections.discard(connection)
         self.unregister(connection)
 
     def _http2_connection(
@@ -275,7 +277,8 @@ class _ProtocolSniffer(asyncio.Protocol):
         if tls is not None:
             self._hand_over(is_http2=tls.selected_alpn_protocol() == "h2")
         elif self._front.admit(self):
-            self._front.anonymous.add(self, close=self.abort)  # if too many are open
+            # If there are too many anonymous connections, the oldest is aborted.
+            self._front.anonymous.add(self, close=self.abort)
             loop = asyncio.get_running_loop()
             self._timer = loop.call_later(self._front.limits.head_s, self.drain)
         else:
@@ -308,7 +311,7 @@ class _ProtocolSniffer(asyncio.Protocol):
         if self._timer is not None:
             self._timer.cancel()
         self._front.unregister(self)
-        protocol = self._front.take(self._transport, is_http2=is_http2)
+        protocol = self._front.create_protocol(self._transport, is_http2=is_http2)
         if protocol is None:
             self._transport.abort()
             return

@@ -6,12 +6,12 @@ buffers.
 The connection is in one of these states:
 
 - Idle: it waits for a request's head, which is the request line and the headers.
-- Busy: `_run` passes each parsed request to the handler.
+- Busy: `_handle_queued_requests` passes each parsed request to the handler.
 - Upgraded: a handler has switched to a raw byte stream (`duplex`), such as a WebSocket.
 - Lingering: the last response is sent, but the client may still be sending. Its input is discarded
   for a while, because closing with unread input causes a reset, which could lose the response.
 
-Timeouts need no timers: the listener calls `check_timeouts` regularly. A connection is *anonymous*
+Timeouts need no timers: the server calls `check_timeouts` regularly. A connection is *anonymous*
 until its client has authenticated, and gets a shorter timeout until then.
 """
 
@@ -39,11 +39,11 @@ log = get_logger("http")
 NEVER: Final = float("inf")
 SENT_POLL_S: Final = 0.1
 """The event loop has no event for an empty send queue, so the queue is polled."""
-CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
+CONTINUE_RESPONSE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 
 
-class Owner(Protocol):
-    """The listener interface that a connection uses."""
+class Server(Protocol):
+    """The server interface that a connection uses."""
 
     limits: HttpLimits
     handler: Handler
@@ -51,7 +51,7 @@ class Owner(Protocol):
     """The encoded `Date` header line."""
     anonymous: AnonymousConnections
 
-    def opened(self, connection: "Http1Connection") -> None:
+    def register_http1(self, connection: "Http1Connection") -> None:
         """Register the connection for timeout checks."""
         ...
 
@@ -59,7 +59,7 @@ class Owner(Protocol):
         """Run a coroutine in a task; return None instead if the server has stopped."""
         ...
 
-    def closed(self, connection: "Http1Connection") -> None:
+    def unregister_http1(self, connection: "Http1Connection") -> None:
         """Unregister the connection."""
         ...
 
@@ -67,12 +67,12 @@ class Owner(Protocol):
 class Http1Connection(asyncio.Protocol):
     """The server side of an HTTP/1.1 connection."""
 
-    def __init__(self, owner: Owner, peer: Peer) -> None:
-        self.owner = owner
-        self._key = object()
-        """This connection's key in `owner.anonymous`. Using `self` would make a reference cycle."""
+    def __init__(self, server: Server, peer: Peer) -> None:
+        self.server = server
+        self._anonymous_key = object()
+        """The key in `server.anonymous`. Using `self` would make a reference cycle."""
         # Once the client has authenticated, a call of `peer.authenticated` ends its anonymity.
-        peer = replace(peer, authenticated=partial(owner.anonymous.discard, self._key))
+        peer = replace(peer, authenticated=partial(server.anonymous.discard, self._anonymous_key))
         self.peer = peer
         self.transport = CLOSED  # a placeholder while there is no connection
         self.is_lost = False
@@ -82,24 +82,25 @@ class Http1Connection(asyncio.Protocol):
         """Whether the write buffer is below its limit."""
         self.duplex: Http1Duplex | None = None
         """The raw byte stream, once the connection has been upgraded."""
-        self.keeps_handler = False
-        """Whether the handler of an upgraded connection keeps running after a disconnect."""
+        self.handler_outlives_disconnect = False
+        """Only applies to an upgraded connection."""
         self._loop = asyncio.get_running_loop()
-        self._limits = owner.limits
-        self._parser = RequestParser(owner.limits, peer, self)
+        self._limits = server.limits
+        self._parser = RequestParser(server.limits, peer, self)
         self._task: asyncio.Task[None] | None = None
         self._is_busy = False
         """Whether a task is handling requests."""
         self._awaited_body: Body | None = None
-        self._is_in_head = False
+        self._has_head_deadline = False
         """Whether the read deadline is that of an incomplete head, not the idle timeout."""
         self._is_lingering = False
         self._is_reading = True
         self._allows_pauses = False
         """Whether the client may be slow to read the current response; see `allow_pauses`."""
-        self._writable = asyncio.Event()
-        self._writable.set()
-        self._read_deadline = self._write_deadline = NEVER
+        self._writable_event = asyncio.Event()
+        self._writable_event.set()
+        self._read_deadline = NEVER
+        self._write_deadline = NEVER
 
     # --- asyncio's protocol ---
 
@@ -109,26 +110,26 @@ class Http1Connection(asyncio.Protocol):
         self.transport.set_write_buffer_limits(WRITE_BUFFER_BYTES)
         if self.peer.certificate is None:
             # If there are too many anonymous connections, the oldest is aborted.
-            self.owner.anonymous.add(self._key, self.abort)
+            self.server.anonymous.add(self._anonymous_key, self.abort)
         self._become_idle()
-        self.owner.opened(self)
+        self.server.register_http1(self)
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Cancel the handler of the current request."""
         self.is_lost = True
         self.is_writable = True  # so that writers go on, and get Disconnected
         self.transport = CLOSED
-        self._writable.set()
+        self._writable_event.set()
         self._parser.detach()
         if self.duplex is not None:
             self.duplex.feed(b"")  # signals the end of the input
-        self.owner.anonymous.discard(self._key)
-        if self.keeps_handler and self.duplex is not None and self._task is not None:
+        self.server.anonymous.discard(self._anonymous_key)
+        if self.handler_outlives_disconnect and self.duplex is not None and self._task is not None:
             # It stays registered, so that it counts against the limit and a shutdown aborts it.
             self._write_deadline = NEVER
-            self._task.add_done_callback(lambda _: self.owner.closed(self))
+            self._task.add_done_callback(lambda _: self.server.unregister_http1(self))
             return
-        self.owner.closed(self)
+        self.server.unregister_http1(self)
         if self._task is not None:
             self._task.cancel()
 
@@ -140,7 +141,7 @@ class Http1Connection(asyncio.Protocol):
     def pause_writing(self) -> None:
         """Block writers and start the stall timeout."""
         self.is_writable = False
-        self._writable.clear()
+        self._writable_event.clear()
         stall_s = self._limits.pause_s if self._allows_pauses else self._limits.stall_s
         self._write_deadline = self._loop.time() + stall_s
 
@@ -148,7 +149,7 @@ class Http1Connection(asyncio.Protocol):
         """Unblock writers."""
         self._write_deadline = NEVER
         self.is_writable = True
-        self._writable.set()
+        self._writable_event.set()
 
     def data_received(self, data: bytes) -> None:
         """Parse received bytes; pipelined requests are queued."""
@@ -157,38 +158,38 @@ class Http1Connection(asyncio.Protocol):
         else:
             self._parser.feed(data)
             if not self._is_busy:
-                self._process()
-        self.throttle()
+                self._act_on_parsed_input()
+        self.pause_or_resume_reading()
 
-    def _process(self) -> None:
+    def _act_on_parsed_input(self) -> None:
         """Handle the queued requests, or start the header timeout for a partial one."""
         parser = self._parser
-        if parser.requests or parser.is_over:  # `is_over`: it accepts no further input
+        if parser.requests or parser.has_stopped:
             self._is_busy = True
             self._read_deadline = NEVER
-            self._task = self.owner.run(self._run())
-        elif parser.in_head is not self._is_in_head:
+            self._task = self.server.run(self._handle_queued_requests())
+        elif parser.has_partial_head != self._has_head_deadline:
             self._become_idle()  # switches between the idle timeout and that for a head
 
     def _become_idle(self) -> None:
-        """Become idle and set the read deadline."""
+        """Wait for the next request, or for the rest of its head, until the read deadline."""
         self._is_busy = False
-        self._is_in_head = self._parser.in_head
-        wait_s = self._limits.head_s if self._is_in_head else self._limits.idle_s
-        if self._key in self.owner.anonymous:
+        self._has_head_deadline = self._parser.has_partial_head
+        wait_s = self._limits.head_s if self._has_head_deadline else self._limits.idle_s
+        if self._anonymous_key in self.server.anonymous:
             wait_s = min(wait_s, self._limits.anonymous_idle_s)
         self._read_deadline = self._loop.time() + wait_s
 
     # --- request handling ---
 
-    async def _run(self) -> None:
+    async def _handle_queued_requests(self) -> None:
         """Handle the queued requests, then wait for more or close."""
         parser = self._parser
         try:
             while parser.requests:
                 request = parser.requests.popleft()
                 if not self._is_reading:
-                    self.throttle()  # the queue is shorter, so reading may resume
+                    self.pause_or_resume_reading()  # the queue is shorter now
                 reply = Http1Reply(self, request)
                 await self._handle(request, reply)
                 if self._allows_pauses:
@@ -199,10 +200,10 @@ class Http1Connection(asyncio.Protocol):
                 if request.body is not NO_BODY:
                     self.on_consumed(request.body.discard())
                 if request.upgrade:
-                    parser.resume()  # the upgrade was declined, so what follows is HTTP
+                    parser.resume_http()  # the upgrade was declined, so what follows is HTTP
             else:  # every request was handled, and no response has ended the connection
-                expects_more = parser.in_head or not self.is_draining
-                if expects_more and not parser.is_over:
+                expects_more = parser.has_partial_head or not self.is_draining
+                if expects_more and not parser.has_stopped:
                     self._become_idle()
                     return
                 if parser.error is not None:
@@ -217,7 +218,7 @@ class Http1Connection(asyncio.Protocol):
     async def _handle(self, request: Request, reply: Http1Reply) -> None:
         """Run the handler, ensuring a complete response or an aborted connection."""
         try:
-            await self.owner.handler(request, reply)
+            await self.server.handler(request, reply)
             if not reply.is_ended and not self.is_lost:
                 log.error("handler sent no response", method=request.method, path=request.path)
                 reply.refuse(HttpError(500, "internal error"))
@@ -250,11 +251,11 @@ class Http1Connection(asyncio.Protocol):
 
     async def _linger(self) -> None:
         """Keep reading before the close, so that a peer that still sends gets the response."""
-        if self.is_lost or not (self._parser.is_over or self._parser.has_open_body):
+        if self.is_lost or not (self._parser.has_stopped or self._parser.has_open_body):
             return
-        self._parser.close(HttpError(400, "the response was already sent"))
+        self._parser.stop(HttpError(400, "the response was already sent"))
         self._is_lingering = True
-        self.throttle()
+        self.pause_or_resume_reading()
         self._read_deadline = self._loop.time() + self._limits.linger_s
         # Wait until `connection_lost` cancels this task: the peer closes, or the timeout aborts.
         await self._loop.create_future()
@@ -267,20 +268,20 @@ class Http1Connection(asyncio.Protocol):
         self._read_deadline = self._loop.time() + self._limits.body_s
         if body.expects_continue:
             body.expects_continue = False
-            self.transport.write(CONTINUE)
-        self.throttle()
+            self.transport.write(CONTINUE_RESPONSE)
+        self.pause_or_resume_reading()
 
     def on_read_stopped(self) -> None:
-        """Note that the handler no longer waits for the body, so `throttle` may pause reading."""
+        """Note that the handler no longer waits for the body, so that reading may pause again."""
         self._awaited_body = None
         self._read_deadline = NEVER
 
     def on_consumed(self, size: int) -> None:
         """Account for body bytes that the handler has read."""
         self._parser.unread_bytes -= size
-        self.throttle()
+        self.pause_or_resume_reading()
 
-    def throttle(self) -> None:
+    def pause_or_resume_reading(self) -> None:
         """Pause or resume reading, depending on how much input is buffered."""
         parser = self._parser
         limits = self._limits
@@ -294,7 +295,7 @@ class Http1Connection(asyncio.Protocol):
                 or parser.unread_bytes > limits.unread_bytes_max
             )
         should_read = not is_full
-        if should_read is not self._is_reading and not self.is_lost:
+        if should_read != self._is_reading and not self.is_lost:
             self._is_reading = should_read
             if should_read:
                 self.transport.resume_reading()
@@ -303,10 +304,10 @@ class Http1Connection(asyncio.Protocol):
 
     # --- called by the reply ---
 
-    async def writable(self) -> None:
+    async def wait_writable(self) -> None:
         """Wait until the write buffer is below its limit. Raises Disconnected."""
-        if not self._writable.is_set():
-            await self._writable.wait()
+        if not self._writable_event.is_set():
+            await self._writable_event.wait()
         if self.is_lost:
             raise Disconnected("the client disconnected")
 
@@ -319,25 +320,24 @@ class Http1Connection(asyncio.Protocol):
     def switch_to_duplex(self) -> Http1Duplex:
         """Switch to a raw byte stream after an upgrade."""
         self.allow_pauses()
-        # The parser has held back the bytes that arrived after the upgrade request.
-        self.duplex = Http1Duplex(self, self._parser.take_held())
-        self.throttle()
+        self.duplex = Http1Duplex(self, self._parser.take_upgrade_bytes())
+        self.pause_or_resume_reading()
         return self.duplex
 
-    # --- called by the listener ---
+    # --- called by the server ---
 
     def drain(self) -> None:
         """Finish the requests already received, then close."""
         self.is_draining = True
-        if not self._is_busy and not self._parser.in_head:
+        if not self._is_busy and not self._parser.has_partial_head:
             self.transport.close()
 
     def abort(self) -> None:
         """Close at once."""
         if not self.is_lost:
-            self.keeps_handler = False
+            self.handler_outlives_disconnect = False
             self.transport.abort()
-        elif self.keeps_handler and self._task is not None:
+        elif self.handler_outlives_disconnect and self._task is not None:
             self._task.cancel()
 
     def check_timeouts(self, now: float) -> None:
@@ -345,13 +345,15 @@ class Http1Connection(asyncio.Protocol):
         if now >= self._write_deadline:
             log.info("client is not reading", peer=self.peer.address)
             self.abort()
-        elif now < self._read_deadline:
-            return
-        elif self._is_lingering:
+        elif now >= self._read_deadline:
+            self._on_read_timeout()
+
+    def _on_read_timeout(self) -> None:
+        if self._is_lingering:
             self.abort()
-        elif self._is_busy or self._parser.in_head:
-            self._parser.close(HttpError(408, "the request took too long"))
+        elif self._is_busy or self._parser.has_partial_head:
+            self._parser.stop(HttpError(408, "the request took too long"))
             if not self._is_busy:
-                self._process()  # starts the task that sends the 408
+                self._act_on_parsed_input()  # starts the task that sends the 408
         else:
             self.drain()

@@ -20,7 +20,7 @@ JOINED_BYTES_MAX: Final = 64 << 10
 
 _STATUS_LINES: dict[int, bytes] = {}
 LAST_CHUNK: Final = b"0\r\n\r\n"
-_TEXT: Final = (("Content-Type", "text/plain; charset=utf-8"),)
+_PLAIN_TEXT_HEADERS: Final = (("Content-Type", "text/plain; charset=utf-8"),)
 
 
 class _Server(Protocol):
@@ -35,15 +35,15 @@ class _Connection(Protocol):
     is_lost: bool
     is_writable: bool
     is_draining: bool
-    keeps_handler: bool
+    handler_outlives_disconnect: bool
 
     @property
-    def owner(self) -> _Server: ...
+    def server(self) -> _Server: ...
 
-    async def writable(self) -> None:
+    async def wait_writable(self) -> None:
         """Wait until the write buffer is below its limit. Raises Disconnected."""
 
-    def throttle(self) -> None:
+    def pause_or_resume_reading(self) -> None:
         """Pause or resume reading, depending on how much input is unread."""
 
     def allow_pauses(self) -> None:
@@ -83,7 +83,7 @@ class Http1Reply:
         connection = self._connection
         size = len(body)
         framing = b"" if status in BODILESS else b"Content-Length: %d\r\n" % size
-        head = self._head(status, headers, framing)
+        head = self._begin_head(status, headers, framing)
         self.is_ended = True
         if connection.is_lost:
             raise Disconnected("the client disconnected")
@@ -100,7 +100,7 @@ class Http1Reply:
     ) -> None:
         """Send a whole response whose body is `chunks`, which must add up to `size` bytes."""
         connection = self._connection
-        head = self._head(status, headers, b"Content-Length: %d\r\n" % size)
+        head = self._begin_head(status, headers, b"Content-Length: %d\r\n" % size)
         self.is_ended = True
         if connection.is_lost:
             raise Disconnected("the client disconnected")
@@ -122,10 +122,13 @@ class Http1Reply:
         request = self._request
         self._is_chunked = size is None and request is not None and request.version != "1.0"
         self._ends_by_closing = size is None and not self._is_chunked and status not in BODILESS
-        framing = b"Transfer-Encoding: chunked\r\n" if self._is_chunked else b""
-        if size is not None:
+        if status in BODILESS or self._ends_by_closing:
+            framing = b""
+        elif size is None:
+            framing = b"Transfer-Encoding: chunked\r\n"
+        else:
             framing = b"Content-Length: %d\r\n" % size
-        head = self._head(status, headers, b"" if status in BODILESS else framing)
+        head = self._begin_head(status, headers, framing)
         self._connection.transport.write(head)
 
     async def write(self, data: bytes) -> None:
@@ -139,7 +142,7 @@ class Http1Reply:
         write = connection.transport.write
         if len(data) <= JOINED_BYTES_MAX:
             write(b"%x\r\n%b\r\n" % (len(data), data) if self._is_chunked else data)
-            await connection.writable()
+            await connection.wait_writable()
             return
         if self._is_chunked:
             write(b"%x\r\n" % len(data))
@@ -158,7 +161,7 @@ class Http1Reply:
             self._connection.transport.write(framed)
 
     async def until_writable(self) -> None:
-        await self._connection.writable()
+        await self._connection.wait_writable()
 
     def end(self) -> None:
         assert self.is_started
@@ -173,7 +176,7 @@ class Http1Reply:
         if request is None or not request.upgrade or request.version == "1.0":
             raise HttpError(400, "Upgrade request required")
         framing = b"Connection: Upgrade\r\nUpgrade: %b\r\n" % request.upgrade.encode("latin-1")
-        head = self._head(SWITCHING_PROTOCOLS, headers, framing)
+        head = self._begin_head(SWITCHING_PROTOCOLS, headers, framing)
         self.is_ended = True
         self.keeps_alive = False
         self._connection.transport.write(head)
@@ -184,7 +187,7 @@ class Http1Reply:
 
     def keep_handler(self) -> None:
         """Let the handler read up to EOF after an upgraded client has disconnected."""
-        self._connection.keeps_handler = True
+        self._connection.handler_outlives_disconnect = True
         # At EOF, uvloop drops the TLS records that it has read ahead while reading was paused. So
         # keep it from reading ahead.
         if limit_read_ahead := getattr(self._connection.transport, "set_read_buffer_limits", None):
@@ -200,11 +203,11 @@ class Http1Reply:
             return
         body = error.reason.encode() + b"\n"
         framing = b"Content-Length: %d\r\n" % len(body)
-        head = self._head(error.status, _TEXT, framing)
+        head = self._begin_head(error.status, _PLAIN_TEXT_HEADERS, framing)
         self.is_ended = True
         connection.transport.write(head + body if self._has_body else head)
 
-    def _head(self, status: int, headers: Fields, framing: bytes) -> bytes:
+    def _begin_head(self, status: int, headers: Fields, framing: bytes) -> bytes:
         """Encode the status line and headers, and decide whether to keep the connection alive.
 
         This marks the response as started. `framing` holds the encoded headers that say what
@@ -214,9 +217,9 @@ class Http1Reply:
         self.is_started = True
         connection = self._connection
         request = self._request
-        end = b"\r\n"
+        last_lines = b"\r\n"
         if request is None:
-            end = b"Connection: close\r\n\r\n"
+            last_lines = b"Connection: close\r\n\r\n"
         else:
             self._has_body = request.method != "HEAD" and status not in BODILESS
             if (
@@ -227,21 +230,26 @@ class Http1Reply:
             ):
                 self.keeps_alive = True
                 if request.version == "1.0":
-                    end = b"Connection: keep-alive\r\n\r\n"
+                    last_lines = b"Connection: keep-alive\r\n\r\n"
             elif status != SWITCHING_PROTOCOLS:
-                end = b"Connection: close\r\n\r\n"
-        lines = _cached_lines(headers) if headers.__class__ is tuple else _lines(headers)
-        line = _STATUS_LINES.get(status) or _status_line(status)
-        return b"".join((line, connection.owner.date_line, lines, framing, end))
+                last_lines = b"Connection: close\r\n\r\n"
+        if headers.__class__ is tuple:
+            header_lines = _encode_headers_cached(headers)
+        else:
+            header_lines = _encode_headers(headers)
+        status_line = _STATUS_LINES.get(status) or _cache_status_line(status)
+        return b"".join(
+            (status_line, connection.server.date_line, header_lines, framing, last_lines)
+        )
 
     async def _write_slices(self, data: bytes | memoryview) -> None:
         """Send a large body in zero-copy slices, with backpressure."""
         connection = self._connection
         view = memoryview(data)
         for start in range(0, len(view), WRITE_CHUNK_BYTES):
-            await connection.writable()
+            await connection.wait_writable()
             connection.transport.write(view[start : start + WRITE_CHUNK_BYTES])
-        await connection.writable()
+        await connection.wait_writable()
 
 
 class Http1Duplex:
@@ -265,21 +273,21 @@ class Http1Duplex:
         data = b"".join(self._chunks)
         self._chunks.clear()
         self.unread_bytes = 0
-        self._connection.throttle()
+        self._connection.pause_or_resume_reading()
         return data
 
     async def write(self, data: bytes) -> None:
         if self._connection.is_lost:
             raise Disconnected("the client disconnected")
         self._connection.transport.write(data)
-        await self._connection.writable()
+        await self._connection.wait_writable()
 
     def discard_input(self) -> None:
         """Drop the unread input, and all that arrives later."""
         self.feed(b"")
         self._chunks.clear()
         self.unread_bytes = 0
-        self._connection.throttle()
+        self._connection.pause_or_resume_reading()
 
     def feed(self, data: bytes) -> None:
         """Buffer received bytes; b"" means EOF."""
@@ -294,19 +302,19 @@ class Http1Duplex:
             self._waiter.set_result(None)
 
 
-def _lines(headers: Fields) -> bytes:
+def _encode_headers(headers: Fields) -> bytes:
     """Encode headers. Raises ValueError if one contains a line break."""
-    lines = "".join([f"{name}: {value}\r\n" for name, value in headers])
-    if lines.count("\n") != len(headers) or lines.count("\r") != len(headers):
+    header_lines = "".join([f"{name}: {value}\r\n" for name, value in headers])
+    if header_lines.count("\n") != len(headers) or header_lines.count("\r") != len(headers):
         raise ValueError("a header contains a line break")
-    return lines.encode()
+    return header_lines.encode()
 
 
-_cached_lines = memoized(_lines)
+_encode_headers_cached = memoized(_encode_headers)
 """Most responses share a few header sets; passing a tuple opts in to this cache."""
 
 
-def _status_line(status: int) -> bytes:
-    line = f"HTTP/1.1 {status} {reason(status)}\r\n".encode()
-    _STATUS_LINES[status] = line
-    return line
+def _cache_status_line(status: int) -> bytes:
+    status_line = f"HTTP/1.1 {status} {reason(status)}\r\n".encode()
+    _STATUS_LINES[status] = status_line
+    return status_line

@@ -12,7 +12,7 @@ from ..peer import Peer
 from .limits import HttpLimits
 from .request import NO_BODY, Body, Flow, Headers, Request
 
-_CONSUMED: Final = FRAMING | {b"host", b"upgrade"}
+_INTERPRETED_HEADERS: Final = FRAMING | {b"host", b"upgrade"}
 """The headers that the reader must interpret itself."""
 
 
@@ -25,71 +25,73 @@ class RequestParser:
         """The queue of requests whose headers are complete; their bodies may still be arriving."""
         self.error: HttpError | None = None
         """The error to send after `requests`, before closing the connection."""
-        self.is_over = False
+        self.has_stopped = False
         """Parsing has stopped; further input is ignored."""
-        self.held: bytearray | None = None
+        self.upgrade_bytes: bytearray | None = None
         """The bytes that follow an upgrade request; None if there was none."""
         self.unread_bytes = 0
         """Buffered bytes that no handler has read yet. The connection subtracts what is read."""
         self._limits = limits
         self._peer = peer
         self._flow = flow
-        self._reader = RequestReader(_CONSUMED, limits.head_bytes_max, limits.headers_max)
-        self._body: Body | None = None
+        self._reader = RequestReader(
+            _INTERPRETED_HEADERS, limits.head_bytes_max, limits.headers_max
+        )
+        self._incomplete_body: Body | None = None
 
     @property
-    def in_head(self) -> bool:
+    def has_partial_head(self) -> bool:
         """Whether a request's headers have started but are not complete."""
-        return self._reader.head_bytes > 0 and not self.is_over
+        return self._reader.head_bytes > 0 and not self.has_stopped
 
     @property
     def has_open_body(self) -> bool:
         """Whether a request body is still incomplete."""
-        return self._body is not None
+        return self._incomplete_body is not None
 
     def feed(self, data: bytes) -> None:
         """Parse received bytes."""
-        if self.is_over:
+        if self.has_stopped:
             return
         reader = self._reader
         reader.pending = data  # `read_head` and `read_body` remove what they consume
         try:
             while reader.pending:
-                if self.held is not None:
-                    self.held += reader.pending
+                if self.upgrade_bytes is not None:
+                    self.upgrade_bytes += reader.pending
                     self.unread_bytes += len(reader.pending)
                     reader.pending = b""
-                elif self._body is not None:
-                    self._read_body(self._body)
+                elif self._incomplete_body is not None:
+                    self._read_body(self._incomplete_body)
                 elif not reader.keeps_alive:
                     raise HttpError(400, "data after the last request")
                 elif len(self.requests) >= self._limits.pipelined_max:
                     raise HttpError(429, "too many requests at once")
                 elif reader.read_head():
-                    self.requests.append(self._request())
+                    self.requests.append(self._begin_request())
         except HttpError as error:
-            self.close(error)
+            self.stop(error)
 
-    def resume(self) -> None:
+    def resume_http(self) -> None:
         """Resume parsing as HTTP after an upgrade was declined."""
-        buffered = self.held
-        self.held = None
+        buffered = self.upgrade_bytes
+        self.upgrade_bytes = None
         if buffered:
             self.unread_bytes -= len(buffered)
             self.feed(bytes(buffered))
 
-    def take_held(self) -> bytes:
+    def take_upgrade_bytes(self) -> bytes:
         """Return the buffered bytes of the upgraded protocol, and stop parsing HTTP."""
-        buffered = bytes(self.held or b"")
-        self.held = bytearray()  # not None, so that `feed` parses no further requests
+        buffered = bytes(self.upgrade_bytes or b"")
+        self.upgrade_bytes = bytearray()  # not None, so that `feed` parses no further requests
         return buffered
 
-    def close(self, error: HttpError) -> None:
+    def stop(self, error: HttpError) -> None:
         """Stop parsing; an incomplete body fails with `error`."""
-        self.is_over = True
-        if self._body is not None:
-            body = self._body
-            self._body = None
+        self.has_stopped = True
+        if self._incomplete_body is not None:
+            body = self._incomplete_body
+            self._incomplete_body = None
             body.fail(error)
         elif self.error is None:
             self.error = error
@@ -97,7 +99,7 @@ class RequestParser:
     def detach(self) -> None:
         """Drop the references to a lost connection, so that it needs no garbage collection."""
         self._flow = cast("Flow", None)
-        self._body = None
+        self._incomplete_body = None
         self.requests.clear()
 
     def _read_body(self, body: Body) -> None:
@@ -105,10 +107,10 @@ class RequestParser:
             self.unread_bytes += len(data)
             body.feed(data)
         if self._reader.is_complete:
-            self._body = None
+            self._incomplete_body = None
             body.end()
 
-    def _request(self) -> Request:
+    def _begin_request(self) -> Request:
         """Return the request whose head was just read. Raises HttpError if it is invalid."""
         reader = self._reader
         if len(reader.target) > self._limits.target_bytes_max:
@@ -134,8 +136,8 @@ class RequestParser:
         )
         request.keep_alive = reader.keeps_alive
         if body is not NO_BODY:
-            self._body = body
+            self._incomplete_body = body
         elif protocol := reader.upgrade:
             request.upgrade = protocol.decode("latin-1").lower()
-            self.held = bytearray()
+            self.upgrade_bytes = bytearray()
         return request

@@ -11,8 +11,7 @@ from ..peer import Peer
 
 T = TypeVar("T")
 
-FIELDS_MAX: Final = 1_000
-"""Maximum number of query parameters."""
+QUERY_PARAMETERS_MAX: Final = 1_000
 
 
 class Headers(Mapping[str, str]):
@@ -25,9 +24,9 @@ class Headers(Mapping[str, str]):
         self._pairs = list(pairs)
         self._fields: dict[bytes, bytes] = dict(self._pairs)
         if len(self._fields) != len(self._pairs):
-            self._join()
+            self._join_repeated()
 
-    def _join(self) -> None:
+    def _join_repeated(self) -> None:
         joined: dict[bytes, list[bytes]] = {}
         for name, value in self._pairs:
             joined.setdefault(name, []).append(value)
@@ -214,9 +213,9 @@ class Request:
     """One request; its body is read on demand."""
 
     __slots__ = (
-        "_limit",
+        "_body_bytes_max",
         "_parameters",
-        "_query",
+        "_raw_query",
         "body",
         "headers",
         "keep_alive",
@@ -254,12 +253,12 @@ class Request:
         """
         self.keep_alive = True
         """Whether the client may send further requests on this connection."""
-        self._limit = body_bytes_max
+        self._body_bytes_max = body_bytes_max
         self._parameters: list[tuple[str, str]] | None = None
         # The usual `/path?query` needs no work; any other form is reduced to it, or rejected.
         if target[:1] != b"/" or b"#" in target:
             target = split_target(target)
-        raw_path, _, self._query = target.partition(b"?")
+        raw_path, _, self._raw_query = target.partition(b"?")
         self.path = raw_path.decode("ascii", "replace")
         """The percent-decoded request path."""
         if "%" in self.path:
@@ -269,17 +268,17 @@ class Request:
     def query(self) -> list[tuple[str, str]]:
         """The parameters, in their order. Raises HttpError when there are too many."""
         if self._parameters is None:
-            self._parameters = self._parse_query() if self._query else []
+            self._parameters = self._parse_query() if self._raw_query else []
         return self._parameters
 
     def _parse_query(self) -> list[tuple[str, str]]:
-        text = self._query.decode("latin-1")
+        text = self._raw_query.decode("latin-1")
         # Fast path: a single parameter with nothing to decode.
         if "%" not in text and "+" not in text and "&" not in text:
             name, _, value = text.partition("=")
             return [(name, value)]
         try:
-            return parse_qsl(text, keep_blank_values=True, max_num_fields=FIELDS_MAX)
+            return parse_qsl(text, keep_blank_values=True, max_num_fields=QUERY_PARAMETERS_MAX)
         except ValueError as error:
             raise HttpError(400, f"malformed query: {error}") from None
 
@@ -291,7 +290,7 @@ class Request:
         """Return the body, once; `limit` is in bytes. Raises HttpError."""
         if self.body is NO_BODY:
             return b""
-        return await self.body.read(self._limit if limit is None else limit)
+        return await self.body.read(self._body_bytes_max if limit is None else limit)
 
 
 def split_target(target: bytes) -> bytes:
@@ -302,8 +301,8 @@ def split_target(target: bytes) -> bytes:
     if target.startswith(b"/") or target == b"*":
         path_and_query = target
     else:
-        scheme, colon, rest = target.partition(b"://")
-        if not colon or scheme.lower() not in (b"http", b"https"):
+        scheme, separator, rest = target.partition(b"://")
+        if not separator or scheme.lower() not in (b"http", b"https"):
             raise HttpError(400, "malformed request target")
         positions = (rest.find(b"/"), rest.find(b"?"))
         host_end = min((position for position in positions if position >= 0), default=len(rest))

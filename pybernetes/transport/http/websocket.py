@@ -61,11 +61,12 @@ def accept(
     if request.header("sec-websocket-version") != VERSION:
         raise HttpError(400, f"only websocket version {VERSION} is supported")
     key = request.header("sec-websocket-key").encode()
-    if not _is_key(key):
+    if not _is_valid_key(key):
         raise HttpError(400, "malformed Sec-WebSocket-Key")
     offered = [name.strip() for name in request.header("sec-websocket-protocol").split(",")]
     protocol = next((name for name in protocols if name in offered), "")
-    if any(offered) and protocols and not protocol:
+    has_offer = any(offered)  # a missing header gives [""]
+    if has_offer and protocols and not protocol:
         raise HttpError(403, f"none of these subprotocols is supported: {', '.join(offered)}")
     digest = base64.b64encode(hashlib.sha1(key + GUID).digest()).decode()
     headers = [("Sec-WebSocket-Accept", digest)]
@@ -89,7 +90,7 @@ class WebSocket:
         self._fragments = BytesIO()
         self._message_bytes = 0
         """The size of the current message so far, including discarded fragments."""
-        self._refusal = ""
+        self._too_big_reason = ""
         """The error text for an oversized message, if one came. `close` sends it to the peer."""
         self._is_done_receiving = False
 
@@ -100,7 +101,7 @@ class WebSocket:
         """
         while not self._is_done_receiving:
             if not self._events:
-                await self._read()
+                await self._read_events()
             while self._events and not self._is_done_receiving:
                 message = await self._handle_event(self._events.popleft())
                 if message is not None:
@@ -118,9 +119,9 @@ class WebSocket:
 
     async def close(self, code: int = NORMAL, reason: str = "") -> None:
         """Send a close frame, and wait briefly for the peer's."""
-        if self._refusal:
+        if self._too_big_reason:
             code = TOO_BIG
-            reason = self._refusal
+            reason = self._too_big_reason
         if self._framer.state is ConnectionState.OPEN:
             self._is_done_receiving = True
             try:
@@ -149,7 +150,7 @@ class WebSocket:
         self._framer.receive_data(data)
         self._events.extend(self._framer.events())
 
-    async def _read(self) -> None:
+    async def _read_events(self) -> None:
         data = await self._duplex.read()
         if data:
             self._feed(data)
@@ -182,11 +183,11 @@ class WebSocket:
         if self._message_bytes > self._message_bytes_max:
             self._fragments.close()
             self._is_done_receiving = True
-            self._refusal = (
+            self._too_big_reason = (
                 f"a WebSocket message of {self._message_bytes} bytes "
                 f"exceeds the limit of {self._message_bytes_max} bytes"
             )
-            raise MessageTooBig(self._refusal)
+            raise MessageTooBig(self._too_big_reason)
         message = self._fragments.getvalue()  # unlike bytes(bytearray), this does not copy
         self._fragments = BytesIO()
         self._message_bytes = 0
@@ -198,7 +199,7 @@ class WebSocket:
             await self._duplex.write(self._framer.send(event))
 
 
-def _is_key(key: bytes) -> bool:
+def _is_valid_key(key: bytes) -> bool:
     try:
         return len(base64.b64decode(key, validate=True)) == KEY_BYTES
     except binascii.Error:

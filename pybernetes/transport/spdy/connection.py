@@ -70,7 +70,7 @@ Event = StreamOpened | Replied | DataReceived | StreamReset | GoAwayReceived
 
 
 @dataclass(slots=True)
-class _Stream:
+class _StreamState:
     """The half-close state of a stream."""
 
     is_local_closed: bool = False
@@ -82,10 +82,10 @@ class Connection:
 
     def __init__(self, *, is_server: bool, streams_max: int = STREAMS_MAX) -> None:
         self._reader = FrameReader()
-        self._headers_in = HeaderReader()
-        self._headers_out = HeaderWriter()
-        self._out: list[bytes] = []
-        self._streams: dict[int, _Stream] = {}
+        self._header_reader = HeaderReader()
+        self._header_writer = HeaderWriter()
+        self._outgoing_frames: list[bytes] = []
+        self._streams: dict[int, _StreamState] = {}
         self._streams_max = streams_max
         self._next_id = 2 if is_server else 1
         self._last_peer_id = 0
@@ -104,9 +104,9 @@ class Connection:
 
     def take(self) -> bytes:
         """Return and clear the bytes to send to the peer."""
-        sent = b"".join(self._out)
-        self._out.clear()
-        return sent
+        outgoing = b"".join(self._outgoing_frames)
+        self._outgoing_frames.clear()
+        return outgoing
 
     def receive(self, data: bytes) -> list[Event]:
         """Process received bytes and return the events. Raises SpdyError."""
@@ -124,16 +124,18 @@ class Connection:
         stream = self._next_id
         self._next_id += 2
         fixed_fields = stream.to_bytes(_ID_BYTES, "big").ljust(_SYN_STREAM_FIXED_BYTES, b"\0")
-        payload = fixed_fields + self._headers_out.write(headers)
-        self._out.append(frames.control(frames.SYN_STREAM, payload, frames.FIN if ends else 0))
-        self._streams[stream] = _Stream(is_local_closed=ends)
+        payload = fixed_fields + self._header_writer.write(headers)
+        self._outgoing_frames.append(
+            frames.format_control(frames.SYN_STREAM, payload, frames.FIN if ends else 0)
+        )
+        self._streams[stream] = _StreamState(is_local_closed=ends)
         return stream
 
     def reply(self, stream: int, headers: Mapping[str, str] | None = None) -> None:
         """Accept a stream that the peer opened."""
         if stream in self._streams:
-            payload = stream.to_bytes(_ID_BYTES, "big") + self._headers_out.write(headers or {})
-            self._out.append(frames.control(frames.SYN_REPLY, payload))
+            payload = stream.to_bytes(_ID_BYTES, "big") + self._header_writer.write(headers or {})
+            self._outgoing_frames.append(frames.format_control(frames.SYN_REPLY, payload))
 
     def send(self, stream: int, data: bytes, *, ends: bool = False) -> None:
         """Send data on a stream; ignored if the stream is closed."""
@@ -146,7 +148,7 @@ class Connection:
             chunks = [b""]
         for number, chunk in enumerate(chunks, start=1):
             is_last = ends and number == len(chunks)
-            self._out.append(frames.data(stream, chunk, ends=is_last))
+            self._outgoing_frames.append(frames.format_data(stream, chunk, ends=is_last))
         if ends:
             state.is_local_closed = True
             self._remove_if_closed(stream)
@@ -158,20 +160,21 @@ class Connection:
 
     def ping(self, number: int) -> None:
         """Send a PING."""
-        self._out.append(frames.control(frames.PING, number.to_bytes(4, "big")))
+        self._outgoing_frames.append(frames.format_control(frames.PING, number.to_bytes(4, "big")))
 
     def go_away(self, status: int = 0) -> None:
         """Send GOAWAY and refuse new streams."""
         if not self._has_sent_goaway:
             self._has_sent_goaway = True
-            self._out.append(frames.control(frames.GOAWAY, frames.pair(self._last_peer_id, status)))
+            payload = frames.pack_uint32_pair(self._last_peer_id, status)
+            self._outgoing_frames.append(frames.format_control(frames.GOAWAY, payload))
 
     # --- receiving ---
 
     def _on_data(self, frame: Data) -> Event | None:
         state = self._streams.get(frame.stream)
         if state is None or state.is_remote_closed:
-            if frame.stream == 0 or self._is_new(frame.stream):
+            if frame.stream == 0 or self._is_unused_peer_id(frame.stream):
                 raise SpdyError(f"data on stream {frame.stream}, which was never opened")
             return None  # sent before the peer learned that the stream is closed
         if frame.ends:
@@ -182,48 +185,48 @@ class Connection:
         return DataReceived(frame.stream, frame.data, frame.ends)
 
     def _on_control(self, frame: Control) -> Event | None:
-        """Handle a control frame. `frames.numbers` reads the first 32-bit integers of a payload."""
         payload = frame.payload
         match frame.kind:
             case frames.SYN_STREAM:
                 return self._on_syn_stream(frame)
             case frames.SYN_REPLY | frames.HEADERS:
-                (stream,) = frames.numbers(payload, 1)
-                headers = self._headers_in.read(payload[_ID_BYTES:])
+                (stream,) = frames.unpack_uint32s(payload, 1)
+                headers = self._header_reader.read(payload[_ID_BYTES:])
                 return self._on_headers(stream & ID_MASK, frame, headers)
             case frames.RST_STREAM:
-                stream, status = frames.numbers(payload, 2)
-                removed_stream = self._streams.pop(stream & ID_MASK, None)
-                return StreamReset(stream & ID_MASK, status) if removed_stream is not None else None
+                stream, status = frames.unpack_uint32s(payload, 2)
+                stream &= ID_MASK
+                was_open = self._streams.pop(stream, None) is not None
+                return StreamReset(stream, status) if was_open else None
             case frames.PING:
-                (number,) = frames.numbers(payload, 1)
+                (number,) = frames.unpack_uint32s(payload, 1)
                 if number % 2 == self._peer_parity:  # else it is the reply to our own ping
                     self.ping(number)
             case frames.GOAWAY:
-                _last_stream, status = frames.numbers(payload, 2)
+                _last_stream, status = frames.unpack_uint32s(payload, 2)
                 return GoAwayReceived(status)
             case frames.SETTINGS:
-                (count,) = frames.numbers(payload, 1)
+                (count,) = frames.unpack_uint32s(payload, 1)
                 if len(payload) != 4 + 8 * count:  # the count, then an ID and a value for each
                     raise SpdyError("malformed settings")
             case frames.WINDOW_UPDATE:
-                frames.numbers(payload, 2)  # only checked for its length
+                frames.unpack_uint32s(payload, 2)  # only checked for its length
         return None  # unknown frame types must be ignored
 
     def _on_syn_stream(self, frame: Control) -> Event | None:
-        number, _ = frames.numbers(frame.payload, 2)
-        stream = number & ID_MASK
+        stream, _associated_stream = frames.unpack_uint32s(frame.payload, 2)
+        stream &= ID_MASK
         if len(frame.payload) < _SYN_STREAM_FIXED_BYTES:
             raise SpdyError("truncated control frame")
-        headers = self._headers_in.read(frame.payload[_SYN_STREAM_FIXED_BYTES:])
-        if not self._is_new(stream):
+        headers = self._header_reader.read(frame.payload[_SYN_STREAM_FIXED_BYTES:])
+        if not self._is_unused_peer_id(stream):
             raise SpdyError(f"stream {stream} cannot be opened")
         self._last_peer_id = stream
         if len(self._streams) >= self._streams_max or self._has_sent_goaway:
             self._send_reset(stream, frames.REFUSED_STREAM)
             return None
         ends = bool(frame.flags & frames.FIN)
-        state = _Stream(
+        state = _StreamState(
             is_local_closed=bool(frame.flags & frames.UNIDIRECTIONAL), is_remote_closed=ends
         )
         self._streams[stream] = state
@@ -239,12 +242,13 @@ class Connection:
             self._remove_if_closed(stream)
         return Replied(stream, headers) if frame.kind == frames.SYN_REPLY else None
 
-    def _is_new(self, stream: int) -> bool:
+    def _is_unused_peer_id(self, stream: int) -> bool:
         """Return whether the peer may open a stream of this number now."""
         return stream % 2 == self._peer_parity and stream > self._last_peer_id
 
     def _send_reset(self, stream: int, status: int) -> None:
-        self._out.append(frames.control(frames.RST_STREAM, frames.pair(stream, status)))
+        payload = frames.pack_uint32_pair(stream, status)
+        self._outgoing_frames.append(frames.format_control(frames.RST_STREAM, payload))
 
     def _remove_if_closed(self, stream: int) -> None:
         state = self._streams[stream]

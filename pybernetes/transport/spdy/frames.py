@@ -49,7 +49,7 @@ ID_MAX: Final = (1 << 31) - 1
 
 _HEAD: Final = struct.Struct(">II")
 _U32: Final = struct.Struct(">I")
-_TWO: Final = struct.Struct(">II")
+_U32_PAIR: Final = struct.Struct(">II")
 
 Headers = Mapping[str, str]
 
@@ -82,23 +82,23 @@ class FrameReader:
 
     def __init__(self) -> None:
         self._buffer = bytearray()
-        # The data frame that is being read: its stream, the bytes still to come, and its FIN flag.
-        self._stream = 0
-        self._remaining = 0
-        self._ends = False
+        # The data frame that is being read.
+        self._data_stream = 0
+        self._data_bytes_left = 0
+        self._data_has_fin = False
 
     def feed(self, data: bytes) -> list[Control | Data]:
         """Add data and return the frames that can be parsed. Raises SpdyError."""
         self._buffer += data
         frames: list[Control | Data] = []
-        while (frame := self._next()) is not None:
+        while (frame := self._read_frame()) is not None:
             frames.append(frame)
         return frames
 
-    def _next(self) -> Control | Data | None:
+    def _read_frame(self) -> Control | Data | None:
         buffer = self._buffer
-        if self._remaining:
-            return self._data_chunk() if buffer else None
+        if self._data_bytes_left:
+            return self._read_data_chunk() if buffer else None
         if len(buffer) < _HEAD.size:
             return None
         first_word, second_word = _HEAD.unpack_from(buffer)
@@ -106,16 +106,16 @@ class FrameReader:
         size = second_word & 0xFFFFFF
         is_control = first_word >> 31
         if is_control:
-            return self._control(first_word, flags, size)
+            return self._read_control(first_word, flags, size)
         del buffer[: _HEAD.size]
-        self._stream = first_word
-        self._remaining = size
-        self._ends = bool(flags & FIN)
+        self._data_stream = first_word
+        self._data_bytes_left = size
+        self._data_has_fin = bool(flags & FIN)
         if not size:
-            return Data(self._stream, b"", self._ends)
-        return self._data_chunk() if buffer else None
+            return Data(self._data_stream, b"", self._data_has_fin)
+        return self._read_data_chunk() if buffer else None
 
-    def _control(self, first_word: int, flags: int, size: int) -> Control | None:
+    def _read_control(self, first_word: int, flags: int, size: int) -> Control | None:
         version = (first_word >> 16) & 0x7FFF
         kind = first_word & 0xFFFF
         if version != VERSION:
@@ -128,11 +128,11 @@ class FrameReader:
         del self._buffer[: _HEAD.size + size]
         return Control(kind, flags, payload)
 
-    def _data_chunk(self) -> Data:
-        data = bytes(self._buffer[: self._remaining])
-        del self._buffer[: self._remaining]
-        self._remaining -= len(data)
-        return Data(self._stream, data, self._ends and not self._remaining)
+    def _read_data_chunk(self) -> Data:
+        data = bytes(self._buffer[: self._data_bytes_left])
+        del self._buffer[: self._data_bytes_left]
+        self._data_bytes_left -= len(data)
+        return Data(self._data_stream, data, self._data_has_fin and not self._data_bytes_left)
 
 
 class HeaderReader:
@@ -201,24 +201,24 @@ def _read_text(uncompressed: bytes, offset: int) -> tuple[str, int]:
     return uncompressed[offset + _U32.size : end].decode("latin-1"), end
 
 
-def control(kind: int, payload: bytes, flags: int = 0) -> bytes:
+def format_control(kind: int, payload: bytes, flags: int = 0) -> bytes:
     """Return a control frame as bytes."""
     first_word = 1 << 31 | VERSION << 16 | kind
     return _HEAD.pack(first_word, flags << 24 | len(payload)) + payload
 
 
-def data(stream: int, content: bytes, *, ends: bool = False) -> bytes:
+def format_data(stream: int, content: bytes, *, ends: bool = False) -> bytes:
     """Return a data frame as bytes."""
     return _HEAD.pack(stream, (FIN if ends else 0) << 24 | len(content)) + content
 
 
-def numbers(payload: bytes, count: int) -> Sequence[int]:
+def unpack_uint32s(payload: bytes, count: int) -> Sequence[int]:
     """Return the first `count` 32-bit integers of a payload. Raises SpdyError."""
     if len(payload) < 4 * count:
         raise SpdyError("truncated control frame")
     return struct.unpack_from(f">{count}I", payload)
 
 
-def pair(first: int, second: int) -> bytes:
+def pack_uint32_pair(first: int, second: int) -> bytes:
     """Return two 32 bit numbers as a payload."""
-    return _TWO.pack(first, second)
+    return _U32_PAIR.pack(first, second)

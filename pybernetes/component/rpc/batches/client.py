@@ -46,7 +46,7 @@ class Batcher:
         self._channel = channel
         self._key_pair = None if tls is None else key_pair(tls.cert, tls.key)
         self._stream: _Stream | None = None
-        self._is_wanted = asyncio.Event()
+        self._stream_wanted = asyncio.Event()
 
     def method(
         self, name: str, parse: Callable[[bytes], Response]
@@ -59,7 +59,7 @@ class Batcher:
 
         async def call(request: bytes, *, timeout: float) -> Response:
             if self._stream is None or not self._stream.is_open:
-                self._is_wanted.set()
+                self._stream_wanted.set()
             elif len(request) <= REQUEST_BYTES_MAX:
                 return parse(await self._stream.call(name, request, timeout))
             return parse(await call_plainly(request, timeout=timeout))
@@ -69,26 +69,26 @@ class Batcher:
     async def run(self) -> None:
         """Open the stream whenever calls are made without it, until cancelled."""
         while True:
-            await self._is_wanted.wait()
-            stream = self._stream = _Stream()
+            await self._stream_wanted.wait()
+            stream = _Stream()
+            self._stream = stream
             await self._run_until_renewal(stream)
             await asyncio.sleep(UNSUPPORTED_S if stream.is_unsupported else REOPEN_S)
-            self._is_wanted.clear()
+            self._stream_wanted.clear()
 
     async def _run_until_renewal(self, stream: "_Stream") -> None:
         """Run a stream until it ends, or until the client certificate is replaced."""
-        credentials = self._credentials()
+        credentials = self._read_credentials()
         async with TaskGroup() as tasks:
             running = tasks.create_task(stream.run(self._channel))
-            # Check the certificate every CERTIFICATE_CHECK_S.
-            while not running.done() and self._credentials() == credentials:
+            while not running.done() and self._read_credentials() == credentials:
                 await asyncio.wait([running], timeout=until_tick_s(CERTIFICATE_CHECK_S))
             await stream.drain()
             running.cancel()
-        if self._credentials() != credentials:
+        if self._read_credentials() != credentials:
             renew(self._channel)  # reconnect, or the next stream could use the old connection
 
-    def _credentials(self) -> tuple[bytes, bytes] | None:
+    def _read_credentials(self) -> tuple[bytes, bytes] | None:
         """Return the client's current certificate and key."""
         return None if self._key_pair is None else self._key_pair.newest()
 
@@ -103,7 +103,7 @@ class _Stream:
         self._ids = itertools.count(1)
         self._outbox = Outbox[pb.Call]()
         """The calls not yet sent. `take` waits for some, and returns them as one batch."""
-        self._waiting: dict[int, asyncio.Future[pb.Result]] = {}
+        self._result_futures: dict[int, asyncio.Future[pb.Result]] = {}
         self._server_time_s = 0.0
         """The server's clock when it sent its last message."""
         self._clock_offset_s = 0.0
@@ -115,7 +115,7 @@ class _Stream:
         deadline_s = started_s + timeout_s + self._clock_offset_s  # by the server's clock
         call_id = next(self._ids)
         future: asyncio.Future[pb.Result] = self._loop.create_future()
-        self._waiting[call_id] = future
+        self._result_futures[call_id] = future
         call = pb.Call(id=call_id, method=method, request=request, deadline_s=deadline_s)
         self._outbox.put(call, len(request))
         try:
@@ -124,7 +124,7 @@ class _Stream:
         except TimeoutError:
             raise _rpc_error(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded") from None
         finally:
-            del self._waiting[call_id]
+            del self._result_futures[call_id]
             if future.cancelled():  # by the timeout or the caller; tell the server to stop
                 self._outbox.put(pb.Call(id=call_id, is_cancellation=True), size_bytes=0)
         # The result's batch has just set `_server_time_s`, which gives a fresh estimate.
@@ -152,8 +152,8 @@ class _Stream:
     async def drain(self) -> None:
         """Take no more calls, and wait until each has a result or has timed out."""
         self.is_open = False
-        if self._waiting:
-            await asyncio.wait(self._waiting.values())
+        if self._result_futures:
+            await asyncio.wait(self._result_futures.values())
 
     async def _send_calls(self, exchange: Any) -> None:
         try:
@@ -175,7 +175,7 @@ class _Stream:
                 self._deliver(result)
 
     def _deliver(self, result: pb.Result) -> None:
-        future = self._waiting.get(result.id)
+        future = self._result_futures.get(result.id)
         if future is not None and not future.done():  # otherwise its caller has given up
             future.set_result(result)
 
@@ -184,7 +184,7 @@ class _Stream:
         # The calls fail with UNAVAILABLE, whatever status ended the stream. A caller could mistake
         # another status for the server's answer to its own request.
         unavailable, _ = grpc.StatusCode.UNAVAILABLE.value
-        for call_id in self._waiting:
+        for call_id in self._result_futures:
             self._deliver(pb.Result(id=call_id, code=unavailable, details=details))
 
 

@@ -57,18 +57,18 @@ class _Exchange:
 
     def __init__(self, method_of: Callable[[pb.Call], Method], context: Context) -> None:
         self._method_of = method_of
-        self._context = context
+        self._stream_context = context
         self._call_context = _CallContext(context)
         self._now_s = asyncio.get_running_loop().time
         self._outbox = Outbox[pb.Result]()
         self._slots = asyncio.Semaphore(CALLS_MAX)
-        self._running: dict[int, asyncio.Task[None]] = {}
+        self._task_by_call_id: dict[int, asyncio.Task[None]] = {}
 
     async def serve(self, batches: AsyncIterator[pb.Calls]) -> None:
         """Serve until the client has half-closed the stream and has all results."""
         # This empty message tells the client that the stream is open. It carries the server's
         # clock, against which the client states its deadlines.
-        await self._context.write(pb.Results(now_s=self._now_s()))
+        await self._stream_context.write(pb.Results(now_s=self._now_s()))
         async with TaskGroup() as tasks:
             sender = tasks.create_task(self._send_results())
             async for batch in batches:
@@ -77,56 +77,60 @@ class _Exchange:
                         self._cancel(call.id)
                     else:
                         await self._slots.acquire()
-                        self._running[call.id] = tasks.create_task(self._run(call))
+                        self._task_by_call_id[call.id] = tasks.create_task(
+                            self._run_and_queue_result(call)
+                        )
             for _ in range(CALLS_MAX):  # all slots are free once the last result is sent
                 await self._slots.acquire()
             sender.cancel()
 
     def _cancel(self, call_id: int) -> None:
-        if task := self._running.pop(call_id, None):
+        if task := self._task_by_call_id.pop(call_id, None):
             task.cancel()
             self._slots.release()
 
     async def _send_results(self) -> None:
         while True:
             results = await self._outbox.take()
-            await self._context.write(pb.Results(results=results, now_s=self._now_s()))
+            await self._stream_context.write(pb.Results(results=results, now_s=self._now_s()))
             for _ in results:
                 self._slots.release()
 
-    async def _run(self, call: pb.Call) -> None:
+    async def _run_and_queue_result(self, call: pb.Call) -> None:
         try:
-            response = await self._respond_and_count(self._method_of(call), call)
+            response = await self._call_handler_and_count(self._method_of(call), call)
         except RpcStatus as status:
-            code_number = status.code.value[0]
+            code_number, _code_name = status.code.value
             result = pb.Result(id=call.id, code=code_number, details=status.details)
             self._outbox.put(result, size_bytes=len(status.details))
         else:
             self._outbox.put(pb.Result(id=call.id, response=response), size_bytes=len(response))
-        self._running.pop(call.id, None)
+        self._task_by_call_id.pop(call.id, None)
 
-    async def _respond_and_count(self, method: Method, call: pb.Call) -> bytes:
+    async def _call_handler_and_count(self, method: Method, call: pb.Call) -> bytes:
         method.started += 1
         code = grpc.StatusCode.CANCELLED
         try:
-            response = await self._respond(method, call)
+            response = await self._call_handler(method, call)
             code = grpc.StatusCode.OK
         except RpcStatus as status:
             code = status.code
             raise
         finally:
-            method.ended(code)
+            method.count_finished(code)
         return response
 
-    async def _respond(self, method: Method, call: pb.Call) -> bytes:
+    async def _call_handler(self, method: Method, call: pb.Call) -> bytes:
         """Run a call's handler. Raises RpcStatus."""
         try:
-            deadline_s = call.deadline_s if call.deadline_s > 0 else None
+            deadline_s = call.deadline_s if call.deadline_s > 0 else None  # 0 means not set
             # `timeout_at` alone would let the handler of an expired call start.
             if deadline_s is not None and deadline_s <= self._now_s():
                 raise TimeoutError
             async with asyncio.timeout_at(deadline_s):
-                response = await method.behaviour(method.parse(call.request), self._call_context)
+                response = await method.handler_function(
+                    method.parse(call.request), self._call_context
+                )
             return cast("bytes", method.format(response))
         except TimeoutError:
             raise RpcStatus(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded") from None
@@ -141,10 +145,10 @@ class _CallContext:
     """The stream's context, in which `abort` ends only one call."""
 
     def __init__(self, context: Context) -> None:
-        self._context = context
+        self._stream_context = context
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self._context, name)
+        return getattr(self._stream_context, name)
 
     async def abort(self, code: grpc.StatusCode, details: str = "") -> NoReturn:
         raise RpcStatus(code, details)

@@ -133,7 +133,7 @@ async def test_protocol_violation_gets_goaway_and_ends_the_session(
     client_and_session: tuple[FakeClient, RunningSession],
 ) -> None:
     client, running = client_and_session
-    client.send_raw(frames.data(7, b"never opened"))
+    client.send_raw(frames.format_data(7, b"never opened"))
     await run_pending_tasks()
     assert client.events == [GoAwayReceived(frames.PROTOCOL_ERROR)]
     assert len(running.failures) == 1

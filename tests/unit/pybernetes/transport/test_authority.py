@@ -41,7 +41,7 @@ def test_slashes_in_the_authority_are_replaced_with_dashes(block: bytes) -> None
     (request,) = requests(repair.feed(PREFACE + SETTINGS + headers(block)))
     assert request[b":authority"] in (b"http:--127.0.0.1:23999", b"http:--a:1")
     assert b"/" in request[b":path"]
-    assert not repair.is_over
+    assert not repair.can_be_bypassed
 
 
 def test_padding_and_priority_are_skipped() -> None:
@@ -63,7 +63,7 @@ def test_normal_connection_is_not_filtered_after_its_first_request() -> None:
     repair = AuthorityRepair()
     first = PREFACE + SETTINGS + PING + headers(GOOD)
     assert repair.feed(first[:-3]) + repair.feed(first[-3:] + b"rest") == first + b"rest"
-    assert repair.is_over
+    assert repair.can_be_bypassed
 
 
 @given(st.lists(st.integers(1, 40), max_size=30))

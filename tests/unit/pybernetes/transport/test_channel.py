@@ -13,7 +13,7 @@ import pytest
 from pybernetes.transport import Channel, Limits, Server
 from pybernetes.transport.call import Call
 from pybernetes.transport.context import Context
-from pybernetes.transport.messages import prefix
+from pybernetes.transport.messages import pack_prefix
 from tests.support.waiting import eventually
 
 Code = grpc.StatusCode
@@ -216,11 +216,11 @@ async def test_goaway_moves_new_calls_and_lets_old_ones_finish() -> None:
             one.engine.send_goaway(0, last_stream_id=stream_id)
             return
         one.engine.send_response(stream_id, OK)
-        one.engine.send_data(stream_id, prefix(0, 3) + b"new")
+        one.engine.send_data(stream_id, pack_prefix(0, 3) + b"new")
         one.engine.send_trailers(stream_id, [(b"grpc-status", b"0")])
         first = peers[0]
         first.engine.send_response(1, OK)
-        first.engine.send_data(1, prefix(0, 3) + b"old")
+        first.engine.send_data(1, pack_prefix(0, 3) + b"old")
         first.engine.send_trailers(1, [(b"grpc-status", b"0")])
         first.flush()
 
@@ -251,7 +251,7 @@ def resetting(code: int) -> Callable[[Peer, int], None]:
 
 
 def responding(
-    *trailers: tuple[bytes, bytes], status: bytes = b"200", body: bytes = prefix(0, 0)
+    *trailers: tuple[bytes, bytes], status: bytes = b"200", body: bytes = pack_prefix(0, 0)
 ) -> Callable[[Peer, int], None]:
     def act(server_peer: Peer, stream_id: int) -> None:
         server_peer.engine.send_response(stream_id, [(b":status", status)])
@@ -270,9 +270,9 @@ def responding(
         (resetting(2), Code.INTERNAL),
         (responding(), Code.UNKNOWN),
         (responding((b"grpc-status", b"x")), Code.UNKNOWN),
-        (responding((b"grpc-status", b"0"), body=prefix(0, 9)), Code.INTERNAL),
-        (responding((b"grpc-status", b"0"), body=prefix(7, 0)), Code.INTERNAL),
-        (responding((b"grpc-status", b"0"), body=prefix(0, 1 << 30)), Code.RESOURCE_EXHAUSTED),
+        (responding((b"grpc-status", b"0"), body=pack_prefix(0, 9)), Code.INTERNAL),
+        (responding((b"grpc-status", b"0"), body=pack_prefix(7, 0)), Code.INTERNAL),
+        (responding((b"grpc-status", b"0"), body=pack_prefix(0, 1 << 30)), Code.RESOURCE_EXHAUSTED),
         (responding(status=b"503"), Code.UNAVAILABLE),
         (responding(status=b"404"), Code.UNIMPLEMENTED),
         (lambda one, _: one.transport.abort(), Code.UNAVAILABLE),
@@ -290,7 +290,7 @@ async def test_server_protocol_violation_fails_the_call(
         assert error.value.code() is code
 
 
-@pytest.mark.parametrize("body", [b"", prefix(0, 0) * 2])
+@pytest.mark.parametrize("body", [b"", pack_prefix(0, 0) * 2])
 async def test_unary_call_requires_exactly_one_response(body: bytes) -> None:
     async with peer(responding((b"grpc-status", b"0"), body=body)) as channel:
         assert (await failure(channel.unary_unary("/t.T/Echo")(b"x")))[0] is Code.INTERNAL

@@ -5,12 +5,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pybernetes.transport.messages import MessageReader, prefix
+from pybernetes.transport.messages import MessageReader, pack_prefix
 from pybernetes.transport.status import RpcStatus
 
 
 def framed(message: bytes, flag: int = 0) -> bytes:
-    return prefix(flag, len(message)) + message
+    return pack_prefix(flag, len(message)) + message
 
 
 @given(st.lists(st.binary(max_size=40)), st.lists(st.integers(1, 30), min_size=1))
@@ -38,7 +38,7 @@ def test_partial_message_is_counted_as_pending() -> None:
 
 def test_oversized_message_is_rejected_by_its_prefix() -> None:
     with pytest.raises(RpcStatus) as raised:
-        MessageReader("SERVER", 100).feed(prefix(0, 101))
+        MessageReader("SERVER", 100).feed(pack_prefix(0, 101))
     assert raised.value.code is grpc.StatusCode.RESOURCE_EXHAUSTED
     assert raised.value.details == "SERVER: Received message larger than max (101 vs. 100)"
 

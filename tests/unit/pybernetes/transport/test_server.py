@@ -11,7 +11,7 @@ import ngh2
 import pytest
 
 from pybernetes.transport import Limits, Server
-from pybernetes.transport.messages import prefix
+from pybernetes.transport.messages import pack_prefix
 
 HEADERS = {
     b":method": b"POST",
@@ -150,7 +150,7 @@ async def serving(**options: Any) -> AsyncIterator[tuple[Server, Service, Client
 
 
 def framed(message: bytes, flag: int = 0) -> bytes:
-    return prefix(flag, len(message)) + message
+    return pack_prefix(flag, len(message)) + message
 
 
 async def test_unary_call_returns_its_response() -> None:
@@ -194,7 +194,7 @@ async def test_response_may_be_a_list_of_chunks(count: bytes) -> None:
         (b"\0\0\0", {}, {b"grpc-status": b"13"}),
         (framed(b"x") + b"\0", {}, {b"grpc-status": b"13"}),
         (framed(b"x") * 2, {}, {b"grpc-status": b"13"}),
-        (prefix(0, 1 << 30), {}, {b"grpc-status": b"8"}),
+        (pack_prefix(0, 1 << 30), {}, {b"grpc-status": b"8"}),
     ],
 )
 async def test_invalid_request_gets_an_error_and_the_connection_survives(
@@ -293,7 +293,9 @@ async def test_unread_requests_apply_backpressure() -> None:
 async def test_incomplete_messages_are_limited_per_connection() -> None:
     limits = Limits(unfinished_bytes_max=1 << 20)
     async with serving(limits=limits) as (_, _, client):
-        streams = [client.request(prefix(0, 4 << 20) + bytes(300_000), end=False) for _ in "1234"]
+        streams = [
+            client.request(pack_prefix(0, 4 << 20) + bytes(300_000), end=False) for _ in "1234"
+        ]
         closed = await client.next_event(ngh2.ResponseReceived)
         assert (b"grpc-status", b"8") in closed.headers
         assert closed.stream_id in streams

@@ -84,8 +84,8 @@ async def test_missing_target_file_is_reported_and_used_once_created(tmp_path):
 
 def test_failed_servers_are_tried_last_in_order_of_failure():
     servers = targets.Targets("a:1,b:1,c:1")
-    servers.failed("b:1")
-    servers.failed("a:1")
+    servers.record_failure("b:1")
+    servers.record_failure("a:1")
     assert servers.in_order() == ["c:1", "b:1", "a:1"]
 
 

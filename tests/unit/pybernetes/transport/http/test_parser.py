@@ -18,7 +18,7 @@ def error_status(data: bytes, **limits: int) -> int:
     """Return the error status for some input, or 0 if it is accepted."""
     request_parser = parser(**limits)
     request_parser.feed(data)
-    assert request_parser.is_over is (request_parser.error is not None)
+    assert request_parser.has_stopped is (request_parser.error is not None)
     return request_parser.error.status if request_parser.error is not None else 0
 
 
@@ -172,7 +172,7 @@ def test_endless_trailers_are_refused() -> None:
     )
     for _ in range(200):
         request_parser.feed(b"x" * 10)
-    assert request_parser.is_over
+    assert request_parser.has_stopped
     assert not request_parser.requests[0].body.is_complete
 
 
@@ -181,7 +181,7 @@ def test_endless_chunk_extensions_are_refused() -> None:
     request_parser.feed(b"POST / HTTP/1.1\r\n" + HOST + b"Transfer-Encoding: chunked\r\n\r\n1;")
     for _ in range(200):
         request_parser.feed(b"x" * 10)
-    assert request_parser.is_over
+    assert request_parser.has_stopped
 
 
 def test_one_byte_chunks_are_accepted() -> None:
@@ -202,7 +202,7 @@ def test_bytes_after_an_upgrade_request_are_buffered() -> None:
     request_parser.feed(head + b"\r\n\x81")
     request_parser.feed(b"\x82")
     assert request_parser.requests.popleft().upgrade == "websocket"
-    assert request_parser.take_held() == b"\x81\x82"
+    assert request_parser.take_upgrade_bytes() == b"\x81\x82"
 
 
 def test_parsing_resumes_after_a_declined_upgrade() -> None:
@@ -212,7 +212,7 @@ def test_parsing_resumes_after_a_declined_upgrade() -> None:
     )
     request_parser.feed(b"HTTP/1.1\r\n" + HOST + b"\r\n")
     assert [request.path for request in request_parser.requests] == ["/1"]
-    request_parser.resume()
+    request_parser.resume_http()
     assert [request.path for request in request_parser.requests] == ["/1", "/2"]
     assert request_parser.unread_bytes == 0
 
@@ -237,7 +237,7 @@ def test_upgrade_is_ignored_for_a_request_with_a_body(
     first, second = request_parser.requests
     assert (first.path, first.upgrade, first.body.size) == ("/1", "", 27)
     assert second.path == "/2"
-    assert request_parser.held is None
+    assert request_parser.upgrade_bytes is None
 
 
 @pytest.mark.parametrize("seed", range(20))

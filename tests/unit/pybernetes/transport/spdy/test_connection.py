@@ -108,15 +108,17 @@ def test_new_streams_are_refused_after_goaway() -> None:
 def test_settings_window_updates_and_unknown_frames_are_ignored() -> None:
     server = Connection(is_server=True)
     settings = struct.pack(">III", 1, 7, 65536)
-    sent = frames.control(frames.SETTINGS, settings)
-    sent += frames.control(frames.WINDOW_UPDATE, frames.pair(1, 100))
-    sent += frames.control(77, b"whatever")
+    sent = frames.format_control(frames.SETTINGS, settings)
+    sent += frames.format_control(frames.WINDOW_UPDATE, frames.pack_uint32_pair(1, 100))
+    sent += frames.format_control(77, b"whatever")
     assert server.receive(sent) == []
     assert server.take() == b""
 
 
 def syn(stream: int, block: bytes) -> bytes:
-    return frames.control(frames.SYN_STREAM, frames.pair(stream, 0) + b"\0\0" + block)
+    return frames.format_control(
+        frames.SYN_STREAM, frames.pack_uint32_pair(stream, 0) + b"\0\0" + block
+    )
 
 
 def bomb() -> bytes:
@@ -129,15 +131,15 @@ def bomb() -> bytes:
     [
         struct.pack(">II", 1 << 31 | 2 << 16 | 1, 0),
         struct.pack(">II", 1 << 31 | 3 << 16 | 1, frames.CONTROL_BYTES_MAX + 1),
-        frames.data(1, b"never opened"),
-        frames.data(0, b"no stream"),
+        frames.format_data(1, b"never opened"),
+        frames.format_data(0, b"no stream"),
         syn(2, frames.HeaderWriter().write({})),
         syn(1, b"not zlib"),
         syn(1, bomb()),
-        frames.control(frames.SYN_STREAM, b"short"),
-        frames.control(frames.RST_STREAM, b"short"),
-        frames.control(frames.PING, b""),
-        frames.control(frames.SETTINGS, struct.pack(">I", 5)),
+        frames.format_control(frames.SYN_STREAM, b"short"),
+        frames.format_control(frames.RST_STREAM, b"short"),
+        frames.format_control(frames.PING, b""),
+        frames.format_control(frames.SETTINGS, struct.pack(">I", 5)),
     ],
 )
 def test_protocol_violation_raises_spdy_error(sent: bytes) -> None:
@@ -188,6 +190,6 @@ def test_random_input_raises_only_spdy_error(noise: list[bytes]) -> None:
     try:
         for chunk in noise:
             server.receive(chunk)
-            server.receive(frames.control(len(chunk) % 10, chunk))
+            server.receive(frames.format_control(len(chunk) % 10, chunk))
     except SpdyError:
         return
