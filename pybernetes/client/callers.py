@@ -94,11 +94,13 @@ class _ReviewCache(Generic[K, V]):
         """Return the cached result, or fetch it. Raises ApiError, which is not cached."""
         lock = self._locks.setdefault(key, asyncio.Lock())
         async with lock:
-            result, until_s = self._entries.get(key, (None, 0.0))
-            if result is None or self._clock.monotonic_s() >= until_s:
-                result = await fetch()
-                until_s = self._clock.monotonic_s() + self._ttl_s(result)
-                self._entries.put(key, (result, until_s))
+            if key in self._entries:
+                result, expires_s = self._entries[key]
+                if self._clock.monotonic_s() < expires_s:
+                    return result
+            result = await fetch()
+            expires_s = self._clock.monotonic_s() + self._ttl_s(result)
+            self._entries.put(key, (result, expires_s))
         return result
 
 
@@ -114,11 +116,11 @@ class Callers:
         """`other_token` finds a token outside the usual header; it returns "" for none."""
         self._client = client
         self._clock = clock
-        self._other_token = other_token
-        self._tokens: _ReviewCache[bytes, TokenReview] = _ReviewCache(
+        self._find_other_token = other_token
+        self._token_reviews: _ReviewCache[bytes, TokenReview] = _ReviewCache(
             clock, ttl_s=lambda review: 0.0 if review.status.error else KNOWN_S
         )
-        self._decisions: _ReviewCache[tuple[User, Access], bool] = _ReviewCache(
+        self._access_decisions: _ReviewCache[tuple[User, Access], bool] = _ReviewCache(
             clock, ttl_s=lambda allowed: ALLOWED_S if allowed else REFUSED_S
         )
 
@@ -129,13 +131,13 @@ class Callers:
             return user
         scheme, _, token = request.header("authorization").strip().partition(" ")
         token = token.strip() if scheme.lower() == "bearer" else ""
-        token = token or self._other_token(request)
+        token = token or self._find_other_token(request)
         if not token:
             # `refusal` says why the client's certificate failed verification, if it did.
             raise Unauthorized(request.peer.refusal or "no credentials")
-        key = sha256(token.encode()).digest()
+        token_hash = sha256(token.encode()).digest()
         try:
-            review = await self._tokens.get(key, lambda: self._review_token(token))
+            review = await self._token_reviews.get(token_hash, lambda: self._review_token(token))
         except ApiError as error:
             raise Unauthorized(f"TokenReview failed: {error.message}") from error
         if not review.status.authenticated:
@@ -148,14 +150,16 @@ class Callers:
         user = await self.identify(request)
         verb = request.method.lower()
         path = request.path
-        if not await self.may(user, Access(verb, path)):
+        if not await self.may(user, Access(verb=verb, path=path)):
             raise Forbidden(f'forbidden: User "{user.name}" cannot {verb} path "{path}"')
 
     async def may(self, user: User, access: Access) -> bool:
         """Return whether a user is authorized. Raises ApiError if the check itself fails."""
         if ADMINISTRATORS in user.groups:
             return True
-        return await self._decisions.get((user, access), lambda: self._review_access(user, access))
+        return await self._access_decisions.get(
+            (user, access), lambda: self._review_access(user, access)
+        )
 
     def _user_from_certificate(self, peer: Peer) -> User | None:
         """Return the user of a client certificate, which the TLS handshake has verified.
@@ -165,15 +169,15 @@ class Callers:
         if peer.certificate is None:
             return None
         try:
-            names = names_of(peer.certificate)
+            subject = names_of(peer.certificate)
             not_before, not_after = validity_of(peer.certificate)
         except ValueError as error:
             raise Unauthorized(str(error)) from error
-        is_usable = names.common_name and not_before <= self._clock.now() <= not_after
+        is_usable = subject.common_name and not_before <= self._clock.now() <= not_after
         if not is_usable:
             return None
-        uid = names.user_ids[0] if names.user_ids else ""
-        return User(names.common_name, (*names.organizations, AUTHENTICATED), uid)
+        uid = subject.user_ids[0] if subject.user_ids else ""
+        return User(subject.common_name, (*subject.organizations, AUTHENTICATED), uid)
 
     async def _review_token(self, token: str) -> TokenReview:
         return await self._client.create(TokenReview, {"spec": {"token": token}})

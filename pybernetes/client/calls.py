@@ -59,13 +59,13 @@ LISTS_MAX = 8
 More would delay other calls, and the server closes a connection with too much queued data.
 """
 
-_UNCOUNTED = frozenset({"leases", "subjectaccessreviews", "tokenreviews"})
+_UNREPORTED_RESOURCES = frozenset({"leases", "subjectaccessreviews", "tokenreviews"})
 """The resources whose writes are not reported to the `wrote` callback of `Calls`.
 
 The callback serves to detect when a cluster has become idle, and these writes never stop.
 """
 
-_UNFENCED = _UNCOUNTED | {"events"}
+_UNFENCED_RESOURCES = _UNREPORTED_RESOURCES | {"events"}
 """The resources that a standby replica may write, whatever the Fence says."""
 
 
@@ -82,7 +82,7 @@ class Fence:
         return left_s
 
 
-class _Write(Protocol):
+class _WriteRequest(Protocol):
     """A write request."""
 
     @property
@@ -93,10 +93,10 @@ class _Write(Protocol):
 
 Metadata = tuple[tuple[str, str], ...]
 RequestT = TypeVar("RequestT")
-WriteT = TypeVar("WriteT", bound=_Write)
+WriteT = TypeVar("WriteT", bound=_WriteRequest)
 ReplyT = TypeVar("ReplyT")
 
-_BY_CODE: dict[grpc.StatusCode, type[errors.ApiError]] = {
+_ERROR_BY_CODE: dict[grpc.StatusCode, type[errors.ApiError]] = {
     grpc.StatusCode.UNAVAILABLE: errors.Unavailable,
     grpc.StatusCode.CANCELLED: errors.Unavailable,
     grpc.StatusCode.DEADLINE_EXCEEDED: errors.Timeout,
@@ -120,25 +120,25 @@ def api_error(error: grpc.aio.AioRpcError) -> errors.ApiError:
     text = error.details() or error.code().name
     if error.code() == grpc.StatusCode.RESOURCE_EXHAUSTED and "larger than max" in text:
         return errors.RequestEntityTooLarge(text)
-    return _BY_CODE.get(error.code(), errors.Internal)(text)
+    return _ERROR_BY_CODE.get(error.code(), errors.Internal)(text)
 
 
-def _is_down(error: errors.ApiError) -> bool:
+def _is_unavailable(error: errors.ApiError) -> bool:
     return isinstance(error, errors.Unavailable)
 
 
 def _should_fail_over(error: errors.ApiError) -> bool:
     """Whether this API server cannot serve, so that new calls should go to another one."""
-    return _is_down(error) and error.message in (errors.NO_QUORUM, errors.STOPPING)
+    return _is_unavailable(error) and error.message in (errors.NO_QUORUM, errors.STOPPING)
 
 
-def _is_not_attempted(error: errors.ApiError) -> bool:
+def _was_rejected_unprocessed(error: errors.ApiError) -> bool:
     """Whether the server rejected a request without acting on it, so that a retry is safe."""
     is_throttled = isinstance(error, errors.TooManyRequests) and error.message == errors.THROTTLED
     return is_throttled or _should_fail_over(error)
 
 
-def _payload(metadata_only: bool) -> "pb.Payload.ValueType":
+def _payload_kind(metadata_only: bool) -> "pb.Payload.ValueType":
     return pb.PAYLOAD_METADATA if metadata_only else pb.PAYLOAD_JSON
 
 
@@ -192,7 +192,7 @@ class Calls:
         self._rng = rng
         self._token = token
         self._impersonation: Metadata = ()
-        self._listing = asyncio.Semaphore(LISTS_MAX)
+        self._list_slots = asyncio.Semaphore(LISTS_MAX)
         self.requests = Requests()
         self.fence = Fence()
 
@@ -230,17 +230,17 @@ class Calls:
         metadata_only: bool = False,
     ) -> AsyncGenerator[RawList, None]:
         """Yield the selected objects in pages of at most `limit`, at one resourceVersion."""
-        token = ""
+        continue_token = ""
         while True:
             request = pb.ListRequest(
-                ref=target, selection=selection, limit=limit, payload=_payload(metadata_only)
+                ref=target, selection=selection, limit=limit, payload=_payload_kind(metadata_only)
             )
-            setattr(request, "continue", token)  # the field's name is a Python keyword
-            async with self._listing:
+            setattr(request, "continue", continue_token)  # the field's name is a Python keyword
+            async with self._list_slots:
                 reply = await self._read(self._stub.List, request)
             yield RawList(list(reply.items), reply.resource_version)
-            token = getattr(reply, "continue")
-            if not token:
+            continue_token = getattr(reply, "continue")
+            if not continue_token:
                 return
 
     async def watch(
@@ -253,19 +253,19 @@ class Calls:
         metadata_only: bool = False,
     ) -> AsyncGenerator[RawEvent, None]:
         """Yield changes after `resource_version` until the server ends the stream."""
-        length_s = self._rng.randint(WATCH_MIN_S, WATCH_MAX_S)
+        watch_timeout_s = self._rng.randint(WATCH_MIN_S, WATCH_MAX_S)
         request = pb.WatchRequest(
             ref=target,
             selection=selection,
             resource_version=resource_version,
             allow_bookmarks=bookmarks,
             allow_batches=True,
-            timeout_seconds=length_s,
-            payload=_payload(metadata_only),
+            timeout_seconds=watch_timeout_s,
+            payload=_payload_kind(metadata_only),
         )
         call = self._stub.Watch(
             request,
-            timeout=length_s + WATCH_GRACE_S,
+            timeout=watch_timeout_s + WATCH_GRACE_S,
             metadata=self._metadata,
             wait_for_ready=True,
         )
@@ -282,7 +282,7 @@ class Calls:
                     if event_count % EVENTS_AT_ONCE == 0:
                         await asyncio.sleep(0)
         except grpc.aio.AioRpcError as error:
-            raise self._handle_failure(error) from None
+            raise self._convert_error_and_fail_over(error) from None
         finally:
             call.cancel()
 
@@ -315,7 +315,7 @@ class Calls:
     async def ask(self, path: str) -> bytes:
         """Return an extension API server's response to a GET; never retried."""
         request = pb.AskRequest(path=path)
-        return (await self._call(self._stub.Ask, request, self._timeout_s)).object
+        return (await self._call_until_processed(self._stub.Ask, request, self._timeout_s)).object
 
     async def discover(self, non_empty_in: str = "") -> Sequence[pb.ApiResource]:
         """Return the resources that the server offers.
@@ -332,23 +332,25 @@ class Calls:
         """Make a write call within the Fence, retrying only if the server did not act on it."""
 
         async def attempt(timeout_s: float) -> ReplyT:
-            if request.ref.resource not in _UNFENCED:
+            if request.ref.resource not in _UNFENCED_RESOURCES:
                 timeout_s = min(timeout_s, self.fence.left_s())
             try:
-                return await self._attempt(method, request, timeout_s)
+                return await self._call_once(method, request, timeout_s)
             finally:  # a failed call may still have been applied
-                if request.ref.resource not in _UNCOUNTED:
+                if request.ref.resource not in _UNREPORTED_RESOURCES:
                     self._on_write()
 
-        return await self._retry(attempt, self._timeout_s, _is_not_attempted)
+        return await self._retry(attempt, self._timeout_s, _was_rejected_unprocessed)
 
     async def _read(
         self, method: grpc.aio.UnaryUnaryMultiCallable[RequestT, ReplyT], request: RequestT
     ) -> ReplyT:
         """Make a read call, retrying while the server is unavailable."""
-        return await self._retry(partial(self._call, method, request), self._timeout_s, _is_down)
+        return await self._retry(
+            partial(self._call_until_processed, method, request), self._timeout_s, _is_unavailable
+        )
 
-    async def _call(
+    async def _call_until_processed(
         self,
         method: grpc.aio.UnaryUnaryMultiCallable[RequestT, ReplyT],
         request: RequestT,
@@ -356,10 +358,10 @@ class Calls:
     ) -> ReplyT:
         """Make a call, retrying only if the server rejected it without acting on it."""
         return await self._retry(
-            partial(self._attempt, method, request), timeout_s, _is_not_attempted
+            partial(self._call_once, method, request), timeout_s, _was_rejected_unprocessed
         )
 
-    def _handle_failure(self, error: grpc.aio.AioRpcError) -> errors.ApiError:
+    def _convert_error_and_fail_over(self, error: grpc.aio.AioRpcError) -> errors.ApiError:
         """Convert a call's error; fail over if the server is stopping or has no quorum."""
         api_failure = api_error(error)
         if _should_fail_over(api_failure):
@@ -389,7 +391,7 @@ class Calls:
             await asyncio.sleep(wait_s)
             timeout_s = max(0.0, deadline - loop.time())
 
-    async def _attempt(
+    async def _call_once(
         self,
         method: grpc.aio.UnaryUnaryMultiCallable[RequestT, ReplyT],
         request: RequestT,
@@ -402,10 +404,10 @@ class Calls:
                 request, timeout=timeout_s, metadata=self._metadata, wait_for_ready=True
             )
         except grpc.aio.AioRpcError as error:
-            # Raise and catch the converted error, since `except` unbinds its name afterwards. In an
-            # ordinary variable, it would form a reference cycle with this frame and the request.
+            # An error in an ordinary variable would form a reference cycle with this frame, and so
+            # keep the request alive. `except ... as` avoids that, because it deletes its variable.
             try:
-                raise self._handle_failure(error) from None
+                raise self._convert_error_and_fail_over(error) from None
             except errors.ApiError as failure:
                 self.requests.failed(request, failure.http_code, perf_counter() - started_s)
                 raise

@@ -23,18 +23,18 @@ OBJECTS_MAX: Final = 4_096
 
 
 @dataclass(slots=True)
-class _Messages:
+class _SimilarEvents:
     """The different messages of one group of similar events, and the time of its last event."""
 
-    last: datetime
-    texts: set[str] = field(default_factory=set)
+    last_seen_at: datetime
+    messages: set[str] = field(default_factory=set)
 
 
 class EventAggregator:
     """Detects frequent events that differ only in their message."""
 
     def __init__(self) -> None:
-        self._entries: OrderedDict[Hashable, _Messages] = OrderedDict()
+        self._entries: OrderedDict[Hashable, _SimilarEvents] = OrderedDict()
 
     def should_aggregate(self, key: Hashable, message: str, now: datetime) -> bool:
         """Record an event, and return whether to aggregate it with the others of its key.
@@ -42,35 +42,35 @@ class EventAggregator:
         `key` identifies a group of similar events: their object, type and reason.
         """
         # Popping and reinserting makes the key the most recently used.
-        messages = self._entries.pop(key, None)
-        if messages is None or now - messages.last > AGGREGATION_INTERVAL:
-            messages = _Messages(now)
-        self._entries[key] = messages
+        group = self._entries.pop(key, None)
+        if group is None or now - group.last_seen_at > AGGREGATION_INTERVAL:
+            group = _SimilarEvents(now)
+        self._entries[key] = group
         if len(self._entries) > OBJECTS_MAX:
             self._entries.popitem(last=False)
-        messages.last = now
+        group.last_seen_at = now
         # The first MESSAGES_MAX - 1 different messages, and their repeats, stay separate events.
-        if message in messages.texts or len(messages.texts) < MESSAGES_MAX - 1:
-            messages.texts.add(message)
+        if message in group.messages or len(group.messages) < MESSAGES_MAX - 1:
+            group.messages.add(message)
             return False
         return True
 
     def expire(self, now: datetime) -> None:
         """Drop the entries that no longer affect a result."""
-        for key, messages in [*self._entries.items()]:
-            if now - messages.last > AGGREGATION_INTERVAL:
+        for key, group in [*self._entries.items()]:
+            if now - group.last_seen_at > AGGREGATION_INTERVAL:
                 del self._entries[key]
 
 
 @dataclass(slots=True)
 class _Bucket:
-    """A token bucket that had `left` tokens at the time `since`."""
+    """A token bucket that had `tokens` tokens at the time `updated_at`."""
 
-    left: float
-    since: datetime
+    tokens: float
+    updated_at: datetime
 
-    def left_at(self, now: datetime) -> float:
-        return min(BURST, self.left + (now - self.since).total_seconds() / REFILL_S)
+    def tokens_at(self, now: datetime) -> float:
+        return min(BURST, self.tokens + (now - self.updated_at).total_seconds() / REFILL_S)
 
 
 class SpamFilter:
@@ -82,18 +82,18 @@ class SpamFilter:
     def take_token(self, key: Hashable, now: datetime) -> bool:
         """Take a token for one event; return False if none is left."""
         bucket = self._entries.pop(key, None) or _Bucket(BURST, now)
-        bucket.left = bucket.left_at(now)
-        bucket.since = now
+        bucket.tokens = bucket.tokens_at(now)
+        bucket.updated_at = now
         self._entries[key] = bucket
         if len(self._entries) > OBJECTS_MAX:
             self._entries.popitem(last=False)
-        if bucket.left < 1:
+        if bucket.tokens < 1:
             return False
-        bucket.left -= 1
+        bucket.tokens -= 1
         return True
 
     def expire(self, now: datetime) -> None:
         """Drop the buckets that are full again."""
         for key, bucket in [*self._entries.items()]:
-            if bucket.left_at(now) >= BURST:
+            if bucket.tokens_at(now) >= BURST:
                 del self._entries[key]

@@ -45,13 +45,13 @@ RETRY_MAX_S = 10.0
 MESSAGE_CHARACTERS_MAX = 1_024
 """Maximum message length. Source: Kubernetes' event validation."""
 
-COMBINED = "(combined from similar events): "
+COMBINED_PREFIX = "(combined from similar events): "
 
 log = get_logger("events")
 
 
 @dataclass(frozen=True, slots=True)
-class _Subject:
+class _EventKey:
     """The deduplication key of an Event."""
 
     api_version: str
@@ -72,8 +72,8 @@ class _Occurrences:
 
     resource_version: str
     message: str
-    first: datetime
-    last: datetime
+    first_at: datetime
+    last_at: datetime
     annotations: Mapping[str, str]
     count: int = 1
     name: str = ""
@@ -86,7 +86,7 @@ class _SentEvent:
 
     name: str
     count: int
-    first: datetime
+    first_at: datetime
 
 
 class EventRecorder:
@@ -114,14 +114,14 @@ class EventRecorder:
         self._clock = clock
         self._ids = ids
         self._rng = rng or random.Random()
-        self._pending: OrderedDict[_Subject, _Occurrences] = OrderedDict()
-        self._sent: OrderedDict[int, _SentEvent] = OrderedDict()
-        """The sent Events by the hash of their subject, which is far smaller than its strings."""
+        self._pending: OrderedDict[_EventKey, _Occurrences] = OrderedDict()
+        self._sent_by_key_hash: OrderedDict[int, _SentEvent] = OrderedDict()
+        """A hash takes far less memory than the strings of an `_EventKey`."""
         self._aggregator = EventAggregator()
         self._spam_filter = SpamFilter()
         self._last_cleanup_at = clock.now()
-        self._sending: tuple[_Subject, ...] = ()
-        self._recorded = asyncio.Event()
+        self._sending: tuple[_EventKey, ...] = ()
+        self._has_pending = asyncio.Event()
         self._idle = asyncio.Event()
         self._idle.set()
         # `settle` waits until a cluster has no pending work. Registering here lets it see our
@@ -136,8 +136,8 @@ class EventRecorder:
 
     def left(self) -> Iterator[str]:
         """Describe the events that are not sent yet."""
-        for subject in (*self._sending, *self._pending):
-            yield f"{subject.reason} of {subject.namespace}/{subject.name}"
+        for event_key in (*self._sending, *self._pending):
+            yield f"{event_key.reason} of {event_key.namespace}/{event_key.name}"
 
     def event(
         self,
@@ -167,57 +167,59 @@ class EventRecorder:
             meta.uid,
         )
         message = message[:MESSAGE_CHARACTERS_MAX]
-        subject_message = message
+        key_message = message
         if self._aggregator.should_aggregate((*object_key, type_, reason), message, now):
-            subject_message = COMBINED  # all aggregated events count as repeats of one Event
-            message = f"{COMBINED}{message}"[:MESSAGE_CHARACTERS_MAX]
+            key_message = COMBINED_PREFIX  # all aggregated events count as repeats of one Event
+            message = f"{COMBINED_PREFIX}{message}"[:MESSAGE_CHARACTERS_MAX]
         if not self._spam_filter.take_token((*object_key, type_), now):
             return
-        subject = _Subject(
+        event_key = _EventKey(
             *object_key,
             type=type_,
             reason=reason,
-            message=subject_message,
+            message=key_message,
             field_path=field_path,
             component=component or self._component,
         )
-        waiting = self._pending.get(subject)
-        if waiting is not None:
-            waiting.last = now
-            waiting.message = message
-            waiting.count += 1
+        occurrences = self._pending.get(event_key)
+        if occurrences is not None:
+            occurrences.last_at = now
+            occurrences.message = message
+            occurrences.count += 1
             return
         if len(self._pending) >= self._pending_max:
             self._pending.popitem(last=False)
             self.dropped += 1
-        self._pending[subject] = _Occurrences(
-            meta.resource_version, message, first=now, last=now, annotations=annotations
+        self._pending[event_key] = _Occurrences(
+            meta.resource_version, message, first_at=now, last_at=now, annotations=annotations
         )
-        self._recorded.set()
+        self._has_pending.set()
         self._idle.clear()
 
     async def run(self) -> None:
         """Send recorded events until cancelled."""
         while True:
             while not self._pending:
-                self._recorded.clear()
+                self._has_pending.clear()
                 self._idle.set()
                 self._progress.moved()  # lets `settle` check again for pending work
-                await self._recorded.wait()
+                await self._has_pending.wait()
             self._sending = self._next_batch()
             async with TaskGroup() as tasks:
-                for subject in self._sending:
-                    tasks.create_task(self._send(subject, self._pending.pop(subject)))
+                for event_key in self._sending:
+                    tasks.create_task(
+                        self._send_with_retries(event_key, self._pending.pop(event_key))
+                    )
             self._sending = ()
 
-    def _next_batch(self) -> tuple[_Subject, ...]:
+    def _next_batch(self) -> tuple[_EventKey, ...]:
         """Return the events to send concurrently.
 
         A batch has at most one event per object, so that each object's events arrive in order.
         """
-        by_object: dict[str, _Subject] = {}
-        for subject in islice(self._pending, self._batch_max):
-            by_object.setdefault(subject.uid, subject)
+        by_object: dict[str, _EventKey] = {}
+        for event_key in islice(self._pending, self._batch_max):
+            by_object.setdefault(event_key.uid, event_key)
         return tuple(by_object.values())
 
     async def flushed(self) -> None:
@@ -230,83 +232,85 @@ class EventRecorder:
         self._aggregator.expire(now)
         self._spam_filter.expire(now)
 
-    async def _send(self, subject: _Subject, occurrences: _Occurrences) -> None:
+    async def _send_with_retries(self, event_key: _EventKey, occurrences: _Occurrences) -> None:
         for attempt in range(ATTEMPTS_MAX):
             try:
-                await self._write(subject, occurrences)
+                await self._patch_or_create(event_key, occurrences)
             except (errors.Unavailable, errors.Timeout, errors.TooManyRequests):
                 await asyncio.sleep(
                     delay_s(attempt, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S, rng=self._rng)
                 )
-            # the namespace is terminating, or RBAC denies the write
             except errors.ApiError as error:
-                log.debug("event rejected", reason=subject.reason, message=error.message)
+                # For example, the namespace is terminating, or RBAC denies the write.
+                log.debug("event rejected", reason=event_key.reason, message=error.message)
                 break
             else:
                 return
         self.dropped += 1
 
-    async def _write(self, subject: _Subject, occurrences: _Occurrences) -> None:
-        """Add to the count of the subject's existing Event, or else create one."""
-        key = hash(subject)
-        sent = self._sent.get(key)
+    async def _patch_or_create(self, event_key: _EventKey, occurrences: _Occurrences) -> None:
+        """Add to the count of the key's existing Event, or else create one."""
+        key_hash = hash(event_key)
+        sent = self._sent_by_key_hash.get(key_hash)
         if sent is not None:
             # Mark it as recently used before awaiting, or a concurrent write might evict it.
-            self._sent.move_to_end(key)
+            self._sent_by_key_hash.move_to_end(key_hash)
             patch = {
                 "count": sent.count + occurrences.count,
-                "lastTimestamp": timestamps.format(occurrences.last),
+                "lastTimestamp": timestamps.format(occurrences.last_at),
                 "message": occurrences.message,
             }
             try:
-                await self._client.patch(Event, sent.name, patch, _namespace(subject))
+                await self._client.patch(Event, sent.name, patch, _event_namespace(event_key))
             except errors.NotFound:  # the Event has expired: recreate it below, with its history
-                self._sent.pop(key, None)
+                self._sent_by_key_hash.pop(key_hash, None)
                 occurrences.name = sent.name
-                occurrences.first = sent.first
+                occurrences.first_at = sent.first_at
                 occurrences.count += sent.count
             else:
                 sent.count += occurrences.count
                 return
-        occurrences.name = occurrences.name or f"{subject.name}.{self._ids.suffix(16)}"
+        occurrences.name = occurrences.name or f"{event_key.name}.{self._ids.suffix(16)}"
         # An earlier attempt, whose response was lost, may have created the Event.
         with suppress(errors.AlreadyExists):
             await self._client.create(
-                Event, self._build_event(subject, occurrences), _namespace(subject)
+                Event, self._build_event(event_key, occurrences), _event_namespace(event_key)
             )
-        self._sent[key] = _SentEvent(occurrences.name, occurrences.count, occurrences.first)
-        if len(self._sent) > KNOWN_MAX:
-            self._sent.popitem(last=False)
+        self._sent_by_key_hash[key_hash] = _SentEvent(
+            occurrences.name, occurrences.count, occurrences.first_at
+        )
+        if len(self._sent_by_key_hash) > KNOWN_MAX:
+            self._sent_by_key_hash.popitem(last=False)
 
-    def _build_event(self, subject: _Subject, occurrences: _Occurrences) -> Json:
+    def _build_event(self, event_key: _EventKey, occurrences: _Occurrences) -> Json:
         involved = {
-            "apiVersion": subject.api_version,
-            "kind": subject.kind,
-            "namespace": subject.namespace,
-            "name": subject.name,
-            "uid": subject.uid,
+            "apiVersion": event_key.api_version,
+            "kind": event_key.kind,
+            "namespace": event_key.namespace,
+            "name": event_key.name,
+            "uid": event_key.uid,
             "resourceVersion": occurrences.resource_version,
-            "fieldPath": subject.field_path,
+            "fieldPath": event_key.field_path,
         }
-        source = {"component": subject.component, "host": self._host}
-        meta: Json = {"name": occurrences.name, "namespace": _namespace(subject)}
+        source = {"component": event_key.component, "host": self._host}
+        meta: Json = {"name": occurrences.name, "namespace": _event_namespace(event_key)}
         if occurrences.annotations:
             meta["annotations"] = dict(occurrences.annotations)
         return {
             "metadata": meta,
             "involvedObject": {key: value for key, value in involved.items() if value},
-            "type": subject.type,
-            "reason": subject.reason,
+            "type": event_key.type,
+            "reason": event_key.reason,
             "message": occurrences.message,
             "source": {key: value for key, value in source.items() if value},
-            "reportingComponent": subject.component,
+            "reportingComponent": event_key.component,
             "reportingInstance": self._host,
-            "firstTimestamp": timestamps.format(occurrences.first),
-            "lastTimestamp": timestamps.format(occurrences.last),
+            "firstTimestamp": timestamps.format(occurrences.first_at),
+            "lastTimestamp": timestamps.format(occurrences.last_at),
             "count": occurrences.count,
         }
 
 
-def _namespace(subject: _Subject) -> str:
+def _event_namespace(event_key: _EventKey) -> str:
     """Return the Event's namespace: the object's, or `default` for a cluster-scoped one."""
-    return subject.namespace or "default"
+    return event_key.namespace or "default"

@@ -1,9 +1,8 @@
 """Informers: caches of whole collections, kept current by list and watch.
 
-One task for each collection makes the requests of its Reflector, applies the responses to the cache
-and its indexes, and calls the handlers. While the server is unavailable, the caches keep their
-contents and the tasks retry forever. A cache is therefore always a consistent snapshot, but may be
-stale.
+Each collection has one task. It lists and watches, applies the responses to the cache and to its
+indexes, and calls the handlers. While the server is unavailable, the caches keep their contents and
+the tasks retry forever. A cache is therefore always a consistent snapshot, but may be stale.
 
 A `Reflector` is a state machine without I/O. It holds the objects, says whether to list or to watch
 next, and turns responses into changes. Its base class `Cursor` tracks only the position in the
@@ -50,9 +49,10 @@ async def list_and_watch(
     """
     while True:
         try:
-            if await request():
+            has_received = await request()
+            if has_received:
                 continue
-            cursor.failed(None)  # a watch that ends without any event also causes a backoff
+            cursor.failed(error=None)  # a watch that ends without any event also causes a backoff
         except errors.ApiError as error:
             cursor.failed(error)
             report(error)
@@ -130,7 +130,7 @@ class Informer(Generic[T]):
         self._index_functions[name] = values_of
         self._indexes[name] = {}
         for obj in self._reflector.items.values():
-            self._insert(name, key_of(obj), obj)
+            self._add_to_index(name, key_of(obj), obj)
 
     def add_handler(self, handler: Handler[T]) -> None:
         """Call `handler(old, new)` on the event loop after every change to the cache.
@@ -172,16 +172,16 @@ class Informer(Generic[T]):
             field_selector=self._field_selector,
             decode=self._decoder.decode,
         )
-        received = False
+        has_received = False
         async with aclosing(events):
             async for event in events:
-                received = True
+                has_received = True
                 for change in self._reflector.event(event):
                     self._apply(change)
                 # The decoder needs the cache's size: in a large cache, objects share equal parts.
-                self._decoder.live = len(self._reflector.items)
+                self._decoder.object_count = len(self._reflector.items)
                 self._client.progress.moved()
-        return received
+        return has_received
 
     async def _listed(self, response: Listed[T]) -> None:
         """Apply a full list without yielding to other tasks. A subclass may yield in between."""
@@ -194,17 +194,17 @@ class Informer(Generic[T]):
         key = key_of(obj)  # shared by all indexes
         for name in self._indexes:
             if change.old is not None:
-                self._remove(name, key, change.old)
+                self._remove_from_index(name, key, change.old)
             if change.new is not None:
-                self._insert(name, key, change.new)
+                self._add_to_index(name, key, change.new)
         for handler in self._handlers:
             handler(change.old, change.new)
 
-    def _insert(self, name: str, key: Key, obj: T) -> None:
+    def _add_to_index(self, name: str, key: Key, obj: T) -> None:
         for value in self._index_functions[name](obj):
             self._indexes[name].setdefault(value, {})[key] = obj
 
-    def _remove(self, name: str, key: Key, obj: T) -> None:
+    def _remove_from_index(self, name: str, key: Key, obj: T) -> None:
         index = self._indexes[name]
         for value in self._index_functions[name](obj):
             bucket = index.get(value)
@@ -245,13 +245,14 @@ class Informers:
         no requests.
         """
         self._client = client
-        self._tasks = tasks
+        self._task_group = tasks
         self._managed_fields = managed_fields
         self._rng = rng or random.Random()
         self._release = release
-        self._started = False
-        self._running: dict[Informer[Any], asyncio.Task[None]] = {}
-        self._all: dict[tuple[type[Kind], str, str, str], Informer[Any]] = {}
+        self._has_started = False
+        self._task_by_informer: dict[Informer[Any], asyncio.Task[None]] = {}
+        self._by_collection: dict[tuple[type[Kind], str, str, str], Informer[Any]] = {}
+        """The informers by kind, namespace, label selector and field selector."""
 
     def of(
         self,
@@ -265,10 +266,10 @@ class Informers:
 
         An empty `namespace` means all namespaces. After `start`, a new informer starts at once.
         """
-        cache_key = (kind, namespace, label_selector, field_selector)
-        informer = self._all.get(cache_key)
+        collection = (kind, namespace, label_selector, field_selector)
+        informer = self._by_collection.get(collection)
         if informer is None:
-            informer = self._all[cache_key] = Informer(
+            informer = Informer(
                 self._client,
                 kind,
                 namespace=namespace,
@@ -277,48 +278,51 @@ class Informers:
                 managed_fields=self._managed_fields,
                 rng=self._rng,
             )
+            self._by_collection[collection] = informer
             self._client.progress.follow(informer)
-            if self._started:
-                self._spawn(informer)
+            if self._has_started:
+                self._start_informer(informer)
         return informer
 
     def start(self) -> None:
         """Start all informers, including those that are requested later."""
-        if not self._started:
-            self._started = True
-            for informer in self._all.values():
-                self._spawn(informer)
+        if not self._has_started:
+            self._has_started = True
+            for informer in self._by_collection.values():
+                self._start_informer(informer)
 
     def stop(self) -> None:
         """Stop every informer; the caches keep their contents."""
-        for task in self._running.values():
+        for task in self._task_by_informer.values():
             task.cancel()
-        self._running.clear()
+        self._task_by_informer.clear()
 
     def drop(self, informer: Informer[Any]) -> None:
         """Stop one informer, whose collection no longer exists."""
-        self._all = {
-            cache_key: cached_informer
-            for cache_key, cached_informer in self._all.items()
+        self._by_collection = {
+            collection: cached_informer
+            for collection, cached_informer in self._by_collection.items()
             if cached_informer is not informer
         }
         informer.is_dropped = True
         self._client.progress.leave(informer)
-        task = self._running.pop(informer, None)
+        task = self._task_by_informer.pop(informer, None)
         if task is not None:
             task.cancel()
 
     async def wait_synced(self, timeout_s: float | None = 60) -> None:
         """Wait until every cache holds its first list. Raises TimeoutError after `timeout_s`."""
         async with asyncio.timeout(timeout_s):
-            for informer in [*self._all.values()]:
+            for informer in [*self._by_collection.values()]:
                 await informer.synced.wait()
 
-    def _spawn(self, informer: Informer[Any]) -> None:
+    def _start_informer(self, informer: Informer[Any]) -> None:
         resource = informer.kind.resource
         if self._release.serves(resource.group, resource.plural):
             name = f"informer-{resource.plural}"
-            self._running[informer] = self._tasks.create_task(informer.run(), name=name)
+            self._task_by_informer[informer] = self._task_group.create_task(
+                informer.run(), name=name
+            )
         else:
             self._client.progress.leave(informer)
             informer.synced.set()

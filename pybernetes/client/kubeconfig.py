@@ -35,7 +35,7 @@ PROXY = "proxy"
 NODE_SETTINGS = "pybernetes.io/node"
 """An extension of a cluster entry that holds the flags of the cluster's node agents."""
 
-_UNSUPPORTED = {
+_UNSUPPORTED_KEYS = {
     "cluster": ("proxy-url", "insecure-skip-tls-verify"),
     "user": (
         "exec",
@@ -108,13 +108,15 @@ def load(
 
     Raises KubeconfigError.
     """
-    path, *others = [path] if path else _existing_files(default_paths())
-    tree = _read_merged([path, *others]) if others else _read_tree(path)
+    paths = [path] if path else _existing_files(default_paths())
+    path = paths[0]  # errors name the first file
+    tree = _read_merged(paths) if len(paths) > 1 else _read_tree(path)
     context_entry, cluster, user = _resolve_context(path, tree, context)
-    server = _server(path, context_entry, cluster)
+    server = _parse_server_url(path, context_entry, cluster)
     is_secure = server.scheme == "https"
     has_certificate = any(user.get(key) for key in _CERTIFICATE_KEYS)
-    if strict or (is_secure and not has_certificate):
+    uses_token = is_secure and not has_certificate
+    if strict or uses_token:
         _reject_unsupported(path, context_entry, {"cluster": cluster, "user": user})
         if server.path.strip("/"):  # the path may select one of several clusters behind a gateway
             field = f"clusters[{context_entry.get('cluster')}].cluster.server"
@@ -126,9 +128,9 @@ def load(
     token = None
     if is_secure and has_certificate:
         tls = _ensure_tls_files(path, scratch, cluster, user)
-    elif is_secure:
+    elif uses_token:
         tls = _ensure_file(path, scratch, cluster, "certificate-authority")
-        token = _token(path, f"users[{context_entry.get('user')}].user", user)
+        token = _user_token(path, f"users[{context_entry.get('user')}].user", user)
     default_port = 443 if is_secure else 80
     port = server.port or default_port
     host = f"[{server.hostname}]" if ":" in (server.hostname or "") else server.hostname
@@ -146,7 +148,7 @@ def _reject_unsupported(
 ) -> None:
     """Raise KubeconfigError for an unsupported key. `entries` has the "cluster" and the "user"."""
     for kind, entry in entries.items():
-        for key in _UNSUPPORTED[kind]:
+        for key in _UNSUPPORTED_KEYS[kind]:
             if entry.get(key):
                 raise KubeconfigError(
                     f"{path}: {kind}s[{context_entry.get(kind)}].{kind}.{key}: not supported; "
@@ -154,7 +156,7 @@ def _reject_unsupported(
                 )
 
 
-def _token(path: Path, field: str, user: Mapping[str, Any]) -> Token:
+def _user_token(path: Path, field: str, user: Mapping[str, Any]) -> Token:
     """Return a user's token. As in client-go, tokenFile takes precedence."""
     key = "tokenFile" if user.get("tokenFile") else "token"
     if not (value := user.get(key)):
@@ -162,7 +164,9 @@ def _token(path: Path, field: str, user: Mapping[str, Any]) -> Token:
             f"{path}: {field}: Required value: client-certificate, token or tokenFile"
         )
     try:
-        return Token(path.parent / str(value) if key == "tokenFile" else str(value))
+        if key == "tokenFile":
+            return Token(path.parent / str(value))
+        return Token(str(value))
     except (OSError, ValueError) as error:
         raise KubeconfigError(f"{path}: {field}.{key}: {error}") from None
 
@@ -170,7 +174,7 @@ def _token(path: Path, field: str, user: Mapping[str, Any]) -> Token:
 def load_token(scratch: Path, path: Path, context: str = "") -> TokenAccess:
     """Like `load`, for a kubeconfig whose user has a bearer token."""
     context_entry, cluster, user = _resolve_context(path, _read_tree(path), context)
-    server = _server(path, context_entry, cluster)
+    server = _parse_server_url(path, context_entry, cluster)
     token = user.get("token")
     if server.scheme != "https":
         raise KubeconfigError(f"{path}: a token requires an https server")
@@ -194,13 +198,15 @@ def replace_certificate(path: Path, user: str, cert: bytes, key: bytes, ca: byte
     for name, pem in (("client-certificate", cert), ("client-key", key)):
         entry.pop(name, None)
         entry[f"{name}-data"] = base64.b64encode(pem).decode()
-    contexts = (named.get("context") or {} for named in tree.get("contexts") or ())
-    clusters_to_update = [
-        context.get("cluster") for context in contexts if ca and context.get("user") == user
-    ]
-    for named in tree.get("clusters") or ():
-        cluster = named.get("cluster") or {}
-        if named.get("name") in clusters_to_update and "certificate-authority-data" in cluster:
+    contexts = [item.get("context") or {} for item in tree.get("contexts") or ()]
+    clusters_to_update = []
+    if ca:
+        clusters_to_update = [
+            context.get("cluster") for context in contexts if context.get("user") == user
+        ]
+    for item in tree.get("clusters") or ():
+        cluster = item.get("cluster") or {}
+        if item.get("name") in clusters_to_update and "certificate-authority-data" in cluster:
             cluster["certificate-authority-data"] = base64.b64encode(ca).decode()
     replace_file(path.resolve(), yaml_values.dump(tree).encode())
 
@@ -237,9 +243,9 @@ def node_settings(path: Path) -> Mapping[str, str]:
 
 
 def _node_settings(cluster: Mapping[str, Any]) -> Mapping[str, str]:
-    for named in cluster.get("extensions") or ():
-        if named.get("name") == NODE_SETTINGS:
-            return {str(key): str(value) for key, value in named["extension"].items()}
+    for item in cluster.get("extensions") or ():
+        if item.get("name") == NODE_SETTINGS:
+            return {str(key): str(value) for key, value in item["extension"].items()}
     return {}
 
 
@@ -263,14 +269,14 @@ def _read_merged(paths: Sequence[Path]) -> Mapping[str, Any]:
         tree = _read_tree(path)
         merged["current-context"] = merged.get("current-context") or tree.get("current-context")
         for kind in ("cluster", "user", "context"):
-            for named in tree.get(f"{kind}s") or ():
-                entry = named.get(kind) if isinstance(named, Mapping) else None
+            for item in tree.get(f"{kind}s") or ():
+                entry = item.get(kind) if isinstance(item, Mapping) else None
                 if isinstance(entry, dict):
                     for key in _FILE_NAME_KEYS:
                         if entry.get(key):
                             entry[key] = path.parent.absolute() / str(entry[key])
                 # Duplicate names stay in the list; `_find_entry` takes the first.
-                merged[f"{kind}s"].append(named)
+                merged[f"{kind}s"].append(item)
     return merged
 
 
@@ -288,7 +294,7 @@ def _resolve_context(
     return context_entry, cluster, user
 
 
-def _server(
+def _parse_server_url(
     path: Path, context_entry: Mapping[str, Any], cluster: Mapping[str, Any]
 ) -> SplitResult:
     with suppress(ValueError):  # a malformed IPv6 address or port
@@ -309,13 +315,14 @@ def default_paths() -> list[Path]:
 
 def _existing_files(paths: list[Path]) -> list[Path]:
     """Skip missing and empty files. If none remains, keep the first, whose error is reported."""
-    return [path for path in paths if os.path.exists(path) and path.stat().st_size] or paths[:1]
+    non_empty = [path for path in paths if os.path.exists(path) and path.stat().st_size]
+    return non_empty or paths[:1]
 
 
 def _find_entry(path: Path, tree: Mapping[str, Any], kind: str, name: str) -> Mapping[str, Any]:
-    for named in tree.get(f"{kind}s") or ():
-        if isinstance(named, Mapping) and named.get("name") == name:
-            entry = named.get(kind)
+    for item in tree.get(f"{kind}s") or ():
+        if isinstance(item, Mapping) and item.get("name") == name:
+            entry = item.get(kind)
             return entry if isinstance(entry, Mapping) else {}
     raise KubeconfigError(f'{path}: {kind}s: Not found: "{name}"')
 

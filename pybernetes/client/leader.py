@@ -59,7 +59,7 @@ class _Observation:
 
 
 class _Outcome(Enum):
-    HELD = "we hold the lease"
+    HELD_BY_US = "we hold the lease"
     HELD_BY_OTHER = "another holds it"
     UNKNOWN = "no answer, or a lost race"
 
@@ -84,7 +84,7 @@ class Elected:
             raise ValueError("expected retry_s < renew_s < lease_s")
         self.is_leader = False
         self._client = client
-        self._lease = lease
+        self._lease_name = lease
         self._namespace = namespace
         self._identity = identity
         self._clock = clock
@@ -93,14 +93,14 @@ class Elected:
         self._retry_s = retry_s
         self._rng = rng or random.Random()
         self._observed: _Observation | None = None
-        self._written: Lease | None = None
+        self._last_written: Lease | None = None
         """The Lease as this replica last wrote it; None if that write failed."""
 
     def metrics(self) -> "Iterator[Metric]":
         """Yield the leader election metric: whether this replica is the leader."""
         name = "leader_election_master_status"
         help = "1 if this replica is the leader, 0 if it is on standby."
-        yield labelled(name, help, ("name",), [((self._lease,), float(self.is_leader))])
+        yield labelled(name, help, ("name",), [((self._lease_name,), float(self.is_leader))])
 
     async def run(self, lead: Lead) -> None:
         """Campaign until cancelled; while leading, run `lead` and the tasks it starts.
@@ -109,65 +109,63 @@ class Elected:
         regained. An exception in one of them ends `run`.
         """
         while True:
-            deadline_s = await self._acquire()
-            log.info("leading", lease=self._lease, identity=self._identity)
+            deadline_s = await self._wait_until_acquired()
+            log.info("leading", lease=self._lease_name, identity=self._identity)
             try:
-                await self._lead(lead, deadline_s)
+                await self._lead_one_term(lead, deadline_s)
             finally:
                 self.is_leader = False
-                self._allow_writes(-math.inf)  # a deadline in the past forbids all writes
+                self._allow_writes_until(-math.inf)  # a deadline in the past forbids all writes
                 await self._release()
-            log.warning("lease lost", lease=self._lease, identity=self._identity)
+            log.warning("lease lost", lease=self._lease_name, identity=self._identity)
 
-    async def _acquire(self) -> float:
+    async def _wait_until_acquired(self) -> float:
         """Wait until the Lease is acquired; return the deadline for its first renewal."""
         while True:
-            started_s = _now_s()
+            started_s = _loop_time_s()
             outcome = await self._try_acquire_or_renew()
             if outcome is not _Outcome.UNKNOWN:
                 # Tell those who wait for this component's work that a standby has none pending.
                 self._client.progress.stand_by(stands_by=outcome is _Outcome.HELD_BY_OTHER)
-            if outcome is _Outcome.HELD:
+            if outcome is _Outcome.HELD_BY_US:
                 return started_s + self._renew_s
             await asyncio.sleep(self._retry_s * (1 + JITTER * self._rng.random()))
 
-    async def _lead(self, lead: Lead, deadline_s: float) -> None:
+    async def _lead_one_term(self, lead: Lead, deadline_s: float) -> None:
         """Run `lead` for one term: a timeout that each successful renewal extends."""
         self.is_leader = True
-        self._allow_writes(deadline_s)
+        self._allow_writes_until(deadline_s)
         term = asyncio.timeout_at(deadline_s)
         try:
             async with term, TaskGroup() as tasks:
-                tasks.create_task(self._renew(term), name=f"renew-{self._lease}")
+                tasks.create_task(self._keep_renewing(term), name=f"renew-{self._lease_name}")
                 await lead(tasks)
         except TimeoutError:
             if not term.expired():
                 raise
 
-    async def _renew(self, term: asyncio.Timeout) -> None:
-        """Renew the Lease at every multiple of `retry_s`, and extend the term after each
-        success.
-        """
-        started_s = _now_s()
+    async def _keep_renewing(self, term: asyncio.Timeout) -> None:
+        """Renew the Lease at each multiple of `retry_s`; every success extends the term."""
+        started_s = _loop_time_s()
         while True:
             await asyncio.sleep(until_tick_s(self._retry_s, after_s=started_s))
-            started_s = _now_s()
+            started_s = _loop_time_s()
             outcome = await self._try_acquire_or_renew()
             if term.expired():
                 return
-            if outcome is _Outcome.HELD:
+            if outcome is _Outcome.HELD_BY_US:
                 term.reschedule(started_s + self._renew_s)
-                self._allow_writes(started_s + self._renew_s)
+                self._allow_writes_until(started_s + self._renew_s)
             elif outcome is _Outcome.HELD_BY_OTHER:
-                term.reschedule(_now_s())  # end the term at once
+                term.reschedule(_loop_time_s())  # end the term at once
 
-    def _allow_writes(self, deadline_s: float) -> None:
+    def _allow_writes_until(self, deadline_s: float) -> None:
         """Let the client write only until a deadline, which is in the event loop's time.
 
         After `fence.until_s`, the client refuses to send writes. This is needed because a process
         that was frozen runs briefly before it notices that it has lost the Lease.
         """
-        self._client.fence.until_s = time.monotonic() + deadline_s - _now_s()
+        self._client.fence.until_s = time.monotonic() + deadline_s - _loop_time_s()
 
     async def _try_acquire_or_renew(self) -> _Outcome:
         """Try once to acquire or renew the Lease. Kubernetes: `tryAcquireOrRenew`."""
@@ -176,43 +174,41 @@ class Elected:
         except (errors.Conflict, errors.AlreadyExists):
             return _Outcome.UNKNOWN  # lost a race with another candidate
         except errors.ApiError as error:
-            log.warning("cannot update the lease", lease=self._lease, message=error.message)
+            log.warning("cannot update the lease", lease=self._lease_name, message=error.message)
             return _Outcome.UNKNOWN
 
     async def _acquire_or_renew(self) -> _Outcome:
-        written = self._written
-        self._written = None
+        written = self._last_written
+        self._last_written = None
         if self.is_leader and written is not None:
             # Renewing without a read takes one request, not two, which helps a busy API server.
             with suppress(errors.Conflict, errors.NotFound):
-                self._written = await self._write(written, self._spec(written))
-                return _Outcome.HELD
+                self._last_written = await self._patch_spec(written, self._spec_as_holder(written))
+                return _Outcome.HELD_BY_US
         try:
-            lease = await self._client.get(Lease, self._lease, self._namespace)
+            lease = await self._client.get(Lease, self._lease_name, self._namespace)
         except errors.NotFound:
-            metadata = {"name": self._lease, "namespace": self._namespace}
-            tree = {"metadata": metadata, "spec": self._spec(None)}
+            metadata = {"name": self._lease_name, "namespace": self._namespace}
+            tree = {"metadata": metadata, "spec": self._spec_as_holder(None)}
             await self._client.create(Lease, tree, self._namespace)
-            return _Outcome.HELD
-        if self._is_held_by_another(lease):
+            return _Outcome.HELD_BY_US
+        now_s = _loop_time_s()
+        first_seen_s = self._record_observation(lease, now_s)
+        duration_s = float(lease.spec.lease_duration_seconds or self._lease_s)
+        holder = lease.spec.holder_identity
+        if holder and holder != self._identity and now_s < first_seen_s + duration_s:
             return _Outcome.HELD_BY_OTHER
-        self._written = await self._write(lease, self._spec(lease))
-        return _Outcome.HELD
+        self._last_written = await self._patch_spec(lease, self._spec_as_holder(lease))
+        return _Outcome.HELD_BY_US
 
-    def _is_held_by_another(self, lease: Lease) -> bool:
-        """Return whether another replica holds the Lease, and it has not expired.
-
-        Expiry counts from when we first saw this version of the Lease, which is recorded here.
-        """
-        holder = lease.spec.holder_identity or ""
+    def _record_observation(self, lease: Lease, now_s: float) -> float:
+        """Remember when this version of the Lease was first seen, and return that time."""
         version = lease.metadata.resource_version
-        now_s = _now_s()
         if self._observed is None or self._observed.version != version:
             self._observed = _Observation(version, now_s)
-        duration_s = float(lease.spec.lease_duration_seconds or self._lease_s)
-        return holder not in ("", self._identity) and now_s < self._observed.at_s + duration_s
+        return self._observed.at_s
 
-    def _spec(self, current: Lease | None) -> Json:
+    def _spec_as_holder(self, current: Lease | None) -> Json:
         """Return the Lease spec that names this replica as the holder."""
         now = timestamps.format_micro(self._clock.now())
         spec: Json = {
@@ -221,23 +217,25 @@ class Elected:
             "renewTime": now,
         }
         if current is None or current.spec.holder_identity != self._identity:
-            transitions = 0 if current is None else (current.spec.lease_transitions or 0) + 1
+            transitions = 0
+            if current is not None:
+                transitions = (current.spec.lease_transitions or 0) + 1
             spec |= {"acquireTime": now, "leaseTransitions": transitions}
         return spec
 
-    async def _write(self, lease: Lease, spec: Json) -> Lease:
+    async def _patch_spec(self, lease: Lease, spec: Json) -> Lease:
         precondition = {"resourceVersion": lease.metadata.resource_version}
         patch: Json = {"metadata": precondition, "spec": spec}
-        return await self._client.patch(Lease, self._lease, patch, self._namespace)
+        return await self._client.patch(Lease, self._lease_name, patch, self._namespace)
 
     async def _release(self) -> None:
         """Release the Lease if this replica still holds it, so that another can lead at once."""
         with suppress(errors.ApiError, TimeoutError):
             async with asyncio.timeout(RELEASE_S):
-                lease = await self._client.get(Lease, self._lease, self._namespace)
+                lease = await self._client.get(Lease, self._lease_name, self._namespace)
                 if lease.spec.holder_identity == self._identity:
-                    await self._write(lease, {"holderIdentity": "", "leaseDurationSeconds": 1})
+                    await self._patch_spec(lease, {"holderIdentity": "", "leaseDurationSeconds": 1})
 
 
-def _now_s() -> float:
+def _loop_time_s() -> float:
     return asyncio.get_running_loop().time()

@@ -94,7 +94,7 @@ class ObjectsClient(RawObjects):
         async with aclosing(pages):
             async for page in pages:
                 for start in range(0, len(page.items), DECODED_AT_ONCE):
-                    if start:
+                    if start > 0:
                         await asyncio.sleep(0)
                     items.extend(map(decode, page.items[start : start + DECODED_AT_ONCE]))
         return Listed(items, page.resource_version)
@@ -165,7 +165,7 @@ class ObjectsClient(RawObjects):
         `name` names the object that it belongs to. The server may then respond with a bare Status,
         and the result is an empty `kind`. Use `create_raw` for responses of another kind.
         """
-        tree = _tree(kind, obj, defaults=not subresource)
+        tree = _request_body(kind, obj, subresource=subresource)
         response = await self._create(kind.resource, tree, namespace, subresource, name)
         if subresource and orjson.loads(response).get("kind") == "Status":
             response = b"{}"
@@ -187,8 +187,8 @@ class ObjectsClient(RawObjects):
                     metadata["name"],
                     subresource,
                 ),
-                object=orjson.dumps(_tree(kind, obj, defaults=not subresource)),
-                options=self._options,
+                object=orjson.dumps(_request_body(kind, obj, subresource=subresource)),
+                options=self._write_options,
             )
         )
         return msgspec.json.decode(response, type=kind)
@@ -295,12 +295,12 @@ class ObjectsClient(RawObjects):
         )
 
 
-def _tree(kind: type[Kind], obj: Any, *, defaults: bool) -> Json:
-    """Return the JSON tree to send; `defaults` fills in a missing apiVersion and kind.
+def _request_body(kind: type[Kind], obj: Any, *, subresource: str) -> Json:
+    """Return the JSON tree to send, with a default for apiVersion and kind.
 
-    Callers turn `defaults` off for a subresource, whose body may be of another kind.
+    The body of a subresource gets no default, because it may be of another kind.
     """
     tree: Json = msgspec.to_builtins(obj) if isinstance(obj, msgspec.Struct) else obj
-    if not defaults:
+    if subresource:
         return tree
     return {"apiVersion": kind.resource.api_version, "kind": kind.resource.kind} | tree

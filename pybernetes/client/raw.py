@@ -95,7 +95,7 @@ class RawObjects:
             wrote=self.progress.wrote,
             token=token,
         )
-        self._options = pb.WriteOptions(field_manager=field_manager)
+        self._write_options = pb.WriteOptions(field_manager=field_manager)
 
     @property
     def requests(self) -> Requests:
@@ -121,7 +121,7 @@ class RawObjects:
         are handled, `Strict` (BadRequest), `Warn` or `Ignore`. `user`: the user to impersonate.
         """
         options = pb.WriteOptions()
-        options.CopyFrom(self._options)
+        options.CopyFrom(self._write_options)
         if field_manager is not None:
             options.field_manager = field_manager
         if dry_run is not None:
@@ -129,7 +129,7 @@ class RawObjects:
         if field_validation is not None:
             options.field_validation = field_validation
         other = copy.copy(self)
-        other._options = options
+        other._write_options = options
         if user is not None:
             other._calls = self._calls.acting_as(user)
         return other
@@ -138,7 +138,7 @@ class RawObjects:
         self, resource: Resource, name: str, namespace: str = "", *, subresource: str = ""
     ) -> Json:
         """Return one object as its JSON tree."""
-        return _json(await self._calls.get(ref(resource, namespace, name, subresource)))
+        return _parse_json(await self._calls.get(ref(resource, namespace, name, subresource)))
 
     async def list_raw(
         self,
@@ -149,18 +149,18 @@ class RawObjects:
         field_selector: str = "",
     ) -> Trees:
         """Return the objects that match the selectors, as JSON trees."""
-        raw = await self._calls.list(
+        listed = await self._calls.list(
             ref(resource, namespace), selection_of(label_selector, field_selector)
         )
-        return [_json(item) for item in raw.items]
+        return [_parse_json(item) for item in listed.items]
 
     async def list_raw_at(
         self, resource: Resource, namespace: str = "", *, field_selector: str = ""
     ) -> tuple[Trees, str]:
         """Return the matching objects, and the resourceVersion at which to start `watch_raw`."""
-        selection = selection_of("", field_selector)
-        raw = await self._calls.list(ref(resource, namespace), selection)
-        return [_json(item) for item in raw.items], raw.resource_version
+        selection = selection_of(label_selector="", field_selector=field_selector)
+        listed = await self._calls.list(ref(resource, namespace), selection)
+        return [_parse_json(item) for item in listed.items], listed.resource_version
 
     async def watch_raw(
         self,
@@ -181,7 +181,7 @@ class RawObjects:
         )
         async with aclosing(events):
             async for event in events:
-                yield JsonEvent(event.type, _json(event.object))
+                yield JsonEvent(event.type, _parse_json(event.object))
 
     async def create_raw(
         self,
@@ -193,7 +193,7 @@ class RawObjects:
         name: str = "",
     ) -> Json:
         """Create from a JSON tree; return the response, whatever its kind."""
-        return _json(await self._create(resource, obj, namespace, subresource, name))
+        return _parse_json(await self._create(resource, obj, namespace, subresource, name))
 
     async def patch_raw(
         self,
@@ -216,7 +216,7 @@ class RawObjects:
             subresource=subresource,
             force=force,
         )
-        return _json(response)
+        return _parse_json(response)
 
     async def delete_raw(
         self,
@@ -230,9 +230,14 @@ class RawObjects:
         propagation: str | None = None,
     ) -> Json:
         """Delete an object; return its final state, or a Status."""
-        options = delete_options(uid, resource_version, grace_period_s, propagation)
+        options = delete_options(
+            uid=uid,
+            resource_version=resource_version,
+            grace_period_s=grace_period_s,
+            propagation=propagation,
+        )
         request = pb.DeleteRequest(ref=ref(resource, namespace, name), options=options)
-        return _json(await self._calls.delete(request))
+        return _parse_json(await self._calls.delete(request))
 
     async def delete_collection_raw(
         self,
@@ -263,7 +268,7 @@ class RawObjects:
 
     async def ask(self, path: str) -> Json:
         """GET a path, including its query, from an aggregated API server; return the JSON."""
-        return _json(await self._calls.ask(path))
+        return _parse_json(await self._calls.ask(path))
 
     async def discover(
         self, *, non_empty_in: str = ""
@@ -278,7 +283,7 @@ class RawObjects:
 
     async def api_resources(self) -> Sequence[ApiResource]:
         """Like `discover`, with short names."""
-        return await self._discover("")
+        return await self._discover(non_empty_in="")
 
     async def preferred_resources(self, *, non_empty_in: str = "") -> Sequence[ApiResource]:
         """Like `discover`, but return each resource once, in the version that kubectl uses.
@@ -305,7 +310,7 @@ class RawObjects:
             pb.CreateRequest(
                 ref=ref(resource, namespace, name, subresource),
                 object=orjson.dumps(obj),
-                options=self._options,
+                options=self._write_options,
             )
         )
 
@@ -324,14 +329,14 @@ class RawObjects:
                 ref=ref(resource, namespace, name, subresource),
                 type=patch_type.value,
                 patch=orjson.dumps(patch),
-                options=self._options,
+                options=self._write_options,
                 force=force,
             )
         )
 
 
-def _json(raw: bytes) -> Json:
-    tree: Json = orjson.loads(raw)
+def _parse_json(encoded: bytes) -> Json:
+    tree: Json = orjson.loads(encoded)
     return tree
 
 

@@ -47,17 +47,17 @@ class Cursor:
         """Requests since the last response that made progress; determines the backoff."""
         self.revision = 0
         """The newest revision that was applied; never decreases, even if the server's does."""
-        self._resume = ""
+        self._resume_version = ""
         """The resourceVersion to watch from; "" if the next request must be a list."""
 
     def next_request(self) -> List | Watch:
         """Return the next request to make."""
-        return Watch(self._resume) if self._resume else List()
+        return Watch(self._resume_version) if self._resume_version else List()
 
     def advance(self, resource_version: str) -> None:
         """Record that a full list or an event has been applied."""
         self.failures = 0
-        self._resume = resource_version
+        self._resume_version = resource_version
         self.revision = max(self.revision, int(resource_version or 0))
 
     def failed(self, error: errors.ApiError | None) -> None:
@@ -67,8 +67,9 @@ class Cursor:
         error the revision may no longer be valid, and a new list is always correct.
         """
         self.failures += 1
-        if not isinstance(error, errors.Unavailable | errors.Timeout | None):
-            self._resume = ""
+        can_resume = error is None or isinstance(error, errors.Unavailable | errors.Timeout)
+        if not can_resume:
+            self._resume_version = ""
 
 
 class Reflector(Cursor, Generic[T]):

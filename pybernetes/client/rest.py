@@ -73,7 +73,7 @@ class Rest:
         self._timeout_s = timeout_s
         self._sessions: list[aiohttp.ClientSession] = []
         """The HTTP sessions, with the current one last. Earlier ones may have open streams."""
-        self._context: ssl.SSLContext | None = None
+        self._tls_context: ssl.SSLContext | None = None
         self._certificate_version: object = None
 
     async def aclose(self) -> None:
@@ -104,7 +104,9 @@ class Rest:
             headers["Content-Type"] = content_type
         data = body if body is None or isinstance(body, bytes) else orjson.dumps(body)
         timeout = aiohttp.ClientTimeout(total=timeout_s or self._timeout_s)
-        async with self._open(method, path, query, headers, data=data, timeout=timeout) as response:
+        async with self._open_response(
+            method, path, query, headers, data=data, timeout=timeout
+        ) as response:
             warning_texts = _WARNING.findall(",".join(response.headers.getall("Warning", ())))
             warnings = tuple(re.sub(r"\\(.)", r"\1", text) for text in warning_texts)
             return Response(await response.read(), warnings)
@@ -116,7 +118,9 @@ class Rest:
         import aiohttp
 
         timeout = aiohttp.ClientTimeout(connect=self._timeout_s)
-        async with self._open("GET", path, query, {"Accept": accept}, timeout=timeout) as response:
+        async with self._open_response(
+            "GET", path, query, {"Accept": accept}, timeout=timeout
+        ) as response:
             async for chunk in response.content.iter_any():
                 yield chunk
 
@@ -130,49 +134,50 @@ class Rest:
                 self._access.url + path,
                 protocols=(protocol,),
                 max_msg_size=0,
-                **self._options(query, {}),
+                **self._request_options(query, {}),
             ) as socket:
                 yield socket
 
     @asynccontextmanager
-    async def _open(
+    async def _open_response(
         self, method: str, path: str, query: Query, headers: dict[str, str], **options: Any
     ) -> AsyncIterator["aiohttp.ClientResponse"]:
         if not path.startswith("/"):
             raise errors.BadRequest(f"the path {path!r} does not start with '/'")
-        options |= self._options(query, headers)
+        options |= self._request_options(query, headers)
         with self._as_api_errors():
             async with self._ensure_session().request(
                 method, self._access.url + path, allow_redirects=False, **options
             ) as response:
                 if response.status >= 300:
-                    raise _error(response.status, await response.read())
+                    raise _api_error(response.status, await response.read())
                 yield response
 
-    def _options(self, query: Query, headers: dict[str, str]) -> dict[str, Any]:
+    def _request_options(self, query: Query, headers: dict[str, str]) -> dict[str, Any]:
         token = self._access.token
-        name = self._access.server_name
+        server_name = self._access.server_name
         return {
             "params": query,
             "headers": headers | ({"Authorization": token.header()} if token else {}),
-            "server_hostname": name if name and self._access.tls else None,
+            "server_hostname": server_name if server_name and self._access.tls else None,
         }
 
     def _ensure_session(self) -> "aiohttp.ClientSession":
         """Return the HTTP session, opening a new one if the client certificate has changed."""
         import aiohttp
 
-        if self._context is None and (tls := self._access.tls):
-            # `tls` is either the path of a CA alone, or also has a client certificate.
-            self._context = (
-                client_context(ca_file=tls) if isinstance(tls, Path) else client_ssl_context(tls)
-            )
+        if self._tls_context is None and (tls := self._access.tls):
+            if isinstance(tls, Path):  # only a CA, without a client certificate
+                self._tls_context = client_context(ca_file=tls)
+            else:
+                self._tls_context = client_ssl_context(tls)
         # An open connection keeps its certificate, and gets 401 once that has expired. So a new
-        # session is needed when the context has reloaded the certificate, which changes its
-        # version.
-        version = self._context.version() if isinstance(self._context, ReloadingContext) else None
+        # certificate needs a new session.
+        version = None
+        if isinstance(self._tls_context, ReloadingContext):
+            version = self._tls_context.version()
         if not self._sessions or version != self._certificate_version:
-            connector = aiohttp.TCPConnector(ssl=self._context or False, limit=0)
+            connector = aiohttp.TCPConnector(ssl=self._tls_context or False, limit=0)
             jar = aiohttp.DummyCookieJar()
             self._certificate_version = version
             self._sessions.append(aiohttp.ClientSession(connector=connector, cookie_jar=jar))
@@ -187,12 +192,12 @@ class Rest:
         except TimeoutError:
             raise errors.Timeout(f"{self._access.url} did not respond in time") from None
         except aiohttp.WSServerHandshakeError as error:
-            raise _error(error.status, error.message.encode()) from None
+            raise _api_error(error.status, error.message.encode()) from None
         except aiohttp.ClientError as error:
             raise errors.Unavailable(f"{self._access.url}: {error}") from None
 
 
-def _error(code: int, body: bytes) -> errors.ApiError:
+def _api_error(code: int, body: bytes) -> errors.ApiError:
     try:
         status = orjson.loads(body)
     except orjson.JSONDecodeError:

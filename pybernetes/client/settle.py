@@ -62,7 +62,9 @@ class Round:
         If any component has reported pending work, that is the result. Otherwise a component is
         busy if it has written something since the round `before`.
         """
-        return dict(self.left) or {
+        if self.left:
+            return dict(self.left)
+        return {
             name: ("keeps writing",)
             for name, writes in self.writes.items()
             if before.writes.get(name) != writes
@@ -79,7 +81,7 @@ class Components:
         self._stubs: dict[str, Any] = {
             name: pb_grpc.ProgressStub(channel) for name, channel in channels.items()
         }
-        self._last = Round()
+        self._last_round = Round()
 
     async def settle(self, timeout_s: float = TIMEOUT_S, *, ignore_blocked: bool = False) -> None:
         """Wait until no work is pending: no key is queued, being processed or awaiting a retry.
@@ -93,19 +95,21 @@ class Components:
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + timeout_s
         while True:
-            before = self._last
-            self._last = await self._round(deadline_s, ignore_blocked)
-            busy = self._last.busy_since(before)
+            before = self._last_round
+            self._last_round = await self._run_round(deadline_s, ignore_blocked)
+            busy = self._last_round.busy_since(before)
             if not busy:
                 return
-            if self._last.left or loop.time() >= deadline_s:
+            if self._last_round.left or loop.time() >= deadline_s:
                 raise NotSettledError(timeout_s, busy)
 
-    async def _round(self, deadline_s: float, ignore_blocked: bool) -> Round:
+    async def _run_round(self, deadline_s: float, ignore_blocked: bool) -> Round:
         revision = int(await self._client.request_progress())
         async with TaskGroup() as tasks:
             waits = {
-                name: tasks.create_task(_wait(stub, revision, deadline_s, ignore_blocked))
+                name: tasks.create_task(
+                    _wait_until_idle(stub, revision, deadline_s, ignore_blocked)
+                )
                 for name, stub in self._stubs.items()
             }
         replies = {name: wait_task.result() for name, wait_task in waits.items()}
@@ -115,7 +119,9 @@ class Components:
         )
 
 
-async def _wait(stub: Any, revision: int, deadline_s: float, ignore_blocked: bool) -> pb.WaitReply:
+async def _wait_until_idle(
+    stub: Any, revision: int, deadline_s: float, ignore_blocked: bool
+) -> pb.WaitReply:
     """Wait for one component to be idle, retrying while it restarts."""
     loop = asyncio.get_running_loop()
     while True:

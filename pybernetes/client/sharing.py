@@ -35,7 +35,9 @@ PART_BYTES_MAX: Final = 16 << 10
 PART_OVERHEAD_BYTES: Final = 100
 
 _MANAGED_FIELDS: Final = "managed_fields"
-_UNIQUE: Final = frozenset({"uid", "resource_version", "container_id", "pod_ip", "message"})
+_UNINTERNED_FIELDS: Final = frozenset(
+    {"uid", "resource_version", "container_id", "pod_ip", "message"}
+)
 """String fields that rarely repeat, so they are not interned."""
 
 Converter = Callable[[Any], Any]
@@ -46,41 +48,45 @@ class CacheDecoder(Generic[T]):
     """Decodes the objects of one kind. They share parts, so they must not be modified."""
 
     def __init__(self, kind: type[T], *, managed_fields: bool) -> None:
-        self.live = 0
+        self.object_count = 0
         """The number of objects in the informer's cache.
 
         This is an estimate: each decode adds one, and the informer resets it to the true number.
         """
         self._kind = kind
-        self._managed_fields = managed_fields
+        self._keeps_managed_fields = managed_fields
         self._plain_decoder = msgspec.json.Decoder(kind)
-        self._shared: Callable[[bytes], T] | None = None
+        self._sharing_decode: Callable[[bytes], T] | None = None
         """The decoder that shares parts; None while sharing is off."""
 
     def decode(self, raw: bytes) -> T:
         """Return an object. Raises msgspec.DecodeError."""
-        self.live += 1
-        if self.live < SHARED_AFTER // 2:
-            self._shared = None
-        elif self._shared is not None:
-            return self._shared(raw)
-        elif self.live >= SHARED_AFTER:  # sharing starts with the next object
-            self._shared = sharing(
-                self._kind, managed_fields=self._managed_fields, live=lambda: self.live
+        self.object_count += 1
+        if self.object_count < SHARED_AFTER // 2:
+            self._sharing_decode = None
+        elif self._sharing_decode is not None:
+            return self._sharing_decode(raw)
+        elif self.object_count >= SHARED_AFTER:  # sharing starts with the next object
+            self._sharing_decode = sharing(
+                self._kind,
+                managed_fields=self._keeps_managed_fields,
+                object_count=lambda: self.object_count,
             )
         obj = self._plain_decoder.decode(raw)
         metadata: Any = obj.metadata
-        managed = getattr(metadata, _MANAGED_FIELDS, ())
-        if managed and not self._managed_fields:
+        managed_fields = getattr(metadata, _MANAGED_FIELDS, ())
+        if managed_fields and not self._keeps_managed_fields:
             force_setattr(metadata, _MANAGED_FIELDS, ())
         return obj
 
 
 def sharing(
-    kind: type[T], *, managed_fields: bool, live: Callable[[], int]
+    kind: type[T], *, managed_fields: bool, object_count: Callable[[], int]
 ) -> Callable[[bytes], T]:
-    """Return a decoder whose objects share equal parts. `live` counts the cached objects."""
-    parts = _PartCaches(left_out="" if managed_fields else _MANAGED_FIELDS, live=live)
+    """Return a decoder whose objects share equal parts. `object_count` gives the cache's size."""
+    parts = _PartCaches(
+        omitted_field=None if managed_fields else _MANAGED_FIELDS, object_count=object_count
+    )
     intermediate, convert = _plan_struct(kind, parts, is_top_level=True)
     decode = msgspec.json.Decoder(intermediate).decode
     return lambda raw: convert(decode(raw))
@@ -89,51 +95,51 @@ def sharing(
 class _PartCaches:
     """The caches of decoded parts, one per type, with a shared size limit."""
 
-    def __init__(self, left_out: str, live: Callable[[], int]) -> None:
-        self.left_out = left_out
-        """The name of a field to omit when decoding."""
+    def __init__(self, omitted_field: str | None, object_count: Callable[[], int]) -> None:
+        self.omitted_field = omitted_field
         self._by_type: dict[Any, _PartCache] = {}
-        self._live = live
-        self._bytes = 0
+        self._object_count = object_count
+        self._generation_bytes = 0
 
     def of(self, type_: Any) -> "_PartCache":
         if type_ not in self._by_type:
-            self._by_type[type_] = _PartCache(type_, self._count)
+            self._by_type[type_] = _PartCache(type_, self._on_new_entry)
         return self._by_type[type_]
 
-    def _count(self, size: int) -> None:
-        """Count the bytes of a new entry, and age all caches when the limit is reached."""
-        self._bytes += size
-        if self._bytes > min(REMEMBERED_BYTES_PER_OBJECT * self._live(), REMEMBERED_BYTES_MAX):
-            self._bytes = 0
+    def _on_new_entry(self, size: int) -> None:
+        """Count the bytes of a new entry, and start a new generation at the limit."""
+        self._generation_bytes += size
+        limit_bytes = min(REMEMBERED_BYTES_PER_OBJECT * self._object_count(), REMEMBERED_BYTES_MAX)
+        if self._generation_bytes > limit_bytes:
+            self._generation_bytes = 0
             for part in self._by_type.values():
-                part.age()
+                part.start_generation()
 
 
 class _PartCache:
     """A two-generation cache from JSON bytes to decoded values of one type."""
 
-    def __init__(self, type_: Any, count: Callable[[int], None]) -> None:
-        """`count` is called with the size in bytes of each new entry."""
+    def __init__(self, type_: Any, on_new_entry: Callable[[int], None]) -> None:
+        """`on_new_entry` is called with the size in bytes of each new entry."""
         self._decode = msgspec.json.Decoder(type_).decode
-        self._count = count
-        self._new: dict[bytes, Any] = {}
-        self._old: dict[bytes, Any] = {}
+        self._on_new_entry = on_new_entry
+        self._current_generation: dict[bytes, Any] = {}
+        self._previous_generation: dict[bytes, Any] = {}
 
-    def age(self) -> None:
+    def start_generation(self) -> None:
         """Evict the entries that were not used since the previous call."""
-        self._old = self._new
-        self._new = {}
+        self._previous_generation = self._current_generation
+        self._current_generation = {}
 
-    def value(self, raw: msgspec.Raw) -> Any:
+    def decode(self, raw: msgspec.Raw) -> Any:
         """Decode JSON, reusing the cached object for equal bytes."""
         key = bytes(raw)
-        value = self._new.get(key)
+        value = self._current_generation.get(key)
         if value is None:
-            value = self._old.get(key) or self._decode(key)
+            value = self._previous_generation.get(key) or self._decode(key)
             if len(key) <= PART_BYTES_MAX:
-                self._new[key] = value
-                self._count(len(key) + PART_OVERHEAD_BYTES)
+                self._current_generation[key] = value
+                self._on_new_entry(len(key) + PART_OVERHEAD_BYTES)
         return value
 
 
@@ -144,19 +150,20 @@ def _plan_struct(
 
     The Struct fields of a top-level object, such as its spec, are never shared as a whole.
     """
-    fields = [field for field in msgspec.structs.fields(type_) if field.name != parts.left_out]
+    fields = [field for field in msgspec.structs.fields(type_) if field.name != parts.omitted_field]
     intermediate: dict[str, Any] = {}
     converters: dict[str, tuple[str, Converter | None]] = {}
     for field in fields:
-        intermediate[field.encode_name], convert = _plan_field(
-            field, parts, is_top_level=is_top_level
-        )
+        field_type, convert = _plan_field(field, parts, is_top_level=is_top_level)
+        intermediate[field.encode_name] = field_type
         converters[field.encode_name] = field.name, convert
     # Objects that lack a map all share one empty dict for it.
-    empty: dict[str, Any] = {field.name: {} for field in fields if field.default_factory is dict}
+    empty_maps: dict[str, Any] = {
+        field.name: {} for field in fields if field.default_factory is dict
+    }
 
     def build(decoded: Mapping[str, Any]) -> Any:
-        arguments = {**empty}
+        arguments = {**empty_maps}
         for key, value in decoded.items():
             name, convert = converters[key]
             arguments[name] = value if convert is None else convert(value)
@@ -174,18 +181,18 @@ def _plan_field(
     if inner in (int, bool, float):
         return type_, None
     if type_ is str:
-        return str, None if field.name in _UNIQUE else intern
+        return str, None if field.name in _UNINTERNED_FIELDS else intern
     # A Struct that rarely repeats as a whole is taken apart, so that its fields can be shared.
-    if _is_struct(inner) and (is_top_level or _is_unique(inner)):
+    if _is_struct(inner) and (is_top_level or _rarely_repeats(inner)):
         intermediate, convert = _plan_struct(inner, parts)
         if inner is type_:
             return intermediate, convert
         return intermediate | None, lambda decoded: None if decoded is None else convert(decoded)
     # A `tuple[Item, ...]` of such Structs is taken apart too. Everything else is shared whole.
-    if get_origin(type_) is tuple and _is_unique(get_args(type_)[0]):
+    if get_origin(type_) is tuple and _rarely_repeats(get_args(type_)[0]):
         intermediate, convert = _plan_struct(get_args(type_)[0], parts)
         return list[intermediate], lambda decoded: tuple(map(convert, decoded))  # type: ignore[valid-type]
-    return msgspec.Raw, parts.of(type_).value
+    return msgspec.Raw, parts.of(type_).decode
 
 
 def _without_none(type_: Any) -> Any:
@@ -198,7 +205,7 @@ def _is_struct(type_: Any) -> bool:
     return isinstance(type_, type) and issubclass(type_, msgspec.Struct)
 
 
-def _is_unique(type_: Any, ancestors: tuple[Any, ...] = ()) -> bool:
+def _rarely_repeats(type_: Any, ancestors: tuple[Any, ...] = ()) -> bool:
     """Whether values of this type rarely repeat across objects because they hold timestamps.
 
     `ancestors` are the enclosing types, which end the search in a recursive type.
@@ -206,7 +213,7 @@ def _is_unique(type_: Any, ancestors: tuple[Any, ...] = ()) -> bool:
     if not _is_struct(type_) or type_ in ancestors:
         return type_ is datetime
     return any(
-        _is_unique(_without_none(field.type), (*ancestors, type_))
+        _rarely_repeats(_without_none(field.type), (*ancestors, type_))
         for field in msgspec.structs.fields(type_)
         if field.name != "metadata"  # a template repeats, although its metadata has time fields
     )

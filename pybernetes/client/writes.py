@@ -44,9 +44,9 @@ class Writes(Generic[K]):
     """
 
     def __init__(self) -> None:
-        self._unseen: dict[K, list[Callable[[], bool]]] = {}
+        self._checks_by_key: dict[K, list[Callable[[], bool]]] = {}
         """For each key, one function per write, which returns whether the cache has seen it."""
-        self._sweep_at = SWEEP_KEYS_MIN
+        self._sweep_at_key_count = SWEEP_KEYS_MIN
 
     def wrote(self, key: K, cache: Cache, written: Kind) -> None:
         """Record that a create or a patch returned `written`, which `cache` will receive."""
@@ -60,7 +60,7 @@ class Writes(Generic[K]):
         name = meta.name
         uid = meta.uid
 
-        def is_observed() -> bool:
+        def is_seen() -> bool:
             cached = cache.get(namespace, name)
             return (
                 cache.is_dropped
@@ -69,24 +69,25 @@ class Writes(Generic[K]):
                 or cached.metadata.deletion_timestamp is not None
             )
 
-        self._record(key, is_observed)
+        self._record(key, is_seen)
 
     def settled(self, key: K) -> bool:
         """Whether the caches reflect every write recorded under `key`."""
-        unseen = [is_observed for is_observed in self._unseen.get(key, ()) if not is_observed()]
+        unseen = [is_seen for is_seen in self._checks_by_key.get(key, ()) if not is_seen()]
         if unseen:
-            self._unseen[key] = unseen
+            self._checks_by_key[key] = unseen
             return False
-        self._unseen.pop(key, None)
+        self._checks_by_key.pop(key, None)
         return True
 
     def forget(self, key: K) -> None:
         """Drop the records of `key`, whose object no longer exists."""
-        self._unseen.pop(key, None)
+        self._checks_by_key.pop(key, None)
 
-    def _record(self, key: K, is_observed: Callable[[], bool]) -> None:
-        if len(self._unseen) >= self._sweep_at:  # a deleted object's key is never checked again
-            for recorded_key in [*self._unseen]:
+    def _record(self, key: K, is_seen: Callable[[], bool]) -> None:
+        # Nobody checks a deleted object's key again, so only this sweep removes it.
+        if len(self._checks_by_key) >= self._sweep_at_key_count:
+            for recorded_key in [*self._checks_by_key]:
                 self.settled(recorded_key)  # drops the key if it is settled
-            self._sweep_at = max(SWEEP_KEYS_MIN, 2 * len(self._unseen))
-        self._unseen.setdefault(key, []).append(is_observed)
+            self._sweep_at_key_count = max(SWEEP_KEYS_MIN, 2 * len(self._checks_by_key))
+        self._checks_by_key.setdefault(key, []).append(is_seen)

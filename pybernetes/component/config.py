@@ -17,8 +17,8 @@ from typing import Any, TypeVar, Union, cast, get_args, get_origin
 C = TypeVar("C")
 T = TypeVar("T")
 
-_TRUE = frozenset({"1", "true", "yes", "on"})
-_FALSE = frozenset({"0", "false", "no", "off"})
+_TRUE_WORDS = frozenset({"1", "true", "yes", "on"})
+_FALSE_WORDS = frozenset({"0", "false", "no", "off"})
 _METAVARS: dict[Any, str] = {bool: "BOOL", int: "INT", float: "NUMBER", Path: "PATH"}
 
 
@@ -96,12 +96,9 @@ def parse(config: type[C], program: str, argv: Sequence[str], environ: Mapping[s
     for field in fields:
         text = _combine_repeats(field.type, flag_values.get(field.name))
         source = _flag_of(field.name)
-        set_variables = [name for name in variables[field.name] if name in environ]
-        if text is None and set_variables:
-            if len({environ[name] for name in set_variables}) > 1:
-                raise ConfigError(f"{' and '.join(set_variables)} are the same setting, but differ")
-            text = environ[set_variables[0]]
-            source = set_variables[0]
+        if text is None and (variable := _find_set_variable(variables[field.name], environ)):
+            text = environ[variable]
+            source = variable
         if text is not None:
             values[field.name] = _convert(field.type, text, source)
             _check_range(values[field.name], field.metadata["range"], source)
@@ -113,6 +110,14 @@ def parse(config: type[C], program: str, argv: Sequence[str], environ: Mapping[s
         return config(**values)
     except ValueError as error:
         raise ConfigError(str(error)) from error
+
+
+def _find_set_variable(variables: Sequence[str], environ: Mapping[str, str]) -> str | None:
+    """Return the first of a setting's variables that is set. Raises ConfigError if they differ."""
+    set_variables = [name for name in variables if name in environ]
+    if len({environ[name] for name in set_variables}) > 1:
+        raise ConfigError(f"{' and '.join(set_variables)} are the same setting, but differ")
+    return set_variables[0] if set_variables else None
 
 
 def _combine_repeats(hint: Any, texts: Sequence[str] | None) -> str | None:
@@ -146,17 +151,17 @@ def overlaid(config: C, program: str, overrides: Mapping[str, str]) -> C:
     """
     config_class: Any = type(config)
     key_by_field = {key.replace("-", "_"): key for key in overrides}
-    shared_names = [
+    overridden_names = [
         field.name for field in dataclasses.fields(config_class) if field.name in key_by_field
     ]
-    shared_keys = [key_by_field[name] for name in shared_names]
-    flags = [f"--{key}={overrides[key]}" for key in shared_keys]
+    known_keys = [key_by_field[name] for name in overridden_names]
+    flags = [f"--{key}={overrides[key]}" for key in known_keys]
     # Parsing the overrides as flags converts and validates their values.
     parsed = parse(config_class, program, flags, {})
     defaults = config_class()
     changes = {
         name: getattr(parsed, name)
-        for name in shared_names
+        for name in overridden_names
         if getattr(config, name) == getattr(defaults, name)
     }
     changed: C = dataclasses.replace(cast("Any", config), **changes)
@@ -207,7 +212,8 @@ def build_parser(config: Hashable, program: str) -> argparse.ArgumentParser:
     )
     for field in sorted(dataclasses.fields(cast("Any", config)), key=lambda field: field.name):
         help = field.metadata["help"] + _describe_default(field.default)
-        kind = next(iter(get_args(field.type)), field.type)  # X of `X | None` or `tuple[X, ...]`
+        type_arguments = get_args(field.type)  # of `X | None` or `tuple[X, ...]`
+        kind = type_arguments[0] if type_arguments else field.type
         # A boolean flag without a value means true.
         flag_options: dict[str, Any] = {"nargs": "?", "const": "true"} if kind is bool else {}
         parser.add_argument(
@@ -231,9 +237,9 @@ def _describe_default(value: object) -> str:
 
 def check_address(text: str, source: str) -> None:
     """Raise ConfigError unless `text` is empty, host:port or a Unix socket."""
-    _, has_port, port = text.rpartition(":")
-    is_valid = has_port and port.isdecimal() and int(port) <= 65535
-    if text and not text.startswith("unix:") and not is_valid:
+    _, colon, port = text.rpartition(":")
+    is_host_port = colon and port.isdecimal() and int(port) <= 65535
+    if text and not text.startswith("unix:") and not is_host_port:
         raise ConfigError(f"{source}: Invalid value: {text!r}: must be host:port")
 
 
@@ -258,12 +264,12 @@ def _convert(hint: Any, text: str, source: str) -> Any:
     if get_origin(hint) is tuple:
         return tuple(part.strip() for part in text.split(",") if part.strip())
     if hint is bool:
-        if text.lower() in _TRUE | _FALSE:
-            return text.lower() in _TRUE
+        if text.lower() in _TRUE_WORDS | _FALSE_WORDS:
+            return text.lower() in _TRUE_WORDS
         raise ConfigError(f"{source}: Invalid value: {text!r}: must be true or false")
     convert: Callable[[str], Any] = {int: int, float: float, Path: Path}.get(hint, str)
     try:
         return convert(text)
     except ValueError as error:
-        kind = {int: "an integer", float: "a number"}[hint]
-        raise ConfigError(f"{source}: Invalid value: {text!r}: must be {kind}") from error
+        expected = {int: "an integer", float: "a number"}[hint]
+        raise ConfigError(f"{source}: Invalid value: {text!r}: must be {expected}") from error

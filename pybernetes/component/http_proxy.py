@@ -25,14 +25,14 @@ def proxy_for(
 ) -> SplitResult | None:
     """Return the proxy's URL for a destination, None to connect directly. Raises ProxyError."""
     name = f"{scheme.upper()}_PROXY"
-    setting = _variable(environment, name)
-    address = _address(host)
+    setting = _getenv_upper_or_lower(environment, name)
+    address = _parse_ip(host)
     host = host.lower()
     is_local = host == "localhost" or (address is not None and address.is_loopback)
     if not setting or is_local:
         return None
-    exceptions = _variable(environment, "NO_PROXY").lower().split(",")
-    if any(_matches(entry.strip(), host, address, port) for entry in exceptions):
+    no_proxy_entries = _getenv_upper_or_lower(environment, "NO_PROXY").lower().split(",")
+    if any(_no_proxy_matches(entry.strip(), host, address, port) for entry in no_proxy_entries):
         return None
     try:
         url = urlsplit(setting if "://" in setting else f"http://{setting}")
@@ -71,7 +71,7 @@ def _send_through(proxy: SplitResult, request: "ClientRequest") -> None:
     """Set a request's proxy. We build the login header, which aiohttp would encode as Latin-1."""
     from yarl import URL
 
-    host_and_port = proxy.netloc.rpartition("@")[2]
+    _login, _, host_and_port = proxy.netloc.rpartition("@")
     proxy_url = URL(f"{proxy.scheme}://{host_and_port}")
     headers = login_headers(proxy)
     # With HTTPS, the login goes into the CONNECT request, so that the destination never sees it.
@@ -95,11 +95,11 @@ def refusal(status: int, authority: str) -> str:
     return f"proxyconnect: the proxy responded with status {status} for {authority}"
 
 
-def _variable(environment: Mapping[str, str], name: str) -> str:
+def _getenv_upper_or_lower(environment: Mapping[str, str], name: str) -> str:
     return environment.get(name) or environment.get(name.lower(), "")
 
 
-def _address(text: str) -> IPv4Address | IPv6Address | None:
+def _parse_ip(text: str) -> IPv4Address | IPv6Address | None:
     try:
         address = ip_address(text)
     except ValueError:
@@ -107,7 +107,9 @@ def _address(text: str) -> IPv4Address | IPv6Address | None:
     return getattr(address, "ipv4_mapped", None) or address
 
 
-def _matches(entry: str, host: str, address: IPv4Address | IPv6Address | None, port: int) -> bool:
+def _no_proxy_matches(
+    entry: str, host: str, address: IPv4Address | IPv6Address | None, port: int
+) -> bool:
     """Return whether one entry of NO_PROXY covers a destination."""
     if entry == "*":
         return True
@@ -121,7 +123,7 @@ def _matches(entry: str, host: str, address: IPv4Address | IPv6Address | None, p
         if only_port and only_port != str(port):
             return False
     if address is not None:
-        return address == _address(entry.strip("[]"))
+        return address == _parse_ip(entry.strip("[]"))
     if entry.startswith((".", "*.")):  # subdomains only
         return host.endswith(entry.removeprefix("*"))
     return bool(entry) and (host == entry or host.endswith(f".{entry}"))

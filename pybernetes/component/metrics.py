@@ -28,16 +28,16 @@ DEFAULT_BUCKETS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
 class Histogram:
     """A histogram with fixed bucket bounds."""
 
-    __slots__ = ("_counts", "_limits", "sum")
+    __slots__ = ("_counts", "_upper_bounds", "sum")
 
     def __init__(self, limits: Sequence[float]) -> None:
-        self._limits = tuple(limits)
-        self._counts = [0] * (len(self._limits) + 1)  # the last bucket is +Inf
+        self._upper_bounds = tuple(limits)
+        self._counts = [0] * (len(self._upper_bounds) + 1)  # the last bucket is +Inf
         self.sum = 0.0
 
     def observe(self, value: float) -> None:
         """Record one observation."""
-        self._counts[bisect_left(self._limits, value)] += 1
+        self._counts[bisect_left(self._upper_bounds, value)] += 1
         self.sum += value
 
     @property
@@ -48,7 +48,8 @@ class Histogram:
     def cumulative(self) -> list[tuple[str, float]]:
         """Return each bucket's upper bound and cumulative count."""
         totals = map(float, accumulate(self._counts))
-        return list(zip((*map(str, self._limits), "+Inf"), totals, strict=True))
+        bounds = (*map(str, self._upper_bounds), "+Inf")
+        return list(zip(bounds, totals, strict=True))
 
 
 class Timings:
@@ -159,10 +160,10 @@ class Metrics:
 
     def text(self) -> bytes:
         """Return all metrics in the Prometheus text format."""
-        return exposition(self._process.collect()) + exposition(self._collect())
+        return exposition(self._process_collector.collect()) + exposition(self._collect())
 
     @cached_property
-    def _process(self) -> "ProcessCollector":
+    def _process_collector(self) -> "ProcessCollector":
         from prometheus_client import ProcessCollector
 
         return ProcessCollector(registry=None)

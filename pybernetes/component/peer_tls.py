@@ -37,16 +37,16 @@ class PeerTls:
         Raises OSError.
         """
         self._key_pair = key_pair
-        self._bundle: Sequence[bytes] = ()
+        self._trusted_certificates: Sequence[bytes] = ()
         """The certificates of `ca_pem`. Without any, OpenSSL's refusal is final."""
         if is_insecure:
             context = insecure_context()
         elif ca_pem:
-            context, self._bundle = trusting(ca_pem, only_cas=True)
+            context, self._trusted_certificates = trusting(ca_pem, only_cas=True)
         else:
             context = client_context()
         self._openssl_context = self._configure(context)
-        self._preferred = self._openssl_context
+        self._preferred_context = self._openssl_context
         """The context that last accepted the server, which is tried first."""
 
     async def connect(self, attempt: Callable[[ssl.SSLContext], Awaitable[T]]) -> T:
@@ -54,18 +54,18 @@ class PeerTls:
 
         Raises what `attempt` raises.
         """
-        first = self._preferred
+        first_context = self._preferred_context
         try:
-            return await attempt(first)
+            return await attempt(first_context)
         except ssl.SSLCertVerificationError as error:
-            if not self._bundle:
+            if not self._trusted_certificates:
                 raise
             first_error = error
-        second = self._own_context if first is self._openssl_context else self._openssl_context
+        is_openssl_first = first_context is self._openssl_context
+        second_context = self._own_check_context if is_openssl_first else self._openssl_context
         try:
-            result = await attempt(second)
+            result = await attempt(second_context)
         except ssl.SSLCertVerificationError as error:
-            is_openssl_first = first is self._openssl_context
             openssl_error = first_error if is_openssl_first else error
             own_error = error if is_openssl_first else first_error
             cause: Any = getattr(own_error, "certificate_error", own_error)  # aiohttp wraps it
@@ -73,37 +73,38 @@ class PeerTls:
             if cause.verify_code == UNKNOWN_ISSUER:
                 raise openssl_error from None
             raise own_error from None
-        self._preferred = second
+        self._preferred_context = second_context
         return result
 
     @cached_property
-    def _own_context(self) -> ssl.SSLContext:
+    def _own_check_context(self) -> ssl.SSLContext:
         """A context in which OpenSSL verifies nothing, and the handshake ends with our check."""
         from .server_certificates import verify  # cryptography is slow to import
 
-        bundle = self._bundle
+        trusted_certificates = self._trusted_certificates
 
-        class Connection(ssl.SSLObject):
+        class CheckedConnection(ssl.SSLObject):
             def do_handshake(self) -> None:
                 super().do_handshake()
                 leaf = self.getpeercert(binary_form=True)
                 host = self.server_hostname
-                verify(leaf or b"", bundle, host or "", SystemClock().now())
+                verify(leaf or b"", trusted_certificates, host or "", SystemClock().now())
 
-        inner = self._configure(insecure_context())
-        inner.sslobject_class = Connection
+        checking_context = self._configure(insecure_context())
+        checking_context.sslobject_class = CheckedConnection
 
-        class Context(ssl.SSLContext):
-            """Hands each connection to `inner`, and thus to our check.
+        class DelegatingContext(ssl.SSLContext):
+            """Hands each connection to `checking_context`, and thus to our check.
 
-            Returning `inner` itself would be unsafe: a library that does not use `wrap_bio` would
-            connect without any verification. This context trusts no CA, so such a library fails.
+            Returning `checking_context` itself would be unsafe: a library that does not use
+            `wrap_bio` would connect without any verification. This context trusts no CA, so such a
+            library fails.
             """
 
             def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
-                return inner.wrap_bio(*arguments, **options)
+                return checking_context.wrap_bio(*arguments, **options)
 
-        return Context(ssl.PROTOCOL_TLS_CLIENT)
+        return DelegatingContext(ssl.PROTOCOL_TLS_CLIENT)
 
     def _configure(self, context: ssl.SSLContext) -> ssl.SSLContext:
         context.hostname_checks_common_name = False  # Go reads only subjectAltName

@@ -108,7 +108,7 @@ class Remote:
             # `connect` calls `attempt` with an SSL context. If the server's certificate is
             # rejected, it may try once more with another context.
             async with await self._tls.connect(attempt) as response:
-                raw = await _read(url, response.content)
+                raw = await _read_body(url, response.content)
                 if not 200 <= response.status < 300:
                     text = raw[:ERROR_BYTES_SHOWN].decode("utf-8", "replace")
                     raise RemoteError(
@@ -121,7 +121,7 @@ class Remote:
             raise RemoteError(f'{method.capitalize()} "{url}": {error}') from error
 
 
-async def _read(url: str, content: "aiohttp.StreamReader") -> bytes:
+async def _read_body(url: str, content: "aiohttp.StreamReader") -> bytes:
     """Read a whole response body, up to the size limit."""
     raw = bytearray()
     async for chunk in content.iter_any():

@@ -72,8 +72,9 @@ async def serve(
             service = await start(config, tasks, resources)
             if not service.once:
                 await stop.wait()
+            drain_timeout_s = service.drain_s if drain_s is None else drain_s
             with suppress(TimeoutError):
-                async with asyncio.timeout(service.drain_s if drain_s is None else drain_s):
+                async with asyncio.timeout(drain_timeout_s):
                     await service.drain()
             raise _Stopped
     except* _Stopped:
@@ -111,7 +112,7 @@ def run_with(program: str, settings: C, start: Start[C]) -> int:
     async def start_unless_stopped(
         settings: C, tasks: asyncio.TaskGroup, resources: AsyncExitStack
     ) -> Service:
-        abort_task = tasks.create_task(_abort_start(stop), name="abort-start")
+        abort_task = tasks.create_task(_fail_start_after_stop(stop), name="abort-start")
         service = await _with_gc_tuning(start)(settings, tasks, resources)
         abort_task.cancel()
         started.set()
@@ -130,7 +131,8 @@ def run_with(program: str, settings: C, start: Start[C]) -> int:
         causes = leaves(error)  # flattens exception groups
         # `Fatal` is an intentional exit with a message, rather than a crash.
         unexpected = [cause for cause in causes if not isinstance(cause, crashes.Fatal)]
-        if any(started.is_set() or isinstance(cause, BUGS) for cause in unexpected):
+        has_bug = any(isinstance(cause, BUGS) for cause in unexpected)
+        if has_bug or (unexpected and started.is_set()):
             log.exception("crashed")
             crashes.report(program, error)
         for cause in causes:
@@ -140,7 +142,7 @@ def run_with(program: str, settings: C, start: Start[C]) -> int:
     return 0
 
 
-async def _abort_start(stop: asyncio.Event) -> None:
+async def _fail_start_after_stop(stop: asyncio.Event) -> None:
     """Fail a start that outlasts a stop signal, as when it waits for an unreachable server."""
     await stop.wait()
     await asyncio.sleep(DRAIN_GRACE_S)

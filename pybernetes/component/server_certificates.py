@@ -35,9 +35,9 @@ _MAY_BE_CRITICAL: Final = {
     ExtensionOID.SUBJECT_ALTERNATIVE_NAME,
     ExtensionOID.CERTIFICATE_POLICIES,
 }
-_CONSTRAINTS: Final = {ExtensionOID.NAME_CONSTRAINTS, ExtensionOID.POLICY_CONSTRAINTS}
+_UNSUPPORTED_CONSTRAINTS: Final = {ExtensionOID.NAME_CONSTRAINTS, ExtensionOID.POLICY_CONSTRAINTS}
 """Unlike Go, this module does not evaluate these, so it refuses a certificate that has one."""
-_MALFORMED: Final = (
+_PARSE_ERRORS: Final = (
     ValueError,
     UnsupportedAlgorithm,
     x509.InvalidVersion,
@@ -58,7 +58,7 @@ def verify(der: bytes, bundle: Iterable[bytes], host: str, now: datetime) -> Non
         raise _refusal(EXPIRED, "certificate has expired or is not yet valid")
     if not _has_name(leaf, host):
         raise _refusal(WRONG_NAME, f"certificate is not valid for '{host}'.")
-    anchors = list(_anchors(leaf, bundle, now))
+    anchors = list(_trust_anchors(leaf, bundle, now))
     if not anchors:
         raise _refusal(UNKNOWN_ISSUER, "certificate signed by unknown authority")
     if not (_is_for_servers(leaf) and any(map(_is_for_servers, anchors))):
@@ -71,21 +71,23 @@ def _parse(pem: bytes) -> Certificate | None:
         certificate = x509.load_pem_x509_certificate(pem)
         key = certificate.public_key()
         extensions = certificate.extensions
-    except _MALFORMED:
+    except _PARSE_ERRORS:
         return None
     if isinstance(key, rsa.RSAPublicKey):
         is_strong = key.key_size >= RSA_BITS_MIN
     else:
         is_strong = isinstance(key, ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey)
     is_unhandled = any(
-        extension.oid in _CONSTRAINTS
+        extension.oid in _UNSUPPORTED_CONSTRAINTS
         or (extension.critical and extension.oid not in _MAY_BE_CRITICAL)
         for extension in extensions
     )
     return certificate if is_strong and not is_unhandled else None
 
 
-def _anchors(leaf: Certificate, bundle: Iterable[bytes], now: datetime) -> Iterator[Certificate]:
+def _trust_anchors(
+    leaf: Certificate, bundle: Iterable[bytes], now: datetime
+) -> Iterator[Certificate]:
     """Yield the certificates of the bundle that vouch for the leaf: itself, or its issuers."""
     for anchor in filter(None, map(_parse, bundle)):
         if anchor == leaf or _is_valid_issuer(anchor, leaf, now):
@@ -109,7 +111,7 @@ def _has_signed(ca: Certificate, leaf: Certificate) -> bool:
 
     The issuer's name and the signature are checked, but key identifiers are not.
     """
-    with suppress(InvalidSignature, TypeError, *_MALFORMED):
+    with suppress(InvalidSignature, TypeError, *_PARSE_ERRORS):
         leaf.verify_directly_issued_by(ca)
         return not isinstance(leaf.signature_hash_algorithm, hashes.SHA1 | hashes.MD5)
     return False
@@ -131,10 +133,10 @@ def _has_name(certificate: Certificate, host: str) -> bool:
     with suppress(ValueError):  # the host is a DNS name, not an IP address
         return ip_address(host) in names.get_values_for_type(x509.IPAddress)
     host = host.lower().removesuffix(".")
-    first, _, parent = host.partition(".")
-    wanted = {host, f"*.{parent}"} if first and parent else {host}
+    first_label, _, parent = host.partition(".")
+    matching_names = {host, f"*.{parent}"} if first_label and parent else {host}
     return any(
-        name.isascii() and name.lower() in wanted
+        name.isascii() and name.lower() in matching_names
         for name in names.get_values_for_type(x509.DNSName)
     )
 

@@ -32,9 +32,9 @@ class MovableClock(SystemClock):
     """
 
     def __init__(self, offset: timedelta = timedelta()) -> None:
-        self._moved_at: list[datetime] = []
+        self._jump_times: list[datetime] = []
         self._offsets = [offset]
-        """The initial offset, then the offset after each system time in `_moved_at`."""
+        """The initial offset, then the offset after each system time in `_jump_times`."""
         self._timers: dict[_MovableTimer, None] = {}
         """The pending timers, as an ordered set. Each timer adds and removes itself."""
 
@@ -48,11 +48,12 @@ class MovableClock(SystemClock):
 
     def shown_at(self, system_time: datetime) -> datetime:
         """Return what this clock showed at a time of the system clock."""
-        return system_time + self._offsets[bisect_right(self._moved_at, system_time)]
+        earlier_jumps = bisect_right(self._jump_times, system_time)
+        return system_time + self._offsets[earlier_jumps]
 
     def advance(self, duration: timedelta) -> None:
         """Jump forward. The timers that are then due fire in the loop's next iteration."""
-        self._moved_at.append(super().now())
+        self._jump_times.append(super().now())
         self._offsets.append(self.offset + duration)
         for timer in sorted(self._timers, key=lambda timer: timer.due_s):
             timer.schedule()

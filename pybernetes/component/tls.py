@@ -82,7 +82,7 @@ def rpc_server_ssl_context(files: TlsFiles) -> ssl.SSLContext:
 
     Servers with the same files share one context, so do not modify it.
     """
-    return _shared_context(_rpc_server_ssl_context, files)
+    return _shared_context(_create_rpc_server_context, files)
 
 
 def status_ssl_context(files: TlsFiles) -> ssl.SSLContext:
@@ -99,8 +99,8 @@ def rpc_client_ssl_context(files: TlsFiles | Path) -> ssl.SSLContext:
     With a CA file alone, the client has no certificate.
     """
     if isinstance(files, Path):
-        return _anonymous_ssl_context(files.read_bytes())
-    return _shared_context(_rpc_client_ssl_context, files)
+        return _context_without_certificate(files.read_bytes())
+    return _shared_context(_create_rpc_client_context, files)
 
 
 def _shared_context(
@@ -137,8 +137,8 @@ def _resolve_files(
     `_directory_versions` is only part of the cache key: it changes when a directory does.
     """
     paths = (files.ca, files.cert, files.key)
-    real = {directory: directory.resolve() for directory in {path.parent for path in paths}}
-    files = TlsFiles(*(real[path.parent] / path.name for path in paths))
+    resolved = {directory: directory.resolve() for directory in {path.parent for path in paths}}
+    files = TlsFiles(*(resolved[path.parent] / path.name for path in paths))
     return files, key_pair(files.cert, files.key), ca_bundle(files.ca)
 
 
@@ -157,7 +157,7 @@ def _context_cache(
     return lru_cache(maxsize=1)(context_for)
 
 
-def _rpc_server_ssl_context(files: TlsFiles) -> ssl.SSLContext:
+def _create_rpc_server_context(files: TlsFiles) -> ssl.SSLContext:
     context = server_ssl_context(files)
     context.verify_mode = ssl.CERT_REQUIRED
     context.set_alpn_protocols(["h2"])
@@ -165,7 +165,7 @@ def _rpc_server_ssl_context(files: TlsFiles) -> ssl.SSLContext:
 
 
 @lru_cache(maxsize=100)
-def _anonymous_ssl_context(ca_pem: bytes) -> ssl.SSLContext:
+def _context_without_certificate(ca_pem: bytes) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.verify_flags = VERIFY_FLAGS
     trust(context, ca_pem)
@@ -173,7 +173,7 @@ def _anonymous_ssl_context(ca_pem: bytes) -> ssl.SSLContext:
     return context
 
 
-def _rpc_client_ssl_context(files: TlsFiles) -> ssl.SSLContext:
+def _create_rpc_client_context(files: TlsFiles) -> ssl.SSLContext:
     context = client_ssl_context(files)
     context.set_alpn_protocols(["h2"])
     return context

@@ -31,8 +31,8 @@ HOST_BUNDLES: Final = (
 HOST_DIRECTORIES: Final = "/etc/ssl/certs:/etc/pki/tls/certs"
 
 # The object identifiers of two certificate extensions, in DER.
-_KEY_USAGE = b"\x06\x03\x55\x1d\x0f"
-_BASIC_CONSTRAINTS = b"\x06\x03\x55\x1d\x13"
+_KEY_USAGE_OID = b"\x06\x03\x55\x1d\x0f"
+_BASIC_CONSTRAINTS_OID = b"\x06\x03\x55\x1d\x13"
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,28 +73,28 @@ def trusting(pem: bytes, *, only_cas: bool = False) -> tuple[ssl.SSLContext, lis
     Such a certificate is still in the returned list.
     """
     context = _verifying_context()
-    loaded = []
+    well_formed = []
     for certificate in dict.fromkeys(certificates_in(pem)):
         with suppress(ssl.SSLError, ValueError):
             text = certificate.decode("ascii")
-            is_left_out = only_cas and _has_only_key_usage(text)
+            is_left_out = only_cas and _has_key_usage_without_constraints(text)
             # A throwaway context still checks that the certificate is well-formed.
             target = _verifying_context() if is_left_out else context
             target.load_verify_locations(cadata=text)
-            loaded.append(certificate)
-    if not loaded:
+            well_formed.append(certificate)
+    if not well_formed:
         text = "unable to load root certificates: unable to parse bytes as PEM block"
         raise ssl.SSLError(ssl.SSL_ERROR_SSL, text)
-    return context, loaded
+    return context, well_formed
 
 
-def _has_only_key_usage(pem: str) -> bool:
+def _has_key_usage_without_constraints(pem: str) -> bool:
     """Whether a certificate has a key usage extension, but no basicConstraints.
 
     Go requires basicConstraints of a CA; to OpenSSL, a key usage can stand in for them.
     """
     der = ssl.PEM_cert_to_DER_cert(pem)
-    return _KEY_USAGE in der and _BASIC_CONSTRAINTS not in der
+    return _KEY_USAGE_OID in der and _BASIC_CONSTRAINTS_OID not in der
 
 
 def _verifying_context() -> ssl.SSLContext:
@@ -112,12 +112,13 @@ def _host_cas() -> bytes:
     bundle = os.environ.get("SSL_CERT_FILE") or next(filter(os.path.isfile, HOST_BUNDLES), "")
     directories = (os.environ.get("SSL_CERT_DIR") or HOST_DIRECTORIES).split(":")
     files = [bundle, python_paths.cafile or ""]
-    contents = []
-    for directory in {
+    real_directories = {
         os.path.realpath(path) for path in (*directories, python_paths.capath) if path
-    }:
+    }
+    for directory in real_directories:
         with suppress(OSError):
             files += [os.path.join(directory, name) for name in os.listdir(directory)]
+    contents = []
     for file in filter(os.path.isfile, dict.fromkeys(files)):
         with suppress(OSError):
             contents.append(Path(file).read_bytes())

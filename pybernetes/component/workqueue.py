@@ -9,9 +9,9 @@ worker, or waits for `add_after` or `retry`. A key that only waits for `recheck_
 
 A key moves through these fields:
 
-    add     puts it into `_waiting`, and into `_ready` unless it is in `_working` or `_held_back`
-    get     moves it from `_ready` and `_waiting` to `_working`
-    done    takes it out of `_working`, and makes it ready again if it is in `_waiting`
+    add     puts it into `_dirty`, and into `_ready` unless it is in `_processing` or `_held_back`
+    get     moves it from `_ready` and `_dirty` to `_processing`
+    done    takes it out of `_processing`, and makes it ready again if it is in `_dirty`
 
 `add_after`, `recheck_after` and `retry` set a timer that calls `add`.
 `rest` is different: it adds nothing, but keeps a key in `_held_back` for a while.
@@ -54,14 +54,14 @@ class WorkQueue(Generic[K]):
         moved: Callable[[], None] = lambda: None,
     ) -> None:
         """`moved` is called whenever the pending work may have decreased."""
-        self._moved = moved
+        self._on_progress = moved
         self._retry_initial_s = retry_initial_s
         self._retry_max_s = retry_max_s
         self._rng = rng or random.Random()
         self._ready: deque[K] = deque()
-        self._waiting: dict[K, float] = {}
+        self._dirty: dict[K, float] = {}
         """The keys that were added and not yet taken, each with the time of that addition."""
-        self._working: dict[K, float] = {}
+        self._processing: dict[K, float] = {}
         """When a worker took each key that it holds."""
         self._attempts: dict[K, int] = {}
         self._failures: dict[K, Exception] = {}
@@ -74,7 +74,7 @@ class WorkQueue(Generic[K]):
         """The keys whose timer counts as pending work, unlike a recheck."""
         self._held_back: dict[K, asyncio.TimerHandle] = {}
         """The keys that `rest` keeps from the workers, with the timers that release them."""
-        self._added = asyncio.Event()
+        self._has_ready_key = asyncio.Event()
         self.adds = 0
         self.retried = 0
         self.waited_s = Histogram(DURATIONS_S)
@@ -91,22 +91,22 @@ class WorkQueue(Generic[K]):
 
     def left(self) -> Iterator[K]:
         """Yield the work that is left: the keys of the pending work, each once."""
-        yield from self._working
-        yield from self._waiting.keys() - self._working.keys()
-        yield from self._delayed_work.difference(self._working, self._waiting)
+        yield from self._processing
+        yield from self._dirty.keys() - self._processing.keys()
+        yield from self._delayed_work.difference(self._processing, self._dirty)
 
     def working_since_s(self) -> list[float]:
         """Return the monotonic start time of each key in progress."""
-        return [*self._working.values()]
+        return [*self._processing.values()]
 
     def add(self, key: K) -> None:
         """Enqueue `key`; if a worker holds it now, it is processed again afterwards."""
-        if key in self._waiting:
+        if key in self._dirty:
             return
-        self._waiting[key] = monotonic()
+        self._dirty[key] = monotonic()
         self.adds += 1
-        if key not in self._working:
-            self._push(key)
+        if key not in self._processing:
+            self._make_ready_unless_held_back(key)
 
     def add_after(self, key: K, delay_s: float) -> None:
         """Enqueue `key` after a delay in seconds; of several delays the shortest applies.
@@ -125,11 +125,11 @@ class WorkQueue(Generic[K]):
         source = timers.source()  # the event loop, or a cluster clock that tests can move
         due = source.time() + delay_s
         if key in self._timers:
-            earlier_due, timer = self._timers[key]
-            if earlier_due <= due:
+            existing_due, timer = self._timers[key]
+            if existing_due <= due:
                 return
             timer.cancel()
-        self._timers[key] = due, source.call_at(due, self._fire, key)
+        self._timers[key] = due, source.call_at(due, self._on_timer, key)
 
     def rest(self, key: K, delay_s: float) -> None:
         """Hold `key` back for some seconds, so that additions in the meantime are batched.
@@ -138,7 +138,7 @@ class WorkQueue(Generic[K]):
         """
         if earlier_timer := self._held_back.pop(key, None):
             earlier_timer.cancel()
-        self._held_back[key] = asyncio.get_running_loop().call_later(delay_s, self._release, key)
+        self._held_back[key] = asyncio.get_running_loop().call_later(delay_s, self._end_hold, key)
 
     def retry(self, key: K, failure: Exception | None = None) -> None:
         """Requeue `key` with exponential backoff, and record the failure."""
@@ -158,7 +158,7 @@ class WorkQueue(Generic[K]):
 
     def is_delayed(self, key: K) -> bool:
         """Return whether `key` only waits for a delay to end."""
-        return key in self._timers and key not in self._waiting and key not in self._working
+        return key in self._timers and key not in self._dirty and key not in self._processing
 
     def failure(self, key: K) -> Exception | None:
         """Return the last failure of `key` since `forget`, or None."""
@@ -180,40 +180,40 @@ class WorkQueue(Generic[K]):
         self._timers.clear()
         for key, hold_timer in [*self._held_back.items()]:
             hold_timer.cancel()
-            self._release(key)
+            self._end_hold(key)
 
     async def get(self) -> K:
         """Wait for a key and take it; the caller must call `done` with it."""
         while not self._ready:
-            self._added.clear()
-            await self._added.wait()
+            self._has_ready_key.clear()
+            await self._has_ready_key.wait()
         key = self._ready.popleft()
         now_s = monotonic()
-        self.waited_s.observe(now_s - self._waiting.pop(key))
+        self.waited_s.observe(now_s - self._dirty.pop(key))
         self._delayed_work.discard(key)
         if key in self._timers:
             _, timer = self._timers.pop(key)
             timer.cancel()
-        self._working[key] = now_s
+        self._processing[key] = now_s
         return key
 
     def done(self, key: K) -> None:
         """Release `key`; if it was added in the meantime, it is queued again."""
-        self.worked_s.observe(monotonic() - self._working.pop(key))
-        if key in self._waiting:
-            self._push(key)
-        self._moved()
+        self.worked_s.observe(monotonic() - self._processing.pop(key))
+        if key in self._dirty:
+            self._make_ready_unless_held_back(key)
+        self._on_progress()
 
-    def _push(self, key: K) -> None:
+    def _make_ready_unless_held_back(self, key: K) -> None:
         if key not in self._held_back:
             self._ready.append(key)
-            self._added.set()
+            self._has_ready_key.set()
 
-    def _release(self, key: K) -> None:
+    def _end_hold(self, key: K) -> None:
         del self._held_back[key]
-        if key in self._waiting and key not in self._working:
-            self._push(key)
+        if key in self._dirty and key not in self._processing:
+            self._make_ready_unless_held_back(key)
 
-    def _fire(self, key: K) -> None:
+    def _on_timer(self, key: K) -> None:
         del self._timers[key]
         self.add(key)

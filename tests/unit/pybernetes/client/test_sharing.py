@@ -23,7 +23,7 @@ KINDS = (Pod, Node, Deployment, CronJob, PersistentVolume, ResourceSlice, Custom
 def test_sharing_decoder_matches_the_plain_decoder(kind: type, managed_fields: bool) -> None:
     resource = kind.resource
     type_ = scheme.load().kind(resource.group, resource.version, resource.kind)
-    decode = sharing(kind, managed_fields=managed_fields, live=lambda: 1_000)
+    decode = sharing(kind, managed_fields=managed_fields, object_count=lambda: 1_000)
     for seed in range(3):
         tree = tree_of(type_, Random(seed), density=(0.9, 0.5, 0.2)[seed])
         tree["metadata"] = {"name": "a"} | tree.get("metadata", {})
@@ -62,7 +62,7 @@ def test_pods_of_a_workload_share_equal_parts() -> None:
 
 @pytest.mark.parametrize(("live", "is_remembered"), [(10, False), (1_000, True)])
 def test_a_small_cache_remembers_few_parts(live: int, is_remembered: bool) -> None:
-    decode = sharing(Pod, managed_fields=False, live=lambda: live)
+    decode = sharing(Pod, managed_fields=False, object_count=lambda: live)
     pods = [
         decode(orjson.dumps({"metadata": {"labels": {"job": str(number)}}}))
         for number in (*range(1_000), 0)
@@ -77,7 +77,7 @@ def test_a_cache_shares_parts_only_while_it_has_many_objects() -> None:
     def shares(live: int) -> bool:
         pods = []
         for _ in range(2 * SHARED_AFTER):
-            decoder.live = live
+            decoder.object_count = live
             pods.append(decoder.decode(raw))
         return pods[-1].metadata.labels is pods[-2].metadata.labels
 
