@@ -267,8 +267,10 @@ def _check_advertised_address(config: Config) -> None:
     """Refuse an address that no endpoint may have. Differs: loopback is allowed."""
     address = config.advertise_address
     is_published = config.endpoint_reconciler_type != "none"
-    # `disables("1.37")` means that the emulated release is older than 1.37.
-    if not address or not is_published or config.release.disables("1.37"):
+    if not address or not is_published:
+        return
+    is_before_1_37 = config.release.disables("1.37")
+    if is_before_1_37:
         return
     if not ipaddress.ip_address(address).is_loopback:
         # `reachable` yields an error for an unspecified or link-local address. Raise the first.
@@ -281,29 +283,29 @@ def _overridden_fields(config: Config) -> dict[str, object]:
 
     Most of those flags exist for compatibility with kube-apiserver. Raises ValueError.
     """
-    settings: dict[str, object] = {"workers": config.workers or worker_count.automatic()}
+    overrides: dict[str, object] = {"workers": config.workers or worker_count.automatic()}
     host, _, port = config.listen.rpartition(":")
     if config.bind_address:
         with checking("--bind-address", config.bind_address):
             address = ipaddress.ip_address(config.bind_address)
         host = f"[{address}]" if address.version == 6 else str(address)
-        settings["listen"] = f"{host}:{port}"
+        overrides["listen"] = f"{host}:{port}"
     if config.secure_port is not None:
         with checking("--secure-port", config.secure_port):
             if not 0 < config.secure_port <= PORT_MAX:
                 raise ValueError("must be 1 to 65535")
-        settings["listen"] = f"{host}:{config.secure_port}"
+        overrides["listen"] = f"{host}:{config.secure_port}"
         if config.advertise_port == PORT:
-            settings["advertise_port"] = config.secure_port
+            overrides["advertise_port"] = config.secure_port
     if config.etcd_compaction_interval:
         with checking("--etcd-compaction-interval", config.etcd_compaction_interval):
             if (interval_ns := durations.parse(config.etcd_compaction_interval)) < 0:
                 raise ValueError("must not be negative")
-        settings["compaction_interval_s"] = interval_ns / 1e9
-    settings["etcd_servers"] = tuple(
+        overrides["compaction_interval_s"] = interval_ns / 1e9
+    overrides["etcd_servers"] = tuple(
         _without_scheme(server, config) for server in config.etcd_servers
     )
-    return settings
+    return overrides
 
 
 def _without_scheme(server: str, config: Config) -> str:

@@ -66,25 +66,25 @@ class ApiServerMetrics:
         self.outages: Counter[tuple[str, str]] = Counter()
         """APIService outages by name and reason, counted by the aggregator."""
         self._callers = callers
-        self._definitions = definitions
+        self._crd_controller = definitions
         self._recorder = recorder
         self._watches = watches
         self._caches = caches
-        self._timings = timings
+        self._store_timings = timings
         self._version = version
-        self._webhooks = webhooks
+        self._webhook_metrics = webhooks
         self._flow_control = flow_control
 
     def collect(self) -> "Iterator[Metric]":
         yield from self._request_metrics()
         yield from self._load_metrics()
         yield from self._storage_metrics()
-        yield from self._webhooks.collect()
+        yield from self._webhook_metrics.collect()
         yield labelled(
             "aggregator_unavailable_apiservice",
             "Unavailable APIServices.",
             ("name",),
-            self._apiservices(),
+            self._apiservice_unavailability(),
         )
         yield labelled(
             "aggregator_unavailable_apiservice_total",
@@ -93,21 +93,23 @@ class ApiServerMetrics:
             self.outages.items(),
         )
         yield from flow_control_metrics.collect(self._flow_control)
-        yield from queue_metrics([("crd_controller", self._definitions.queue)])
+        yield from queue_metrics([("crd_controller", self._crd_controller.queue)])
         yield histogram(
             "apiserver_client_certificate_expiration_seconds",
             "Remaining lifetime of the client certificates that requests present.",
             self._callers.expirations_s,
         )
-        values = [self._version[_camel_case(name)] for name in _BUILD_LABELS]
+        build_values = [self._version[_camel_case(name)] for name in _BUILD_LABELS]
         yield labelled(
-            "kubernetes_build_info", "Version and build information.", _BUILD_LABELS, [(values, 1)]
+            "kubernetes_build_info",
+            "Version and build information.",
+            _BUILD_LABELS,
+            [(build_values, 1)],
         )
 
-    def _apiservices(self) -> "Iterator[tuple[tuple[str], int]]":
+    def _apiservice_unavailability(self) -> "Iterator[tuple[tuple[str], int]]":
         """Yield each APIService's name, with 1 if it is unavailable."""
-        select_all = Selection()
-        entries = self._caches.of(API_SERVICES).select(paths.prefix(API_SERVICES), select_all)
+        entries = self._caches.of(API_SERVICES).select(paths.prefix(API_SERVICES), Selection())
         for entry in entries:
             yield (entry.name,), 0 if is_available(entry.tree()) else 1
 
@@ -135,8 +137,8 @@ class ApiServerMetrics:
             "Request latency, excluding admission webhooks and waiting in APF queues.",
             (*LABELS, "component"),
             [
-                ((*key, COMPONENT), durations)
-                for key, durations in self._recorder.sli_seconds.items()
+                ((*labels, COMPONENT), durations)
+                for labels, durations in self._recorder.sli_seconds.items()
                 if durations.count
             ],
         )
@@ -229,7 +231,7 @@ class ApiServerMetrics:
             "etcd_request_duration_seconds",
             "Latency of requests to the store.",
             ("operation", "group", "resource"),
-            self._timings.histograms.items(),
+            self._store_timings.histograms.items(),
         )
 
 

@@ -36,7 +36,7 @@ from .core.watching.selection import Selection
 from .core.writing import deletion, scale
 from .reading.computed import Computed
 from .reading.reader import Listed, ListOptions, Reader
-from .reading.selecting import selection
+from .reading.selecting import selection as parse_selection
 from .reading.watches import Watches
 from .reading.watching import Watch, WatchOptions
 from .storage.etcd import partly_done
@@ -45,11 +45,11 @@ from .wire.decode import (
     JSON_TYPE,
     Decoded,
     RequestBody,
-    complete,
     decode,
-    options_of,
-    read,
 )
+from .wire.decode import complete as normalise_body
+from .wire.decode import options_of as parse_options
+from .wire.decode import read as parse_body
 from .writing.admission_chain import Attributes
 from .writing.apply_configurations import parse_configuration
 from .writing.eviction import CREATED_STATUS, Evictions
@@ -88,12 +88,12 @@ class Operations:
         self._registry = registry
         self._templates = templates
         self._reader = reader
-        self._computed = computed
+        self._computed_reader = computed
         self._watches = watches
         self._evictions = evictions
         self._reviews = reviews
-        self._tokens = tokens
-        self._unsafe = unsafe
+        self._token_requests = tokens
+        self._unsafe_deletions = unsafe
         self._clock = clock
         self._pacing = pacing
 
@@ -120,8 +120,8 @@ class Operations:
             served for served in self.resources.all() if self._reader.has_any(served, namespace)
         ]
         # An APIService is aggregated if it has `spec.service`.
-        is_aggregated = any(b'"service"' in entry.raw for entry in registered.items)
-        return [*non_empty, api_services] if is_aggregated else non_empty
+        has_aggregated_api = any(b'"service"' in entry.raw for entry in registered.items)
+        return [*non_empty, api_services] if has_aggregated_api else non_empty
 
     async def get(self, target: Target, resource_version: str = "") -> bytes:
         """Return an object, or a subresource of it, as JSON."""
@@ -141,8 +141,8 @@ class Operations:
     async def list(self, target: Target, selectors: Selectors, options: ListOptions) -> Listed:
         """Return the selected objects."""
         check_verb(target.served, target.subresource, "list")
-        selected = self._selection(target, selectors)
-        return await self._reader_of(target.served).list(target.served, selected, options)
+        selection = self._selection(target, selectors)
+        return await self._reader_of(target.served).list(target.served, selection, options)
 
     async def request_progress(self) -> int:
         """Request a bookmark on every watch; return a revision that all of them will reach."""
@@ -151,8 +151,8 @@ class Operations:
     async def watch(self, target: Target, selectors: Selectors, options: WatchOptions) -> Watch:
         """Open a watch; the caller must close it."""
         check_verb(target.served, target.subresource, "watch")
-        selected = self._selection(target, selectors)
-        return await self._watches.open(target.served, selected, options)
+        selection = self._selection(target, selectors)
+        return await self._watches.open(target.served, selection, options)
 
     async def create(
         self,
@@ -180,19 +180,18 @@ class Operations:
             return await self._issue_token(target, body, media_type, options)
         if target.subresource:
             raise MethodNotAllowed(NOT_ALLOWED_TEXT)
-        # `read` only parses the body. `complete` later normalises it against the type's schema.
-        request_body = read(body, media_type, resource_type.type, options.validation)
+        request_body = parse_body(body, media_type, resource_type.type, options.validation)
         if self._reviews.is_review(resource_type.resource):
-            decoded = complete(request_body, resource_type.type, options.validation)
+            decoded = normalise_body(request_body, resource_type.type, options.validation)
             with warn_on_error(decoded.warnings):
                 review = await self._reviews.evaluate(
                     resource_type.resource, target.namespace, decoded.tree, user, options.manager
                 )
             return Written(orjson.dumps(review), is_new=True, warnings=decoded.warnings)
         options = options.with_user(user)
-        return await self._create(resource_type, target.namespace, request_body, options)
+        return await self._create_stored(resource_type, target.namespace, request_body, options)
 
-    async def _create(
+    async def _create_stored(
         self,
         resource_type: ResourceType,
         namespace: str,
@@ -204,14 +203,14 @@ class Operations:
         A template is the result of an earlier create whose body differed only in the object's name.
         The key is None if the request is not eligible for one.
         """
-        key = self._templates.key(resource_type, namespace, request_body, options)
-        if key is not None:
+        template_key = self._templates.key(resource_type, namespace, request_body, options)
+        if template_key is not None:
             written = await self._templates.create(
-                key, resource_type, namespace, request_body, options
+                template_key, resource_type, namespace, request_body, options
             )
             if written is not None:
                 return written
-        decoded = complete(request_body, resource_type.type, options.validation)
+        decoded = normalise_body(request_body, resource_type.type, options.validation)
         try:
             with warn_on_error(decoded.warnings):
                 written = await self._registry.create(
@@ -221,8 +220,8 @@ class Operations:
             self._templates.forget(request_body)
             raise
         written = _with_body_warnings(written, decoded)
-        if key is not None:
-            self._templates.keep(key, written)
+        if template_key is not None:
+            self._templates.keep(template_key, written)
         return written
 
     async def update(
@@ -321,7 +320,7 @@ class Operations:
         # Kubernetes before 1.37 has no dry run of an unsafe deletion (that of a corrupt object).
         refuse_dry_run = dry_run and self.resources.release.disables("1.37")
         if deletion.is_unsafe(options, refuse_dry_run=refuse_dry_run):
-            status = await self._unsafe.delete(
+            status = await self._unsafe_deletions.delete(
                 target.served, target.namespace, target.name, target.user, dry_run=dry_run
             )
             return Written(orjson.dumps(status))
@@ -347,8 +346,8 @@ class Operations:
         check_verb(target.served, target.subresource, "deletecollection")
         options = self.delete_options(body, overrides, media_type)
         deletion.is_unsafe(options, is_collection=True)  # raises Invalid for an unsafe deletion
-        selected = self._selection(target, selectors)
-        list_result = await self._reader.list(target.served, selected, ListOptions())
+        selection = self._selection(target, selectors)
+        list_result = await self._reader.list(target.served, selection, ListOptions())
         entries = list_result.items  # each access returns a new iterator; the tasks share this one
 
         async def delete_remaining() -> None:
@@ -374,12 +373,16 @@ class Operations:
             return list_result
         raise failure  # raising inside except* would wrap it in a group again
 
-    async def connect(self, target: Target, options_of_kind: Callable[[Type], Json]) -> None:
-        """Run admission for a connect request; `options_of_kind` builds its options object."""
+    async def connect(self, target: Target, build_options: Callable[[Type], Json]) -> None:
+        """Run admission for a connect request; `build_options` builds its options object."""
         if not self._registry.has_admission("connect", target.served.resource, target.subresource):
             return
-        kind = self.resources.scheme.type_of(target.served, target.subresource)
-        tree = {"kind": kind.short_name, "apiVersion": kind.api_version, **options_of_kind(kind)}
+        options_type = self.resources.scheme.type_of(target.served, target.subresource)
+        tree = {
+            "kind": options_type.short_name,
+            "apiVersion": options_type.api_version,
+            **build_options(options_type),
+        }
         await self._admit(target, tree, Options(), verb="connect")
 
     async def _admit(
@@ -408,12 +411,12 @@ class Operations:
         """Merge the DeleteOptions from the body and the query."""
         type_ = self.resources.scheme.kind("", "v1", "DeleteOptions")
         assert type_ is not None
-        tree = options_of(body, media_type, type_)
+        tree = parse_options(body, media_type, type_)
         return tree | (overrides or {})
 
     def _reader_of(self, resource_type: ResourceType) -> Reader | Computed:
         """Return a resource's reader; resources without `watch` are computed, not stored."""
-        return self._reader if "watch" in resource_type.verbs else self._computed
+        return self._reader if "watch" in resource_type.verbs else self._computed_reader
 
     async def _bind(
         self, target: Target, body: bytes, media_type: str, options: Options, needs_name: bool
@@ -464,7 +467,7 @@ class Operations:
         )
         with warn_on_error(decoded.warnings):
             await self._admit(target, decoded.tree, options)
-            issued = await self._tokens.issue(target.namespace, target.name, decoded.tree)
+            issued = await self._token_requests.issue(target.namespace, target.name, decoded.tree)
         return Written(orjson.dumps(issued), is_new=True, warnings=decoded.warnings)
 
     def _decode_subresource(
@@ -474,7 +477,7 @@ class Operations:
         return decode(body, media_type, type_, options.validation)
 
     def _selection(self, target: Target, selectors: Selectors) -> Selection:
-        return selection(
+        return parse_selection(
             target.served, target.namespace, selectors.labels, selectors.fields, target.name
         )
 

@@ -58,7 +58,7 @@ def load_admission_manifests(settings: Settings, tasks: asyncio.TaskGroup) -> No
 
 
 def start_auditor(
-    config: Config, clock: Clock, tasks: asyncio.TaskGroup, resources: AsyncExitStack
+    config: Config, clock: Clock, tasks: asyncio.TaskGroup, closing: AsyncExitStack
 ) -> "Auditor | None":
     """Return the Auditor, or None if auditing is off. Raises ValueError."""
     if config.audit_policy_file is None:
@@ -67,7 +67,7 @@ def start_auditor(
         return None
     from .filters.audit import settings
 
-    return settings.build_auditor(config, clock, tasks, resources)
+    return settings.build_auditor(config, clock, tasks, closing)
 
 
 def start_flow_control(
@@ -85,11 +85,11 @@ def start_flow_control(
     """
     reads = math.ceil(config.max_requests_inflight / config.workers)
     writes = math.ceil(config.max_mutating_requests_inflight / config.workers)
-    control = FlowControl(reads + writes, caches.count)
+    flow_control = FlowControl(reads + writes, caches.count)
     if not config.enable_priority_and_fairness:
         # The plain limits are expressed as fixed FlowSchemas and priority levels.
-        control.use(*max_in_flight_objects(reads, writes))
-        return control
-    controller = ConfigController(control, served, registry, caches, watches, clock)
+        flow_control.use(*max_in_flight_objects(reads, writes))
+        return flow_control
+    controller = ConfigController(flow_control, served, registry, caches, watches, clock)
     tasks.create_task(restart_on_error("flow-control", controller.run), name="flow-control")
-    return control
+    return flow_control

@@ -19,21 +19,23 @@ from ..writing.admission_chain import Attributes
 GROUP = "certificates.k8s.io"
 
 
-async def may_use_signer(authorizers: Authorizers, user: Requester, verb: str, signer: str) -> bool:
+async def may_use_signer(
+    authorizers: Authorizers, user: Requester, signer_verb: str, signer: str
+) -> bool:
     """Return whether a user is authorized for a signer, or for its whole domain."""
     for name in (signer, f"{signer.partition('/')[0]}/*"):
-        access = Access(verb=verb, group=GROUP, resource="signers", name=name)
+        access = Access(verb=signer_verb, group=GROUP, resource="signers", name=name)
         if (await authorizers.authorize(user, access)).allowed:
             return True
     return False
 
 
-class _Signer:
+class _SignerAuthorization:
     """Base class for plugins that authorize a user for a CSR's signer."""
 
     name: str
     subresource: str
-    verb: str
+    signer_verb: str
 
     def __init__(self, authorizers: Authorizers) -> None:
         self._authorizers = authorizers
@@ -51,9 +53,9 @@ class _Signer:
         if user is None or not self.needs_authorization(attributes):
             return
         signer = trees.text(attributes.old, "spec.signerName")
-        if await may_use_signer(self._authorizers, user, self.verb, signer):
+        if await may_use_signer(self._authorizers, user, self.signer_verb, signer):
             return
-        reason = f'user not permitted to {self.verb} requests with signerName "{signer}"'
+        reason = f'user not permitted to {self.signer_verb} requests with signerName "{signer}"'
         raise errors.forbidden(attributes.resource, attributes.name, reason)
 
     def needs_authorization(self, attributes: Attributes) -> bool:
@@ -61,20 +63,20 @@ class _Signer:
         return True
 
 
-class CertificateApproval(_Signer):
+class CertificateApproval(_SignerAuthorization):
     """Approving a CSR requires the `approve` verb on its signer."""
 
     name = "CertificateApproval"
     subresource = "approval"
-    verb = "approve"
+    signer_verb = "approve"
 
 
-class CertificateSigning(_Signer):
+class CertificateSigning(_SignerAuthorization):
     """Signing a CSR requires the `sign` verb on its signer."""
 
     name = "CertificateSigning"
     subresource = "status"
-    verb = "sign"
+    signer_verb = "sign"
 
     def needs_authorization(self, attributes: Attributes) -> bool:
         """Return whether the certificate or the conditions change. Empty counts as absent."""

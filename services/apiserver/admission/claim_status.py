@@ -37,30 +37,35 @@ class ResourceClaimStatus:
         if user is None:
             return
         causes = []
-        new = trees.members(attributes.new, "status")
-        old = trees.members(attributes.old, "status")
+        new_status = trees.members(attributes.new, "status")
+        old_status = trees.members(attributes.old, "status")
         verb = "patch" if attributes.is_patch else "update"
-        is_binding = any(
-            not equal(new.get(part), old.get(part)) for part in ("allocation", "reservedFor")
+        changes_binding = any(
+            not equal(new_status.get(part), old_status.get(part))
+            for part in ("allocation", "reservedFor")
         )
-        if is_binding and (denial := await self._refusal(user, _access(verb, "binding"))):
+        if changes_binding and (denial := await self._denial(user, _claim_access(verb, "binding"))):
             requirement = f'resource="resourceclaims/binding", verb="{verb}" permission: {denial}'
             detail = f"changing status.allocation or status.reservedFor requires {requirement}"
             causes.append(checks.forbidden("status.allocation", detail))
         # A driver needs one of two special RBAC verbs: `arbitrary-node:` covers any claim, and
         # `associated-node:` only claims whose devices are on the driver's own node.
-        verbs = [f"arbitrary-node:{verb}"]
-        if _is_on_allocated_node(user, new):
-            verbs.insert(0, f"associated-node:{verb}")
-        drivers = _changed_drivers(new, old) if new.get("allocation") is not None else []
+        driver_verbs = [f"arbitrary-node:{verb}"]
+        if _is_on_allocated_node(user, new_status):
+            driver_verbs.insert(0, f"associated-node:{verb}")
+        drivers = (
+            _changed_drivers(new_status, old_status)
+            if new_status.get("allocation") is not None
+            else []
+        )
         for driver in drivers:
             accesses = [
-                _access(node_verb, "driver", attributes.namespace, driver) for node_verb in verbs
+                _claim_access(driver_verb, "driver", attributes.namespace, driver)
+                for driver_verb in driver_verbs
             ]
-            if denial := await self._refusal(user, *accesses):
-                requirement = (
-                    f'resource="resourceclaims/driver", verb="[{" ".join(verbs)}]" permission'
-                )
+            if denial := await self._denial(user, *accesses):
+                verbs_text = " ".join(driver_verbs)
+                requirement = f'resource="resourceclaims/driver", verb="[{verbs_text}]" permission'
                 detail = f"changing status.devices requires {requirement}: {denial}"
                 causes.append(checks.forbidden("status.devices", detail))
         if causes:
@@ -69,18 +74,18 @@ class ResourceClaimStatus:
     def cache_key(self, attributes: Attributes) -> None:
         """Not cacheable: RBAC permissions can change at any time."""
 
-    async def _refusal(self, user: Requester, *accesses: Access) -> str:
+    async def _denial(self, user: Requester, *accesses: Access) -> str:
         """Return why the first access is denied; empty if any of them is allowed."""
-        first = ""
+        first_denial = ""
         for access in accesses:
             verdict = await self._authorizers.authorize(user, access)
             if verdict.allowed:
                 return ""
-            first = first or denial_error(user, access, verdict.reason).message
-        return first
+            first_denial = first_denial or denial_error(user, access, verdict.reason).message
+        return first_denial
 
 
-def _access(verb: str, subresource: str, namespace: str = "", name: str = "") -> Access:
+def _claim_access(verb: str, subresource: str, namespace: str = "", name: str = "") -> Access:
     return Access(
         verb=verb,
         group="resource.k8s.io",
@@ -92,12 +97,14 @@ def _access(verb: str, subresource: str, namespace: str = "", name: str = "") ->
     )
 
 
-def _changed_drivers(new: Json, old: Json) -> list[str]:
+def _changed_drivers(new_status: Json, old_status: Json) -> list[str]:
     """Return the drivers of the entries of `devices` that were added, changed or removed."""
-    after = trees.items(new, "devices")
-    before = trees.items(old, "devices")
+    new_devices = trees.items(new_status, "devices")
+    old_devices = trees.items(old_status, "devices")
     changed = (
-        device for device in (*after, *before) if device not in after or device not in before
+        device
+        for device in (*new_devices, *old_devices)
+        if device not in new_devices or device not in old_devices
     )
     return sorted({device.get("driver") or "" for device in changed})
 

@@ -50,9 +50,9 @@ class ImagePolicyWebhook:
         if not config.get("kubeConfigFile"):
             raise ValueError("ImagePolicyWebhook: imagePolicy.kubeConfigFile: Required value")
         self._remote, self._url = load_webhook(Path(config["kubeConfigFile"]), TIMEOUT_S)
-        self._allow_s = _seconds(config, "allowTTL")
-        self._deny_s = _seconds(config, "denyTTL")
-        self._backoff_s = _seconds(config, "retryBackoff")
+        self._allow_ttl_s = _configured_seconds(config, "allowTTL")
+        self._deny_ttl_s = _configured_seconds(config, "denyTTL")
+        self._backoff_s = _configured_seconds(config, "retryBackoff")
         self._fails_open = config.get("defaultAllow") is True
         self._clock = clock
         self._cache: BoundedCache[bytes, tuple[float, Json]] = BoundedCache()
@@ -65,9 +65,9 @@ class ImagePolicyWebhook:
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden if an image is denied, or the webhook fails without `defaultAllow`."""
-        spec = _review(attributes)
+        spec = _review_spec(attributes)
         try:
-            status = await self._status(spec)
+            status = await self._cached_status(spec)
         except RemoteError as error:
             log.warning("image policy webhook call failed", why=str(error))
             if not self._fails_open:
@@ -80,32 +80,34 @@ class ImagePolicyWebhook:
         if status.get("allowed") is not True:
             reason = trees.text(status, "reason")
             detail = f"image policy webhook backend denied one or more images: {reason}"
-            default = "one or more images rejected by webhook backend"
-            raise attributes.forbidden(detail if reason else default)
+            unexplained_detail = "one or more images rejected by webhook backend"
+            raise attributes.forbidden(detail if reason else unexplained_detail)
 
     def cache_key(self, _: Attributes) -> None:
         """Return None, so that the admission chain never caches the verdict, which may change.
 
-        `_status` has a cache of its own, whose entries expire.
+        `_cached_status` has a cache of its own, whose entries expire.
         """
 
     async def close(self) -> None:
         """Close the connections."""
         await self._remote.close()
 
-    async def _status(self, spec: Json) -> Json:
+    async def _cached_status(self, spec: Json) -> Json:
         """Return the ImageReview status, from the cache or the webhook. Raises RemoteError."""
         key = orjson.dumps(spec, option=orjson.OPT_SORT_KEYS)
         now_s = self._clock.monotonic_s()
         expires_s, status = self._cache.get(key, (0.0, {}))
         if now_s < expires_s:
             return status
-        status = await self._call(spec)
+        status = await self._send_review(spec)
         is_allowed = status.get("allowed") is True
-        self._cache.put(key, (now_s + (self._allow_s if is_allowed else self._deny_s), status))
+        self._cache.put(
+            key, (now_s + (self._allow_ttl_s if is_allowed else self._deny_ttl_s), status)
+        )
         return status
 
-    async def _call(self, spec: Json) -> Json:
+    async def _send_review(self, spec: Json) -> Json:
         review = {
             "kind": "ImageReview",
             "apiVersion": "imagepolicy.k8s.io/v1alpha1",
@@ -116,26 +118,30 @@ class ImagePolicyWebhook:
         return await send_review(self._remote, self._url, review, self._backoff_s)
 
 
-def _seconds(config: Json, key: str) -> float:
+def _configured_seconds(config: Json, key: str) -> float:
     """Return a configured duration: 0 means the default, -1 means zero."""
-    unit, min_s, max_s, default = _DURATIONS[key]
+    unit_s, min_s, max_s, default_s = _DURATIONS[key]
     value = config.get(key) or 0
     if value == 0:
-        return default
+        return default_s
     if value == -1:
         return 0.0
-    if not min_s <= value * unit <= max_s:
+    if not min_s <= value * unit_s <= max_s:
         raise ValueError(
             f"ImagePolicyWebhook: imagePolicy.{key}: valid value is between {min_s} s and {max_s} s"
         )
-    return float(value * unit)
+    return float(value * unit_s)
 
 
-def _review(attributes: Attributes) -> Json:
+def _review_spec(attributes: Attributes) -> Json:
     """Return the ImageReview spec for a pod."""
     pod = attributes.new
-    parts = ("ephemeralContainers",) if attributes.subresource else ("containers", "initContainers")
-    containers = [container for part in parts for container in trees.items(pod, f"spec.{part}")]
+    container_fields = (
+        ("ephemeralContainers",) if attributes.subresource else ("containers", "initContainers")
+    )
+    containers = [
+        container for field in container_fields for container in trees.items(pod, f"spec.{field}")
+    ]
     annotations = {
         key: text
         for key, text in trees.annotations_of(pod).items()

@@ -56,24 +56,22 @@ class ManifestDirectory:
         self._resources = _RESOURCES[plugin]
         self._settings = settings
         self._preparer = Preparer(settings.clock, settings.ids, release)
-        self._state: object = None
-        """The path of each file, with its inode, modification time and size when it was last
-        read.
-        """
+        self._file_states: object = None
+        """Each file's path, inode, modification time and size, as last read."""
         self._load_if_changed()
 
     async def follow(self) -> None:
         """Reload changed files until cancelled."""
-        reported = ""
+        last_error = ""
         while True:
             await asyncio.sleep(POLL_INTERVAL_S)
             try:
                 self._load_if_changed()
-                reported = ""
+                last_error = ""
             except ValueError as error:
-                if str(error) != reported:
+                if str(error) != last_error:
                     log.error("admission manifests not reloaded", why=str(error))
-                reported = str(error)
+                last_error = str(error)
 
     def _load_if_changed(self) -> None:
         try:
@@ -84,9 +82,9 @@ class ManifestDirectory:
         files = [
             path for path in entries if path.suffix.lower() in _EXTENSIONS and not path.is_dir()
         ]
-        state = [(file, state_of(file)) for file in files]
-        if state != self._state:
-            self._state = state
+        file_states = [(file, state_of(file)) for file in files]
+        if file_states != self._file_states:
+            self._file_states = file_states
             self._settings.manifests.replace(self._read(files))
             log.info("admission manifests loaded", directory=str(self._path), files=len(files))
 
@@ -99,16 +97,15 @@ class ManifestDirectory:
                     document = yaml_text.parse(text)
                     if document is None:
                         continue
-                    for resource, tree in self._objects(document):
+                    for resource, tree in self._validated_objects(document):
                         name = trees.name_of(tree)
                         if name in objects[resource]:
                             raise ValueError(f'duplicate name "{name}"')
                         objects[resource][name] = tree
             except (OSError, ValueError, ApiError) as error:
                 raise ValueError(f"error loading {file}: {error}") from None
-        # A policy plugin has two resources, policies and bindings. A webhook plugin has only one,
-        # which then fills both variables. Its objects have no `policyName`, so they pass this
-        # check.
+        # A policy plugin has two resources: policies, then bindings. A webhook plugin has only one,
+        # whose objects have no `policyName` and so pass this check.
         policies_by_name = objects[self._resources[0]]
         bindings_by_name = objects[self._resources[-1]]
         for name, binding in bindings_by_name.items():
@@ -123,14 +120,16 @@ class ManifestDirectory:
             for resource, by_name in objects.items()
         }
 
-    def _objects(self, tree: Any) -> Iterator[tuple[Resource, Json]]:
+    def _validated_objects(self, tree: Any) -> Iterator[tuple[Resource, Json]]:
         """Yield the defaulted and validated objects of a document, which may be a list."""
         version = trees.text(tree, "apiVersion")
         kind = trees.text(tree, "kind")
         if kind.endswith("List"):
-            implied = {"apiVersion": version, "kind": kind.removesuffix("List")}
+            implied_type = {"apiVersion": version, "kind": kind.removesuffix("List")}
             for item in trees.items(tree, "items"):
-                yield from self._objects(implied | item if isinstance(item, dict) else item)
+                yield from self._validated_objects(
+                    implied_type | item if isinstance(item, dict) else item
+                )
             return
         by_type = {(resource.api_version, resource.kind): resource for resource in self._resources}
         if (resource := by_type.get((version, kind))) is None:

@@ -9,7 +9,7 @@ from pybernetes.machinery.resource import Json, Resource
 
 from ..core import request_notes, trees
 from ..writing.admission_chain import Attributes
-from .summary import Objects, Summary
+from .summary import CachedSummary, Objects
 
 CLASSES: Final = Resource(
     "networking.k8s.io", "v1", "IngressClass", "ingressclasses", namespaced=False
@@ -25,9 +25,8 @@ class DefaultIngressClass:
     name = "DefaultIngressClass"
 
     def __init__(self, objects: Objects) -> None:
-        # A Summary is a value that is computed from all IngressClasses, again after each change.
-        self._default = Summary(objects, CLASSES, default_class)
-        self._controllers = Summary(objects, CLASSES, _controllers)
+        self._default_class = CachedSummary(objects, CLASSES, default_class)
+        self._controller_by_class = CachedSummary(objects, CLASSES, _controller_by_class)
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         target = (resource.group, resource.plural, subresource)
@@ -42,7 +41,11 @@ class DefaultIngressClass:
         has_class = (
             spec.get("ingressClassName") is not None or well_known.INGRESS_CLASS in annotations
         )
-        if attributes.verb == "create" and not has_class and (default_name := self._default.get()):
+        if (
+            attributes.verb == "create"
+            and not has_class
+            and (default_name := self._default_class.get())
+        ):
             spec["ingressClassName"] = default_name
         self._warn_about_unsupported(spec, annotations)
 
@@ -51,12 +54,12 @@ class DefaultIngressClass:
 
         Also warn if the Ingress asks for the class "nginx" and no such IngressClass exists.
         """
-        name = (
+        class_name = (
             spec.get("ingressClassName")
             or annotations.get(well_known.INGRESS_CLASS)
-            or self._default.get()
+            or self._default_class.get()
         )
-        controller = self._controllers.get().get(name)
+        controller = self._controller_by_class.get().get(class_name)
         if controller == ingress_annotations.CONTROLLER:
             for text in (
                 *ingress_annotations.warnings(annotations),
@@ -64,13 +67,11 @@ class DefaultIngressClass:
             ):
                 request_notes.warn(text)
         elif controller is None and spec.get("ingressClassName") == "nginx":
-            request_notes.warn(ingress_annotations.class_advice(name))
+            request_notes.warn(ingress_annotations.class_advice(class_name))
 
     def cache_key(self, attributes: Attributes) -> int:
-        """Return a value that changes with any IngressClass, to invalidate cached admission
-        results.
-        """
-        return self._default.changes
+        """Return a counter that changes with any IngressClass."""
+        return self._default_class.changes
 
 
 def default_class(classes: Iterable[Json]) -> str:
@@ -84,7 +85,7 @@ def default_class(classes: Iterable[Json]) -> str:
     return trees.name_of(newest)
 
 
-def _controllers(classes: Iterable[Json]) -> dict[str, str]:
+def _controller_by_class(classes: Iterable[Json]) -> dict[str, str]:
     """Map class names to their controllers.
 
     The built-in controller serves its own class even without an IngressClass object. It also serves

@@ -46,8 +46,8 @@ class NodeRestriction:
             raise attributes.forbidden(f'could not determine node from user "{user.name}"')
         if resource == POD_CERTIFICATES:
             await self._caches.catch_up()  # a cached pod may be an earlier one with the same name
-        pod = await self._pod_of(attributes)
-        node_uid = trees.text(await self._object(_NODES, "", node), "metadata.uid")
+        pod = await self._referenced_pod(attributes)
+        node_uid = trees.text(await self._find_object(_NODES, "", node), "metadata.uid")
         write = NodeWrite(
             node=node,
             verb=attributes.verb,
@@ -74,7 +74,7 @@ class NodeRestriction:
         user = attributes.user
         return "" if user is None or node_name_of(user) is None else None
 
-    async def _pod_of(self, attributes: Attributes) -> Json | None:
+    async def _referenced_pod(self, attributes: Attributes) -> Json | None:
         """Return the pod that an eviction, or a token or certificate request, refers to."""
         name = ""
         if attributes.subresource == "eviction":
@@ -83,9 +83,9 @@ class NodeRestriction:
             name = trees.text(attributes.new, "spec.boundObjectRef.name")
         elif attributes.resource == POD_CERTIFICATES:
             name = trees.text(attributes.new, "spec.podName")
-        return await self._object(_PODS, attributes.namespace, name)
+        return await self._find_object(_PODS, attributes.namespace, name)
 
-    async def _object(self, resource: Resource, namespace: str, name: str) -> Json | None:
+    async def _find_object(self, resource: Resource, namespace: str, name: str) -> Json | None:
         """Return an object, or None. A cache miss is retried once the caches are current."""
         if not name:
             return None
@@ -101,8 +101,8 @@ class NodeRestriction:
         """Return why a node may not request this pod certificate; None if it may."""
         from ..core.auth import pod_identity
 
-        name = trees.text(write.new, "spec.serviceAccountName")
-        account = await self._object(_ACCOUNTS, write.namespace, name)
+        account_name = trees.text(write.new, "spec.serviceAccountName")
+        account = await self._find_object(_ACCOUNTS, write.namespace, account_name)
         if violation := pod_identity.violation(write, account):
             return violation
         signer = trees.text(write.new, "spec.signerName")
@@ -114,12 +114,12 @@ class NodeRestriction:
             group=POD_CERTIFICATES.group,
             resource=signer.replace("/", ":"),
             namespace=write.namespace,
-            name=name,
+            name=account_name,
         )
         if (await self._authorizers.authorize(user, access)).allowed:
             return None
-        pod = f'pod "{write.namespace}/{trees.name_of(write.pod)}"'
-        return f'{pod} does not mount a podCertificate projected volume for signer "{signer}"'
+        pod_text = f'pod "{write.namespace}/{trees.name_of(write.pod)}"'
+        return f'{pod_text} does not mount a podCertificate projected volume for signer "{signer}"'
 
     async def _audience_violation(self, user: Requester, write: NodeWrite) -> str | None:
         """Return why a node may not request a token for this audience; None if it may."""
@@ -150,10 +150,12 @@ class NodeRestriction:
         drivers = {trees.text(volume, "csi.driver") for volume in trees.items(pod, "spec.volumes")}
         for resource, name in pod_references.of_pod(pod):
             if resource == pod_references.CLAIMS:
-                pvc = await self._object(_PVCS, write.namespace, name)
-                pv = await self._object(_PVS, "", trees.text(pvc, "spec.volumeName"))
+                pvc = await self._find_object(_PVCS, write.namespace, name)
+                pv = await self._find_object(_PVS, "", trees.text(pvc, "spec.volumeName"))
                 drivers.add(trees.text(pv, "spec.csi.driver"))
         for name in drivers:
-            requests = trees.items(await self._object(_DRIVERS, "", name), "spec.tokenRequests")
+            requests = trees.items(
+                await self._find_object(_DRIVERS, "", name), "spec.tokenRequests"
+            )
             audiences += [trees.text(request, "audience") for request in requests]
         return audiences

@@ -14,7 +14,7 @@ from ..core.auth.grants import ALL, Access
 from ..core.served_resources import ServedResources
 from ..writing.admission_chain import Attributes
 
-_OWNERS = "metadata.ownerReferences"
+_OWNER_REFERENCES = "metadata.ownerReferences"
 _BLOCK_DELETION_DENIED = (
     "cannot set blockOwnerDeletion if an ownerReference refers to a resource you can't set"
 )
@@ -35,9 +35,9 @@ class OwnerReferencesPermissionEnforcement:
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden for ownerReferences that the user may not set."""
         user = attributes.user
-        owners = trees.items(attributes.new, _OWNERS)
-        before = trees.items(attributes.old, _OWNERS)
-        if user is None or owners == before:
+        owners = trees.items(attributes.new, _OWNER_REFERENCES)
+        old_owners = trees.items(attributes.old, _OWNER_REFERENCES)
+        if user is None or owners == old_owners:
             return
         resource = attributes.resource
         if attributes.verb != "create":
@@ -55,7 +55,9 @@ class OwnerReferencesPermissionEnforcement:
                 reason = "cannot set an ownerRef on a resource you can't delete"
                 # Kubernetes' message ends with the authorizer's error, which Go prints as <nil>.
                 raise attributes.forbidden(f"{reason}: {verdict.reason}, <nil>")
-        already_blocked = {owner.get("uid") for owner in before if owner.get("blockOwnerDeletion")}
+        already_blocked = {
+            owner.get("uid") for owner in old_owners if owner.get("blockOwnerDeletion")
+        }
         newly_blocked = [
             owner
             for owner in owners
@@ -64,10 +66,10 @@ class OwnerReferencesPermissionEnforcement:
         if not newly_blocked:
             return
         # A user who may update all finalizers needs no check for each owner.
-        wildcard = Access(
+        all_finalizers = Access(
             verb="update", group=ALL, resource=ALL, subresource="finalizers", name=ALL
         )
-        if (await self._authorizers.authorize(user, wildcard)).allowed:
+        if (await self._authorizers.authorize(user, all_finalizers)).allowed:
             return
         for owner in newly_blocked:
             verdict = await self._authorizers.authorize(
@@ -83,7 +85,7 @@ class OwnerReferencesPermissionEnforcement:
 
         Otherwise the verdict does not depend on the user, so the key is a constant.
         """
-        return None if trees.items(attributes.new, _OWNERS) else ""
+        return None if trees.items(attributes.new, _OWNER_REFERENCES) else ""
 
     def _finalizers_access(self, owner: Json, attributes: Attributes) -> Access:
         """Return the access required to set blockOwnerDeletion on an owner."""

@@ -4,11 +4,7 @@ They are TaintNodesByCondition, PodTopologyLabels, PodNodeSelector and
 LimitPodHardAntiAffinityTopology. A plugin's `admit` changes `attributes.new`, the JSON object being
 written, in place.
 
-The admission chain may reuse a plugin's result for an equal object. Here `cache_key` returns "" to
-allow that, and None to forbid it.
-
-`trees.text`, `trees.items` and `trees.members` read the string, list or dictionary at a dotted
-path, and return an empty one if it is missing. `trees.ensure` creates a missing dictionary.
+The admission chain may reuse a plugin's result for an equal object, unless `cache_key` is None.
 """
 
 from collections.abc import Mapping
@@ -25,9 +21,11 @@ from .namespace_lifecycle import namespace_of
 from .summary import Objects
 
 NODES: Final = Resource("", "v1", "Node", "nodes", namespaced=False)
-_NOT_READY: Final = {"key": well_known.NOT_READY, "effect": "NoSchedule"}
-_TOPOLOGY: Final = (well_known.REGION, well_known.ZONE)
-_SELECTOR: Final = "scheduler.alpha.kubernetes.io/node-selector"
+_NOT_READY_TAINT: Final = {"key": well_known.NOT_READY, "effect": "NoSchedule"}
+_TOPOLOGY_LABELS: Final = (well_known.REGION, well_known.ZONE)
+_SELECTOR_ANNOTATION: Final = "scheduler.alpha.kubernetes.io/node-selector"
+_CONSTANT_CACHE_KEY: Final = ""
+"""For a result that depends on nothing but the object being written."""
 
 
 class TaintNodesByCondition:
@@ -41,12 +39,12 @@ class TaintNodesByCondition:
     async def admit(self, attributes: Attributes) -> None:
         spec = trees.ensure(attributes.new or {}, "spec")
         taints = trees.items(spec, "taints")
-        if not any(_NOT_READY.items() <= taint.items() for taint in taints):
-            spec["taints"] = [*taints, dict(_NOT_READY)]
+        is_tainted = any(_NOT_READY_TAINT.items() <= taint.items() for taint in taints)
+        if not is_tainted:
+            spec["taints"] = [*taints, dict(_NOT_READY_TAINT)]
 
     def cache_key(self, attributes: Attributes) -> str:
-        """The result depends only on the node."""
-        return ""
+        return _CONSTANT_CACHE_KEY
 
 
 class PodTopologyLabels:
@@ -71,12 +69,15 @@ class PodTopologyLabels:
         node_entry = self._objects.of(NODES).get(paths.key(NODES, "", node)) if node else None
         if node_entry is None or new is None:
             return
-        if copied := {key: node_entry.labels[key] for key in _TOPOLOGY if key in node_entry.labels}:
-            trees.ensure(trees.ensure(new, "metadata"), "labels").update(copied)
+        node_labels = node_entry.labels
+        topology = {key: node_labels[key] for key in _TOPOLOGY_LABELS if key in node_labels}
+        if topology:
+            metadata = trees.ensure(new, "metadata")
+            trees.ensure(metadata, "labels").update(topology)
 
     def cache_key(self, attributes: Attributes) -> str | None:
         """Cacheable only for pods without a node (most pods), because node labels may change."""
-        return None if trees.text(attributes.new, "spec.nodeName") else ""
+        return None if trees.text(attributes.new, "spec.nodeName") else _CONSTANT_CACHE_KEY
 
 
 class PodNodeSelector:
@@ -116,7 +117,7 @@ class PodNodeSelector:
     async def _namespace_selector(self, attributes: Attributes) -> Mapping[str, str]:
         """Return the selector in the namespace's annotation, or else the cluster's default."""
         namespace = await namespace_of(self._objects, attributes.namespace)
-        annotation = trees.annotations_of(namespace).get(_SELECTOR)
+        annotation = trees.annotations_of(namespace).get(_SELECTOR_ANNOTATION)
         if annotation is not None:
             return selector_of(annotation)
         return selector_of(self._selectors.get("clusterDefaultNodeSelector") or "")
@@ -125,7 +126,7 @@ class PodNodeSelector:
 def _check_no_conflict(
     attributes: Attributes, required: Mapping[str, str], node_selector: Mapping[str, str]
 ) -> None:
-    if any(node_selector.get(key, value) != value for key, value in required.items()):
+    if any(key in node_selector and node_selector[key] != value for key, value in required.items()):
         reason = "pod node label selector conflicts with its namespace node label selector"
         raise errors.forbidden(attributes.resource, attributes.name, reason)
 
@@ -171,5 +172,4 @@ class LimitPodHardAntiAffinityTopology:
                 raise errors.forbidden(attributes.resource, attributes.name, reason)
 
     def cache_key(self, attributes: Attributes) -> str:
-        """The result depends only on the pod."""
-        return ""
+        return _CONSTANT_CACHE_KEY

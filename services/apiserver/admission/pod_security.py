@@ -1,7 +1,7 @@
 """Pod Security Admission (PSA): enforces the level that a namespace's labels set.
 
-A `Policy` has a namespace's levels for enforce, audit and warn, and its `faults` are the errors in
-those labels. `request_notes` collects the request's warnings and audit annotations.
+A `Policy` has a namespace's levels for enforce, audit and warn. `enforcement` is imported only when
+needed, because most namespaces are privileged.
 """
 
 import asyncio
@@ -42,9 +42,9 @@ class PodSecurity:
         self._objects = objects
         self._clock = clock
         defaults = trees.members(configuration, "defaults")
-        self._default, faults = levels.default_policy(defaults, minor)
-        if faults:
-            message = "; ".join(f"{cause.field}: {cause.message}" for cause in faults)
+        self._default_policy, causes = levels.default_policy(defaults, minor)
+        if causes:
+            message = "; ".join(f"{cause.field}: {cause.message}" for cause in causes)
             raise ValueError(f"PodSecurity: {message}")
         self._exempt_users = frozenset(trees.items(configuration, "exemptions.usernames"))
         self._exempt_namespaces = frozenset(trees.items(configuration, "exemptions.namespaces"))
@@ -68,15 +68,17 @@ class PodSecurity:
         if attributes.resource.plural == "namespaces":
             await self._validate_namespace(attributes)
             return
-        if self._is_exempt(attributes):
+        is_exempt = self._annotate_if_exempt(attributes)
+        if is_exempt:
             return
         is_pod = attributes.resource.plural == "pods"
         namespace = await namespace_entry(self._objects, attributes.namespace)
-        policy, faults = levels.policy_of(namespace.labels if namespace else {}, self._default)
-        if not faults and policy.is_privileged:
+        policy, label_errors = levels.policy_of(
+            namespace.labels if namespace else {}, self._default_policy
+        )
+        if not label_errors and policy.is_privileged:
             _annotate_privileged(attributes)
             return
-        # lazy import: most namespaces are privileged
         from ..core.admission.pod_security import enforcement
 
         is_pod_update = is_pod and attributes.old
@@ -89,7 +91,7 @@ class PodSecurity:
         if trees.text(pod, "spec.runtimeClassName") in self._exempt_runtime_classes:
             request_notes.annotate(f"{PREFIX}exempt", "runtimeClass")
             return
-        verdict = enforcement.evaluate_pod(pod, policy, faults, is_pod=is_pod)
+        verdict = enforcement.evaluate_pod(pod, policy, label_errors, is_pod=is_pod)
         for key, text in verdict.annotations.items():
             request_notes.annotate(f"{PREFIX}{key}", text)
         if verdict.refusal:
@@ -106,15 +108,16 @@ class PodSecurity:
         entry = self._objects.of(NAMESPACES).get(paths.key(NAMESPACES, "", attributes.namespace))
         if entry is None:
             return None
-        policy, faults = levels.policy_of(entry.labels, self._default)
-        if faults or not policy.is_privileged:
+        policy, label_errors = levels.policy_of(entry.labels, self._default_policy)
+        if label_errors or not policy.is_privileged:
             return None
-        if not self._is_exempt(attributes):
+        is_exempt = self._annotate_if_exempt(attributes)
+        if not is_exempt:
             _annotate_privileged(attributes)
         return ""
 
-    def _is_exempt(self, attributes: Attributes) -> bool:
-        """Return whether the user or namespace is exempt, and add the audit annotation."""
+    def _annotate_if_exempt(self, attributes: Attributes) -> bool:
+        """Return whether the user or namespace is exempt."""
         user = attributes.user
         if attributes.namespace in self._exempt_namespaces:
             exemption = "namespace"
@@ -131,20 +134,21 @@ class PodSecurity:
         labels = trees.labels_of(attributes.new)
         if attributes.old is not None and labels == trees.labels_of(attributes.old):
             return
-        policy, faults = levels.policy_of(labels, self._default)
-        old_policy = self._default
-        old_faults = None
+        policy, label_errors = levels.policy_of(labels, self._default_policy)
+        old_policy = self._default_policy
+        old_label_errors = None
         if attributes.old is not None:
-            old_policy, old_faults = levels.policy_of(
-                trees.labels_of(attributes.old), self._default
+            old_policy, old_label_errors = levels.policy_of(
+                trees.labels_of(attributes.old), self._default_policy
             )
-        if faults and faults != old_faults:
-            raise errors.invalid(attributes.resource, name, faults)
+        if label_errors and label_errors != old_label_errors:
+            raise errors.invalid(attributes.resource, name, label_errors)
         # Existing pods are checked only if the enforced level got stricter, or changed its version.
         if attributes.old is not None and not levels.checks_pods(policy, old_policy):
             return
         if name in self._exempt_namespaces:
-            if message := levels.exempt_namespace_warning(name, policy, self._default, labels):
+            message = levels.exempt_namespace_warning(name, policy, self._default_policy, labels)
+            if message:
                 request_notes.warn(message)
         elif attributes.old is not None:
             await self._warn_of_pods(name, policy)
@@ -162,16 +166,16 @@ class PodSecurity:
             for tree in (entry.tree() for entry in entries)
             if trees.text(tree, "spec.runtimeClassName") not in self._exempt_runtime_classes
         )
-        existing = enforcement.ExistingPodsCheck(namespace, policy.enforce)
+        pods_check = enforcement.ExistingPodsCheck(namespace, policy.enforce)
         checked = 0
         for pod in pods[:CHECKED_MAX]:
-            existing.check(pod)
+            pods_check.check(pod)
             checked += 1
             if checked % CHECK_BATCH_SIZE == 0:
                 await asyncio.sleep(0)
                 if self._clock.monotonic_s() > deadline_s:
                     break
-        for text in existing.warnings(checked, len(pods)):
+        for text in pods_check.warnings(checked, len(pods)):
             request_notes.warn(text)
 
 

@@ -3,8 +3,7 @@
 The admission chain remembers the results of `handles` until a policy or binding changes, so a
 request that no policy matches skips these plugins. CEL is imported when the first policy appears.
 
-A `Summary` caches a value that is computed from all objects of a resource, both the stored ones and
-those in manifest files. Here, its `get()` simply returns the list of those objects.
+Policies and bindings come both from the store and from manifest files.
 """
 
 from collections.abc import Iterable
@@ -16,7 +15,7 @@ from pybernetes.primitives.cached import cached_property
 from ..core.admission.matching import RequestTarget
 from ..writing.admission_chain import Attributes
 from .policy_settings import PolicySettings
-from .summary import Summary
+from .summary import CachedSummary
 
 if TYPE_CHECKING:
     from .policy_evaluator import PolicyEvaluator
@@ -49,8 +48,8 @@ class ValidatingAdmissionPolicy:
 
     def __init__(self, settings: PolicySettings) -> None:
         self._settings = settings
-        self._policies = Summary(settings.objects, VALIDATING, _as_list, settings.manifests)
-        self._bindings = Summary(
+        self._policies = CachedSummary(settings.objects, VALIDATING, _as_list, settings.manifests)
+        self._bindings = CachedSummary(
             settings.objects, VALIDATING_BINDINGS, _as_list, settings.manifests
         )
 
@@ -81,8 +80,10 @@ class MutatingAdmissionPolicy:
 
     def __init__(self, settings: PolicySettings) -> None:
         self._settings = settings
-        self._policies = Summary(settings.objects, MUTATING, _as_list, settings.manifests)
-        self._bindings = Summary(settings.objects, MUTATING_BINDINGS, _as_list, settings.manifests)
+        self._policies = CachedSummary(settings.objects, MUTATING, _as_list, settings.manifests)
+        self._bindings = CachedSummary(
+            settings.objects, MUTATING_BINDINGS, _as_list, settings.manifests
+        )
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         """Match non-delete requests against the constraints of the bound policies."""

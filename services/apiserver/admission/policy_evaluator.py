@@ -22,7 +22,11 @@ from ..writing.decision_runner import run_decision
 from .policy_authorizer import AuthorizerChecks
 from .policy_matching import Case, Cases, misconfiguration_message, refusal
 
-_CODES: Final = {"Forbidden": 403, "Unauthorized": 401, "RequestEntityTooLarge": 413}
+_STATUS_CODE_BY_REASON: Final = {
+    "Forbidden": 403,
+    "Unauthorized": 401,
+    "RequestEntityTooLarge": 413,
+}
 _FAILURE_ANNOTATION: Final = "validation.policy.admission.k8s.io/validation_failure"
 AUDITED_FAILURES_MAX: Final = 50
 
@@ -43,7 +47,7 @@ class PolicyEvaluator(Cases[ValidatingPolicy]):
         denied: list[tuple[Case[ValidatingPolicy], Denial]] = []
         annotations: dict[str, dict[str, None]] = {}
         """The distinct values of each audit annotation, in order."""
-        audited: list[Json] = []
+        audited_failures: list[Json] = []
         async for case in self.matching_cases(attributes):
             if case.fault:
                 if not case.hook.ignores_faults:
@@ -51,30 +55,30 @@ class PolicyEvaluator(Cases[ValidatingPolicy]):
                 continue
             if shared_variables is None:
                 shared_variables = await self.shared_variables(attributes, checks)
-            values = await self.variables(case, attributes, shared_variables)
+            variables = await self.variables(case, attributes, shared_variables)
             policy = case.hook.policy
             # `run_decision` fetches any input that the evaluation lacks, and then repeats it.
-            result = await run_decision(partial(policy.evaluate, values))
+            result = await run_decision(partial(policy.evaluate, variables))
             for denial in result.denials:
-                denied += self._apply_actions(case, denial, audited)
+                denied += self._apply_actions(case, denial, audited_failures)
             denied += [(case, fault) for fault in result.faults]
             for key, value in result.annotations:
                 annotations.setdefault(f"{case.hook.name}/{key}", {})[value] = None
         for key, texts in annotations.items():
             request_notes.annotate(key, ", ".join(texts))
-        if audited:
+        if audited_failures:
             request_notes.annotate(
-                _FAILURE_ANNOTATION, orjson.dumps(audited[:AUDITED_FAILURES_MAX]).decode()
+                _FAILURE_ANNOTATION, orjson.dumps(audited_failures[:AUDITED_FAILURES_MAX]).decode()
             )
         if denied:
             raise _denial_error(attributes, *denied[0])
 
     def _apply_actions(
-        self, case: Case[ValidatingPolicy], denial: Denial, audited: list[Json]
+        self, case: Case[ValidatingPolicy], denial: Denial, audited_failures: list[Json]
     ) -> Iterator[tuple[Case[ValidatingPolicy], Denial]]:
         """Apply the binding's validationActions to a failed validation.
 
-        Deny yields the denial, Warn adds a warning to the response, and Audit appends to `audited`.
+        Deny yields the denial, Warn warns the client, and Audit appends to `audited_failures`.
         """
         binding = case.binding
         name = case.hook.name
@@ -95,7 +99,7 @@ class PolicyEvaluator(Cases[ValidatingPolicy]):
                     "expressionIndex": denial.index,
                     "validationActions": binding.actions,
                 }
-                audited.append(failure)
+                audited_failures.append(failure)
 
 
 def _denial_error(attributes: Attributes, case: Case[Any], denial: Denial) -> Quoted:
@@ -104,5 +108,5 @@ def _denial_error(attributes: Attributes, case: Case[Any], denial: Denial) -> Qu
     name = case.hook.name
     message = f"ValidatingAdmissionPolicy '{name}'{binding_text} denied request: {denial.message}"
     reason = denial.reason or "Invalid"
-    code = _CODES.get(reason, 422)
+    code = _STATUS_CODE_BY_REASON.get(reason, 422)
     return refusal(attributes, message, causes=[message], reason=reason, code=code)

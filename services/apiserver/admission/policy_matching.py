@@ -36,8 +36,8 @@ from ..writing.namespaces import NAMESPACES
 from .namespace_lifecycle import namespace_of
 from .policy_authorizer import AuthorizerChecks
 from .policy_settings import PolicySettings
-from .summary import Summary
-from .views import Views
+from .summary import CachedSummary
+from .version_converter import VersionConverter
 
 P = TypeVar("P", ValidatingPolicy, MutatingPolicy)
 
@@ -63,18 +63,21 @@ class Cases(Generic[P]):
     """Compiles one policy; each subclass sets it."""
 
     def __init__(
-        self, settings: PolicySettings, policies: Summary[list[Json]], bindings: Summary[list[Json]]
+        self,
+        settings: PolicySettings,
+        policies: CachedSummary[list[Json]],
+        bindings: CachedSummary[list[Json]],
     ) -> None:
         self.settings = settings
         self._policies = policies
         self._bindings = bindings
-        self.views = Views(settings.resources)
-        """Finds the equivalent API versions of a resource, and converts objects between them."""
-        self._generation = (-1, -1)
+        self.converter = VersionConverter(settings.resources)
+        """Also finds the equivalent API versions of a resource."""
+        self._compiled_generation: tuple[int, int] | None = None
         """The change counters of the policies and bindings from which `_hooks` was built."""
         self._hooks: Hooks[P] | None = None
-        # The listener is called when a CRD changes.
-        settings.resources.custom.listeners.append(lambda before, after: self._invalidate())
+        crd_listeners = settings.resources.custom.listeners
+        crd_listeners.append(lambda before, after: self._invalidate())
 
     def _invalidate(self) -> None:
         """Drop the cached matches, because the served versions of a resource may have changed."""
@@ -87,10 +90,10 @@ class Cases(Generic[P]):
     def _invocations(self, target: RequestTarget) -> Sequence[Invocation[Hook[P]]]:
         """Return the policies whose rules match; they are compiled again after any change."""
         generation = (self._policies.changes, self._bindings.changes)
-        if self._hooks is None or generation != self._generation:
+        if self._hooks is None or generation != self._compiled_generation:
             self._hooks = Hooks(self._policies.get(), self._bindings.get(), self._compile_policy)
-            self._generation = generation
-        return self._hooks.invocations(target, self.views.equivalents)
+            self._compiled_generation = generation
+        return self._hooks.invocations(target, self.converter.equivalents)
 
     async def matching_cases(self, attributes: Attributes) -> AsyncIterator[Case[P]]:
         """Yield every (policy, binding, param) combination that matches a request."""
@@ -99,40 +102,46 @@ class Cases(Generic[P]):
             hook = invocation.hook
             if not await self._matches_names_and_selectors(hook.matcher, target, attributes):
                 continue
-            kind = self._param_kind(hook.param_kind)
-            if kind is None and hook.param_kind is not None:
+            param_resource = self._param_resource(hook.param_kind)
+            if param_resource is None and hook.param_kind is not None:
                 group_version = hook.param_kind.get("apiVersion")
                 kind_text = f"{group_version}, Kind={hook.param_kind.get('kind')}"
                 reason = f"failed to find resource referenced by paramKind: '{kind_text}'"
-                yield Case(hook, None, invocation.resource, fault=reason)
+                yield Case(hook, binding=None, resource=invocation.resource, fault=reason)
                 continue
             for binding in hook.bindings:
-                if binding.matcher is not None:  # its matchResources narrow the policy's
-                    equivalents = self.views.equivalents(target)  # the other API versions
-                    # `_invocations` has checked only the policy's rules, so check the binding's
-                    # here.
-                    if not binding.matcher.matched(target, equivalents, _name(attributes)):
-                        continue
-                    if not await self._matches_names_and_selectors(
-                        binding.matcher, target, attributes
-                    ):
-                        continue
+                if not await self._binding_matches(binding, target, attributes):
+                    continue
                 namespace = _namespace(attributes)
-                find = partial(params_of, kind, binding.param_ref, namespace, self._param_objects)
+                find_params = partial(
+                    params_of, param_resource, binding.param_ref, namespace, self._param_objects
+                )
                 try:
-                    params = await run_decision(find)  # it may have to convert custom resources
+                    # Finding them may need a conversion webhook.
+                    params = await run_decision(find_params)
                 except ParamFault as error:
                     yield Case(hook, binding, invocation.resource, fault=str(error))
                     continue
                 for param in params:
                     yield Case(hook, binding, invocation.resource, param)
 
+    async def _binding_matches(
+        self, binding: Binding, target: RequestTarget, attributes: Attributes
+    ) -> bool:
+        """Return whether a request matches a binding's `matchResources`, if it has any."""
+        if binding.matcher is None:
+            return True
+        equivalents = self.converter.equivalents(target)
+        if not binding.matcher.matched(target, equivalents, _name(attributes)):
+            return False
+        return await self._matches_names_and_selectors(binding.matcher, target, attributes)
+
     async def _matches_names_and_selectors(
         self, matcher: Matcher, target: RequestTarget, attributes: Attributes
     ) -> bool:
         """Return whether the request also matches the resource names and selectors."""
         if matcher.has_names:
-            equivalents = self.views.equivalents(target)
+            equivalents = self.converter.equivalents(target)
             if not matcher.matched(target, equivalents, _name(attributes)):
                 return False
         if not matcher.namespaces.is_everything and in_namespace(target):
@@ -142,17 +151,17 @@ class Cases(Generic[P]):
                 return False
         return matcher.selects(attributes.new, attributes.old)
 
-    def _param_kind(self, kind: Json | None) -> Resource | None:
+    def _param_resource(self, kind: Json | None) -> Resource | None:
         """Return the resource of a policy's paramKind; None if it is unset or not served."""
         if kind is None:
             return None
         group, _, version = (kind.get("apiVersion") or "").rpartition("/")
-        param_resource = self.settings.resources.by_kind(group, version, kind.get("kind") or "")
-        return param_resource.resource if param_resource is not None else None
+        resource_type = self.settings.resources.by_kind(group, version, kind.get("kind") or "")
+        return resource_type.resource if resource_type is not None else None
 
     def _param_objects(self, resource: Resource, namespace: str, name: str) -> Iterator[Json]:
         """Yield the cached param objects of a resource. An empty namespace or name matches all."""
-        resource_type = self.views.served(resource)
+        resource_type = self.converter.served(resource)
         cache = self.settings.objects.of(versions.stored_as(resource_type))
         prefix = paths.collection(versions.stored_as(resource_type), namespace)
         for entry in cache.select(prefix, Selection(namespace, name)):
@@ -167,29 +176,33 @@ class Cases(Generic[P]):
                 raise errors.not_found(NAMESPACES, attributes.namespace)
         return {"namespaceObject": namespace, **checks.variables}
 
-    async def variables(self, case: Case[P], attributes: Attributes, common: Json) -> Json:
+    async def variables(
+        self, case: Case[P], attributes: Attributes, shared_variables: Json
+    ) -> Json:
         """Return the CEL variables for a policy's expressions."""
-        return await run_decision(partial(self._variables, case, attributes, common))
+        return await run_decision(partial(self._variables, case, attributes, shared_variables))
 
-    def _variables(self, case: Case[P], attributes: Attributes, common: Json) -> Json:
+    def _variables(self, case: Case[P], attributes: Attributes, shared_variables: Json) -> Json:
         resource = case.resource
         subresource = attributes.subresource
         namespace = _namespace(attributes)
-        new = self.views.convert(attributes.new, subresource, attributes.resource, resource)
-        old = self.views.convert(attributes.old, subresource, attributes.resource, resource)
+        new = self.converter.convert(attributes.new, subresource, attributes.resource, resource)
+        old = self.converter.convert(attributes.old, subresource, attributes.resource, resource)
         return {
-            **common,
+            **shared_variables,
             # Kubernetes shows some unset fields as null, which `with_nulls` imitates.
-            "object": self.views.with_nulls(new, subresource, resource),
-            "oldObject": self.views.with_nulls(old, subresource, resource, is_old=True),
+            "object": self.converter.with_nulls(new, subresource, resource),
+            "oldObject": self.converter.with_nulls(old, subresource, resource, is_old=True),
             "params": case.param,
             "request": {
                 # `kind` and `resource` describe the version that the policy matches. `requestKind`
                 # and `requestResource` describe the version that the client sent.
-                **resource_fields(resource, self.views.kind_of(resource, subresource), subresource),
+                **resource_fields(
+                    resource, self.converter.kind_of(resource, subresource), subresource
+                ),
                 **resource_fields(
                     attributes.resource,
-                    self.views.kind_of(attributes.resource, subresource),
+                    self.converter.kind_of(attributes.resource, subresource),
                     subresource,
                     prefix="request",
                 ),

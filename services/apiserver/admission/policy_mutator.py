@@ -31,8 +31,8 @@ from .policy_matching import Case, Cases, misconfiguration_message, refusal
 class PolicyMutator(Cases[MutatingPolicy]):
     """Applies mutating policies to objects.
 
-    The base class finds the `matching_cases` and builds their CEL `variables`. Its `views` convert
-    objects between the request's API version and the version that a policy matches.
+    The base class finds the `matching_cases` and builds their CEL `variables`. Its `converter`
+    converts objects between the request's API version and the version that a policy matches.
 
     `run_decision(function)` calls a synchronous function. If the function lacks an input, such as
     an authorizer's answer, that input is fetched and the function is called again.
@@ -45,12 +45,12 @@ class PolicyMutator(Cases[MutatingPolicy]):
 
         Raises ApiError if any of them fails.
         """
-        rounds = attributes.rounds
+        is_second_round = attributes.rounds.is_second
         checks = AuthorizerChecks(self.settings.authorizers(), attributes)
         # This record lasts across both rounds. It remembers which cases have run, and marks them as
         # due again when a later case or another plugin changes the object.
-        invocations = rounds.of("MutatingAdmissionPolicy")
-        invocations.begin(attributes.new, is_second=rounds.is_second)
+        reinvocations = attributes.rounds.of("MutatingAdmissionPolicy")
+        reinvocations.begin(attributes.new, is_second=is_second_round)
         shared_variables: Json | None = None
         failures: list[str] = []
         # All cases are matched first, so that one policy's mutation does not select another.
@@ -64,8 +64,8 @@ class PolicyMutator(Cases[MutatingPolicy]):
             if shared_variables is None:
                 shared_variables = await self.shared_variables(attributes, checks)
             # The prefix names the policy and the binding, so with the param it identifies the case.
-            key = f"{prefix}{_param_key(case.param)}"
-            if attributes.new is None or (rounds.is_second and not invocations.is_due(key)):
+            case_id = f"{prefix}{_param_key(case.param)}"
+            if attributes.new is None or (is_second_round and not reinvocations.is_due(case_id)):
                 continue
             before = orjson.dumps(attributes.new)
             faults = await self._apply_policy(case, attributes, shared_variables)
@@ -73,12 +73,12 @@ class PolicyMutator(Cases[MutatingPolicy]):
                 failures += [f"{prefix}{fault}" for fault in faults]
             has_changed = orjson.dumps(attributes.new) != before
             if has_changed:
-                rounds.needs_reinvocation = True
+                attributes.rounds.needs_reinvocation = True
             is_reinvocable = case.hook.policy.is_reinvocable
-            invocations.record_invocation(
-                key, is_reinvocable=is_reinvocable, has_changed=has_changed
+            reinvocations.record_invocation(
+                case_id, is_reinvocable=is_reinvocable, has_changed=has_changed
             )
-        invocations.end(attributes.new)
+        reinvocations.end(attributes.new)
         if failures:
             raise refusal(
                 attributes,
@@ -104,31 +104,31 @@ class PolicyMutator(Cases[MutatingPolicy]):
                 return []
         except Fault as error:
             return [str(error)]
-        type_ = self.views.type_of(case.resource, attributes.subresource)
+        schema = self.converter.type_of(case.resource, attributes.subresource)
         for mutation in policy.mutations:
             # Build the variables again, so that this mutation sees the result of the last one.
             variables = await self.variables(case, attributes, shared_variables)
             try:
-                apply_mutation = partial(policy.changed, mutation, variables, type_)
+                apply_mutation = partial(policy.changed, mutation, variables, schema)
                 mutated = await run_decision(apply_mutation)
                 if mutated is not variables["object"]:
-                    await self._replace_object(mutated, type_, case.resource, attributes)
+                    await self._replace_object(mutated, schema, case.resource, attributes)
             except Fault as error:
                 faults.append(str(error))
         return faults
 
     async def _replace_object(
-        self, mutated: Json, type_: Type, resource: Resource, attributes: Attributes
+        self, mutated: Json, schema: Type, resource: Resource, attributes: Attributes
     ) -> None:
         """Replace the request's object with the mutated one, and apply defaults."""
         tree: Json = orjson.loads(orjson.dumps(mutated))  # a deep copy
         try:
-            # Check the object against the schema `type_`, as if a client had sent it.
-            tree = normalised(tree, type_, FieldValidation.IGNORE).tree
+            # Check the object against its schema, as if a client had sent it.
+            tree = normalised(tree, schema, FieldValidation.IGNORE).tree
         except ApiError as error:
             raise Fault(error.message) from None
         convert = partial(
-            self.views.convert,
+            self.converter.convert,
             tree,
             attributes.subresource,
             source=resource,
@@ -138,7 +138,7 @@ class PolicyMutator(Cases[MutatingPolicy]):
         assert converted is not None
         assert attributes.new is not None
         if attributes.subresource != "scale":  # the resource's defaults do not fit a Scale
-            strategy = strategies.of(self.views.served(attributes.resource))
+            strategy = strategies.of(self.converter.served(attributes.resource))
             strategy.default(converted)
         attributes.new.clear()
         attributes.new.update(converted)

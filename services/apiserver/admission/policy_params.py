@@ -49,16 +49,15 @@ class PolicyParamAccess:
         user = attributes.user
         new = attributes.new
         old = attributes.old
-        policy_resource = _POLICY_BY_BINDING.get(
-            attributes.resource.plural
-        )  # None unless this is a binding
-        field = "spec.paramRef" if policy_resource else "spec.paramKind"
+        policy_resource = _POLICY_BY_BINDING.get(attributes.resource.plural)
+        is_binding = policy_resource is not None
+        field = "spec.paramRef" if is_binding else "spec.paramKind"
         if user is None or MASTERS in user.groups or trees.at(new, field) is None:
             return
         if all(trees.at(new, path) == trees.at(old, path) for path in (field, "spec.policyName")):
             return  # the update refers to the same params as before
         params = trees.members(new, field)
-        if policy_resource:
+        if policy_resource is not None:
             # The kind of the params is in the binding's policy, which may have just been written.
             # Wait until the watch caches have all acknowledged writes, then read it from there.
             await self._caches.catch_up()
@@ -66,12 +65,14 @@ class PolicyParamAccess:
             entry = self._caches.of(policy_resource).get(key)
             policy = entry.tree() if entry else None
             kind = trees.members(policy, "spec.paramKind")
-            access = self._access(kind, trees.text(params, "namespace"), trees.text(params, "name"))
+            access = self._read_access(
+                kind, trees.text(params, "namespace"), trees.text(params, "name")
+            )
             detail = (
                 f'does not have "{access.verb}" permission on the object referenced by paramRef'
             )
         else:
-            access = self._access(kind=params, namespace=ALL, name=ALL)
+            access = self._read_access(kind=params, namespace=ALL, name=ALL)
             detail = (
                 'must have "get" permission on all objects of the referenced paramKind '
                 f"(kind={params['kind']}, apiVersion={params['apiVersion']})"
@@ -83,7 +84,7 @@ class PolicyParamAccess:
     def cache_key(self, attributes: Attributes) -> None:
         """Return None, so that the verdict is never cached: every write must be authorized."""
 
-    def _access(self, kind: Json, namespace: str, name: str) -> Access:
+    def _read_access(self, kind: Json, namespace: str, name: str) -> Access:
         """Return the permission that a user needs to read params of this `paramKind`.
 
         If the server does not serve the kind, the user needs that permission on all resources.

@@ -12,7 +12,7 @@ from ..core.custom.kind import CustomResource
 from ..core.served_resources import ServedResources
 from ..writing.admission_chain import Attributes
 from .policies import VALIDATING
-from .views import Views
+from .version_converter import VersionConverter
 
 if TYPE_CHECKING:
     from pybernetes.cel.types import CelType
@@ -25,7 +25,7 @@ class PolicyTypes:
 
     def __init__(self, resources: ServedResources) -> None:
         self._resources = resources
-        self._views = Views(resources)
+        self._converter = VersionConverter(resources)
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         target = (resource.group, resource.plural, subresource)
@@ -68,7 +68,7 @@ class PolicyTypes:
 
         from ..core.custom import rule_types
 
-        resource_type = self._views.served(resource)
+        resource_type = self._converter.served(resource)
         if not isinstance(resource_type, CustomResource):
             return cel_types.declare(resource_type.type)
         schema = resource_type.definition.schema(resource.version)

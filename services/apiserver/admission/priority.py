@@ -8,7 +8,7 @@ from ..core import trees
 from ..core.admission import priorities
 from ..core.resources.priorityclasses import SYSTEM_PRIORITIES
 from ..writing.admission_chain import Attributes
-from .summary import Objects, Summary
+from .summary import CachedSummary, Objects
 
 CLASSES: Final = Resource(
     "scheduling.k8s.io", "v1", "PriorityClass", "priorityclasses", namespaced=False
@@ -22,7 +22,7 @@ class Priority:
 
     def __init__(self, objects: Objects) -> None:
         self._objects = objects
-        self._classes = Summary(objects, CLASSES, priorities.classes)
+        self._classes = CachedSummary(objects, CLASSES, priorities.classes)
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         if resource.plural == CLASSES.plural and resource.group == CLASSES.group:

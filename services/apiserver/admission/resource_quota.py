@@ -79,13 +79,16 @@ class ResourceQuota:
     def _charge(self, namespace: str, attributes: Attributes) -> None:
         """Add the updated quotas to the write's transaction. Raises RefusedError."""
         assert attributes.new is not None
-        quotas_by_name = {trees.name_of(tree): (key, tree) for key, tree in self._quotas(namespace)}
+        quotas_by_name = {
+            trees.name_of(quota_tree): (key, quota_tree)
+            for key, quota_tree in self._latest_quotas(namespace)
+        }
         group_resource = (attributes.resource.group, attributes.resource.plural)
         usage = None  # `charging.charge` then computes the usage from the object
         if group_resource == quota.DEVICE_CLAIMS:
             usage = self._claim_usage(namespace, attributes)
         changed = charging.charge(
-            quotas=[tree for _, tree in quotas_by_name.values()],
+            quotas=[quota_tree for _, quota_tree in quotas_by_name.values()],
             group_resource=group_resource,
             new=attributes.new,
             old=attributes.old,
@@ -94,11 +97,11 @@ class ResourceQuota:
             usage=usage,
         )
         attributes.charge.updates = {}
-        for tree in changed:
-            key, before = quotas_by_name[trees.name_of(tree)]
+        for quota_tree in changed:
+            key, stored_quota = quotas_by_name[trees.name_of(quota_tree)]
             # The update is conditional on the revision at which the quota was read.
-            revision = int(trees.text(before, "metadata.resourceVersion"))
-            attributes.charge.updates[key] = KeyValue(key, value_of(tree), revision)
+            revision = int(trees.text(stored_quota, "metadata.resourceVersion"))
+            attributes.charge.updates[key] = KeyValue(key, value_of(quota_tree), revision)
 
     def _claim_usage(self, namespace: str, attributes: Attributes) -> quota.Amounts:
         """Return the usage of a new ResourceClaim, including extended resources."""
@@ -113,12 +116,12 @@ class ResourceQuota:
         claim_usage = quota.usage(quota.DEVICE_CLAIMS, claim, now)
         return device_quota.with_extended(claim_usage, extended_resource_by_class, charged)
 
-    def _charged_pod(self, namespace: str, claims: Resource, claim: Json) -> Json | None:
+    def _charged_pod(self, namespace: str, claim_resource: Resource, claim: Json) -> Json | None:
         """Return the pod that was already charged for a ResourceClaim's extended resources.
 
         None if the claim is not for a pod's extended resources, or the pod has another such claim.
         """
-        if (owner := _pod_of(claim)) is None:
+        if (owner := _owning_pod(claim)) is None:
             return None
         pod_name, pod_uid = owner
         entry = self._caches.of(PODS).get(paths.key(PODS, namespace, pod_name))
@@ -127,9 +130,10 @@ class ResourceQuota:
         pod = entry.tree()
         if trees.text(pod, "metadata.uid") != pod_uid:
             return None
-        prefix = paths.collection(claims, namespace)
-        others = self._caches.of(claims).select(prefix, Selection(namespace))
-        return None if any(_pod_of(other.tree()) == owner for other in others) else pod
+        prefix = paths.collection(claim_resource, namespace)
+        existing_claims = self._caches.of(claim_resource).select(prefix, Selection(namespace))
+        has_other_claim = any(_owning_pod(other.tree()) == owner for other in existing_claims)
+        return None if has_other_claim else pod
 
     def cache_key(self, attributes: Attributes) -> str | None:
         """Return the key under which this plugin's result may be cached, or None to forbid caching.
@@ -145,17 +149,20 @@ class ResourceQuota:
             return False
         return any(cache.select(paths.collection(QUOTAS, namespace), Selection(namespace)))
 
-    def _quotas(self, namespace: str) -> Iterator[tuple[str, Json]]:
+    def _latest_quotas(self, namespace: str) -> Iterator[tuple[str, Json]]:
         """Yield the key and the latest known version of each quota."""
         cache = self._caches.of(QUOTAS)
         for entry in cache.select(paths.collection(QUOTAS, namespace), Selection(namespace)):
-            newer = self._recent_writes.get(entry.key)
-            if newer is None or newer.revision < entry.revision:
+            recent_write = self._recent_writes.get(entry.key)
+            if recent_write is None or recent_write.revision < entry.revision:
                 yield entry.key, entry.tree()
-            elif newer.value:  # empty if the quota was deleted
-                yield entry.key, orjson.loads(with_version(newer.value, newer.revision))
+            elif recent_write.value:  # empty if the quota was deleted
+                yield (
+                    entry.key,
+                    orjson.loads(with_version(recent_write.value, recent_write.revision)),
+                )
 
-    def _record_write(self, item: KeyValue) -> None:
+    def _record_write(self, written_quota: KeyValue) -> None:
         """Record the latest written version of a quota."""
         if len(self._recent_writes) >= RECENT_WRITES_MAX:
             cache_revision = self._caches.revision
@@ -164,10 +171,10 @@ class ResourceQuota:
                 for key, write in self._recent_writes.items()
                 if write.revision > cache_revision
             }
-        self._recent_writes[item.key] = item
+        self._recent_writes[written_quota.key] = written_quota
 
 
-def _pod_of(claim: Json) -> tuple[str, str] | None:
+def _owning_pod(claim: Json) -> tuple[str, str] | None:
     """Return name and UID of the pod for whose extended resources a ResourceClaim was created."""
     if trees.annotations_of(claim).get(device_claims.EXTENDED_CLAIM) == "true":
         for ref in trees.items(claim, "metadata.ownerReferences"):

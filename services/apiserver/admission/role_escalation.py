@@ -17,11 +17,11 @@ from ..core.auth.grants import ALL, Access, Grant, PathGrant, ResourceGrant
 from ..core.resource import Requester
 from ..writing.admission_chain import Attributes
 
-_EVERYTHING = (
+_CLUSTER_ADMIN_GRANTS = (
     ResourceGrant(verbs=(ALL,), groups=(ALL,), resources=(ALL,)),
     PathGrant(verbs=(ALL,), paths=(ALL,)),
 )
-"""The permissions of cluster-admin. A grant is the parsed form of an RBAC rule."""
+"""A grant is the parsed form of an RBAC rule."""
 _GC_FIELDS = ("ownerReferences", "finalizers", "managedFields", "resourceVersion")
 """Metadata fields changed by garbage collection, or as a side effect of any update."""
 
@@ -49,38 +49,38 @@ class RoleEscalation:
         access = _bind_access(attributes, new) if is_binding else _escalate_access(attributes)
         if (await self._authorizers.authorize(user, access)).allowed:
             return
-        denial = self._refusal(user, attributes, new, old)
+        denial = self._escalation_error(user, attributes, new, old)
         if denial is not None:
             await self._rbac.refresh()  # the role, or the user's own binding, may be new
-            denial = self._refusal(user, attributes, new, old)
+            denial = self._escalation_error(user, attributes, new, old)
         if denial is not None:
             raise denial
 
     def cache_key(self, attributes: Attributes) -> None:
         """Not cacheable: every write is checked."""
 
-    def _refusal(
+    def _escalation_error(
         self, user: Requester, attributes: Attributes, new: Json, old: Json | None
     ) -> ApiError | None:
         """Return the error if the user lacks a permission that the object grants; else None."""
         policy = self._rbac.policy
-        if reference := new.get("roleRef"):
-            is_local = reference["kind"] == "Role"
-            role = (attributes.namespace if is_local else "", reference["name"])
+        if role_ref := new.get("roleRef"):
+            is_namespaced_role = role_ref["kind"] == "Role"
+            role = (attributes.namespace if is_namespaced_role else "", role_ref["name"])
             requested = policy.grants_of(role)
             if requested is None:
-                resource = KINDS["roles" if is_local else "clusterroles"]
-                return errors.not_found(resource, reference["name"])
+                resource = KINDS["roles" if is_namespaced_role else "clusterroles"]
+                return errors.not_found(resource, role_ref["name"])
         else:
             requested = tuple(grants.of_rules(new.get("rules") or ()))
         held_grants = list(policy.grants(user, attributes.namespace))
         if missing := _uncovered(held_grants, requested):
             reason = escalation.refusal(user.name, user.groups, missing)
             return errors.forbidden(attributes.resource, attributes.name, reason)
-        aggregates = any(
+        has_aggregation_rule = any(
             trees.items(tree, "aggregationRule.clusterRoleSelectors") for tree in (new, old)
         )
-        if aggregates and _uncovered(held_grants, _EVERYTHING):
+        if has_aggregation_rule and _uncovered(held_grants, _CLUSTER_ADMIN_GRANTS):
             reason = "must have cluster-admin privileges to use the aggregationRule"
             return errors.forbidden(attributes.resource, attributes.name, reason)
         return None
@@ -102,13 +102,13 @@ def _escalate_access(attributes: Attributes) -> Access:
 
 
 def _bind_access(attributes: Attributes, new: Json) -> Access:
-    reference = new["roleRef"]
+    role_ref = new["roleRef"]
     return Access(
         verb="bind",
-        group=reference["apiGroup"],
-        resource="roles" if reference["kind"] == "Role" else "clusterroles",
+        group=role_ref["apiGroup"],
+        resource="roles" if role_ref["kind"] == "Role" else "clusterroles",
         namespace=attributes.namespace,
-        name=reference["name"],
+        name=role_ref["name"],
     )
 
 

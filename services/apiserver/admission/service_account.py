@@ -20,7 +20,7 @@ ACCOUNTS = Resource("", "v1", "ServiceAccount", "serviceaccounts", namespaced=Tr
 DEFAULT = "default"
 DEFAULT_WAIT_S = 1.5
 """How long a pod in a new namespace waits for the controller to create `default`."""
-_WRITES = (("create", ""), ("update", "ephemeralcontainers"))
+_HANDLED_WRITES = (("create", ""), ("update", "ephemeralcontainers"))
 """The (verb, subresource) pairs of the pod requests that the plugin handles."""
 
 
@@ -31,7 +31,10 @@ class ServiceAccount:
         self._caches = caches
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        return (resource.group, resource.plural) == ("", "pods") and (verb, subresource) in _WRITES
+        return (resource.group, resource.plural) == ("", "pods") and (
+            verb,
+            subresource,
+        ) in _HANDLED_WRITES
 
     async def admit(self, attributes: Attributes) -> None:
         """Give a new pod its ServiceAccount's name, token volume and imagePullSecrets.
@@ -44,7 +47,7 @@ class ServiceAccount:
             return
         spec = trees.ensure(pod, "spec")
         spec["serviceAccountName"] = spec["serviceAccount"] = _account_name(spec)
-        account_volumes.complete(pod, await self._account_of(attributes))
+        account_volumes.complete(pod, await self._require_account(attributes))
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden if the pod uses a Secret or a ServiceAccount that it may not use."""
@@ -56,7 +59,7 @@ class ServiceAccount:
             if attributes.subresource:  # the rest was admitted before, and cannot be changed
                 added = trees.items(pod, "spec.ephemeralContainers")
                 pod = {"spec": {"ephemeralContainers": added}}
-            violations = mountable_secrets.violations(pod, await self._account_of(attributes))
+            violations = mountable_secrets.violations(pod, await self._require_account(attributes))
         if violation := next(violations, ""):
             raise attributes.forbidden(violation)
 
@@ -71,9 +74,9 @@ class ServiceAccount:
         entry = self._caches.of(ACCOUNTS).get(key)
         return entry.revision if entry is not None else None
 
-    async def _account_of(self, attributes: Attributes) -> Json:
+    async def _require_account(self, attributes: Attributes) -> Json:
         name = _account_name(trees.members(attributes.new, "spec"))
-        account = await self._account(attributes.namespace, name)
+        account = await self._find_account(attributes.namespace, name)
         if account is None:
             raise attributes.forbidden(
                 f"error looking up service account {attributes.namespace}/{name}: "
@@ -81,7 +84,7 @@ class ServiceAccount:
             )
         return account
 
-    async def _account(self, namespace: str, name: str) -> Json | None:
+    async def _find_account(self, namespace: str, name: str) -> Json | None:
         """Return a ServiceAccount, or None. A missing `default` is waited for briefly."""
         cache = self._caches.of(ACCOUNTS)
         key = paths.key(ACCOUNTS, namespace, name)

@@ -1,7 +1,7 @@
 """How admission plugins read the cluster's objects.
 
-`Objects` gives them the watch caches. A `Summary` is a value computed from all objects of a
-resource, such as the default IngressClass, and is cached until one of them changes.
+`Objects` gives them the watch caches. A `CachedSummary` is a value computed from all objects of a
+resource, such as the default IngressClass, and is kept until one of them changes.
 """
 
 from collections.abc import Callable, Iterable
@@ -43,7 +43,7 @@ class Manifests:
             listener()
 
 
-class Summary(Generic[T]):
+class CachedSummary(Generic[T]):
     """A lazily computed value over all objects of a resource.
 
     `compute` gets the objects from manifest files first, and then the stored ones.
@@ -58,7 +58,7 @@ class Summary(Generic[T]):
     ) -> None:
         self._resource = resource
         self._manifests = manifests or Manifests()
-        self._manifests.listeners.append(self.forget)
+        self._manifests.listeners.append(self.invalidate)
         self._cache = objects.of(resource)
         self._prefix = paths.prefix(resource)
         self._compute = compute
@@ -66,7 +66,7 @@ class Summary(Generic[T]):
         """`[value]`, or `[]` if it must be computed. It is a list because the value may be None."""
         self.changes = 0
         """A change counter; the value is unchanged as long as the counter is."""
-        self._cache.listen(self.forget)
+        self._cache.listen(self.invalidate)
 
     def get(self) -> T:
         """Return the current value, computing it if needed."""
@@ -76,7 +76,7 @@ class Summary(Generic[T]):
             self._cached.append(self._compute(chain(static, (entry.tree() for entry in entries))))
         return self._cached[0]
 
-    def forget(self) -> None:
-        """Invalidate the value."""
+    def invalidate(self) -> None:
+        """Make the next `get` compute the value again."""
         self.changes += 1
         self._cached.clear()

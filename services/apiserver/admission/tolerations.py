@@ -23,8 +23,8 @@ from ..writing.admission_chain import Attributes
 from .namespace_lifecycle import namespace_of
 from .summary import Objects
 
-_DEFAULTS: Final = "scheduler.alpha.kubernetes.io/defaultTolerations"
-_ALLOWED: Final = "scheduler.alpha.kubernetes.io/tolerationsWhitelist"
+_DEFAULTS_ANNOTATION: Final = "scheduler.alpha.kubernetes.io/defaultTolerations"
+_ALLOWLIST_ANNOTATION: Final = "scheduler.alpha.kubernetes.io/tolerationsWhitelist"
 
 
 def _handles_pods(verb: str, resource: Resource, subresource: str) -> bool:
@@ -91,8 +91,8 @@ class PodTolerationRestriction:
 
     def __init__(self, objects: Objects, configuration: Mapping[str, Sequence[Json]]) -> None:
         self._objects = objects
-        self._default = configuration.get("default") or ()
-        self._allowed = configuration.get("whitelist") or ()
+        self._cluster_defaults = configuration.get("default") or ()
+        self._cluster_allowlist = configuration.get("whitelist") or ()
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         return _handles_pods(verb, resource, subresource)
@@ -104,8 +104,8 @@ class PodTolerationRestriction:
         spec = trees.ensure(pod, "spec")
         added: Sequence[Json] = ()
         if attributes.verb == "create":
-            annotated = await self._namespace_tolerations(attributes, _DEFAULTS)
-            added = self._default if annotated is None else annotated
+            from_namespace = await self._namespace_tolerations(attributes, _DEFAULTS_ANNOTATION)
+            added = self._cluster_defaults if from_namespace is None else from_namespace
         if qos_class(pod) != "BestEffort":
             key = well_known.MEMORY_PRESSURE
             added = [*added, {"key": key, "operator": "Exists", "effect": "NoSchedule"}]
@@ -116,11 +116,11 @@ class PodTolerationRestriction:
     async def validate(self, attributes: Attributes) -> None:
         """Raise Unexplained if the namespace's allowlist, or else the cluster's, is violated."""
         pod_tolerations = trees.items(attributes.new, "spec.tolerations")
-        annotated: Sequence[Json] | None = ()
+        from_namespace: Sequence[Json] | None = ()
         if pod_tolerations:
-            annotated = await self._namespace_tolerations(attributes, _ALLOWED)
-        allowed = self._allowed if annotated is None else annotated
-        scope = "cluster" if annotated is None else "namespace"
+            from_namespace = await self._namespace_tolerations(attributes, _ALLOWLIST_ANNOTATION)
+        allowed = self._cluster_allowlist if from_namespace is None else from_namespace
+        scope = "cluster" if from_namespace is None else "namespace"
         if not tolerations.are_allowed(pod_tolerations, allowed):
             raise Unexplained(
                 "pod tolerations (possibly merged with namespace default tolerations) conflict "

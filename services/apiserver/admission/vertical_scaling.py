@@ -50,11 +50,13 @@ class VerticalScaling:
         if not autoscalers or well_known.MIRROR_POD in trees.annotations_of(pod):
             return
         owners = set(self._owners(pod, attributes.namespace))
-        for vpa in sorted((entry.tree() for entry in autoscalers), key=_age):
+        for vpa in sorted((entry.tree() for entry in autoscalers), key=_oldest_first):
             target = _group_kind_name(trees.members(vpa, "spec.targetRef"))
             if target in owners and vertical_scaling.mode_of(vpa) != "Off":
-                ranges = [entry.tree() for entry in self._entries_in(RANGES, attributes.namespace)]
-                _scale(pod, vpa, ranges)
+                limit_ranges = [
+                    entry.tree() for entry in self._entries_in(RANGES, attributes.namespace)
+                ]
+                _set_recommended_resources(pod, vpa, limit_ranges)
                 return
 
     def cache_key(self, attributes: Attributes) -> Hashable:
@@ -72,9 +74,7 @@ class VerticalScaling:
         return [*cache.select(paths.collection(resource, namespace), Selection(namespace))]
 
     def _owners(self, pod: Json, namespace: str) -> Iterator[tuple[str, str, str]]:
-        """Yield the group, kind and name of the pod's controller, then of its controller, and so
-        on.
-        """
+        """Yield the group, kind and name of each controller above a pod, the nearest first."""
         obj: Json | None = pod
         while obj is not None:
             refs = trees.items(obj, "metadata.ownerReferences")
@@ -90,11 +90,11 @@ class VerticalScaling:
             obj = entry.tree() if entry is not None else None
 
 
-def _scale(pod: Json, vpa: Json, ranges: Sequence[Json]) -> None:
+def _set_recommended_resources(pod: Json, vpa: Json, limit_ranges: Sequence[Json]) -> None:
     """Set the recommended resources in place, within the LimitRanges, and annotate the pod."""
     updates = []
     for number, container in enumerate(trees.items(pod, "spec.containers")):
-        resources = vertical_scaling.resources_of(container, vpa, ranges)
+        resources = vertical_scaling.resources_of(container, vpa, limit_ranges)
         if resources is not None:
             container["resources"] = resources
             parts = [f"{name} request" for name in sorted(resources["requests"])]
@@ -105,8 +105,7 @@ def _scale(pod: Json, vpa: Json, ranges: Sequence[Json]) -> None:
         trees.ensure(metadata, "annotations")[UPDATES] = text
 
 
-def _age(vpa: Json) -> tuple[str, str]:
-    """Sort key: the oldest VPA of a workload wins."""
+def _oldest_first(vpa: Json) -> tuple[str, str]:
     return trees.text(vpa, "metadata.creationTimestamp"), trees.name_of(vpa)
 
 

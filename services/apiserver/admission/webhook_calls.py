@@ -1,8 +1,7 @@
 """Calls admission webhooks: matches selectors, sends the review and handles the response.
 
 An `Invocation` pairs a webhook (`hook`) whose rules match the request with the version of the
-resource that the webhook wants to receive. `Views` converts objects to that version.
-`request_notes` collects the audit annotations and the warnings of the current request.
+resource that the webhook wants to receive.
 
 This module is imported only when the first webhook is configured.
 
@@ -29,7 +28,7 @@ from ..writing.admission_chain import Attributes
 from ..writing.decision_runner import run_decision
 from ..writing.namespaces import NAMESPACES
 from .namespace_lifecycle import namespace_entry
-from .views import Views
+from .version_converter import VersionConverter
 from .webhook_settings import WebhookSettings
 
 if TYPE_CHECKING:
@@ -55,15 +54,15 @@ class WebhookCalls:
 
     def __init__(self, settings: WebhookSettings, stage: str) -> None:
         """`stage` is ADMIT or "validating". It is also the `type` label of the metrics."""
-        self.views = Views(settings.resources)
+        self.converter = VersionConverter(settings.resources)
         self._settings = settings
         self._stage = stage
-        self._conditions: dict[str, tuple[Hook, Conditions]] = {}
+        self._compiled_conditions: dict[str, tuple[Hook, Conditions]] = {}
         """By webhook ID: the `Hook` that its matchConditions were compiled from, and the result."""
 
-    def forget(self) -> None:
-        """Drop the compiled match conditions after a configuration changed."""
-        self._conditions.clear()
+    def drop_compiled_conditions(self) -> None:
+        """Make the next requests compile their webhooks' matchConditions again."""
+        self._compiled_conditions.clear()
 
     async def matches_request(self, invocation: Invocation[Hook], attributes: Attributes) -> bool:
         """Return whether the selectors and matchConditions match. Raises NotFound, Forbidden."""
@@ -85,11 +84,11 @@ class WebhookCalls:
         from .webhook_conditions import Conditions
 
         hook = invocation.hook
-        cached_hook, conditions = self._conditions.get(hook.id) or (None, None)
+        cached_hook, conditions = self._compiled_conditions.get(hook.id) or (None, None)
         if conditions is None or cached_hook is not hook:
             conditions = Conditions(hook.config)
-            self._conditions[hook.id] = hook, conditions
-        request = await self._request(invocation, attributes)
+            self._compiled_conditions[hook.id] = hook, conditions
+        request = await self._admission_request(invocation, attributes)
         are_met = await conditions.are_met(request, attributes, self._settings.authorizers())
         if not are_met:
             self._settings.metrics.count_exclusion(
@@ -98,15 +97,15 @@ class WebhookCalls:
         return are_met
 
     async def invoke(
-        self, invocation: Invocation[Hook], attributes: Attributes, index: int
+        self, invocation: Invocation[Hook], attributes: Attributes, *, audit_index: int
     ) -> Verdict | None:
         """Call a webhook and return its verdict; None if the call failed open.
 
-        `index` is the webhook's position, for the audit annotation. Raises ApiError to reject the
-        request.
+        `audit_index` numbers the webhook in the audit annotation of such a failure. Raises ApiError
+        to reject the request.
         """
         hook = invocation.hook
-        labels = (hook.name, self._stage, attributes.verb.upper())
+        metric_labels = (hook.name, self._stage, attributes.verb.upper())
         metrics = self._settings.metrics
         clock = self._settings.clock
         started_s = clock.monotonic_s()
@@ -114,12 +113,12 @@ class WebhookCalls:
         is_rejected = True
         try:
             verdict = await self._send_review(invocation, attributes)
-            self._record(hook, attributes)
+            self._report_outcome(hook, attributes)
             if not verdict.is_allowed:
                 denial = reviews.refusal(hook.name, verdict.status)
                 code = denial.http_code
                 # "no_error" is Kubernetes' label for a denial, as opposed to a failed call.
-                metrics.count_rejection(labels, "no_error", code)
+                metrics.count_rejection(metric_labels, "no_error", code)
                 raise denial
             code = 200
             is_rejected = False
@@ -127,27 +126,30 @@ class WebhookCalls:
         except _CallError as failure:
             code = failure.code
             text = f'failed calling webhook "{hook.name}": {failure}'
-            self._record(hook, attributes, str(failure))
+            self._report_outcome(hook, attributes, error=str(failure))
             is_rejected = not hook.may_fail  # `may_fail` means failurePolicy: Ignore
             if is_rejected:
-                metrics.count_rejection(labels, "calling_webhook_error", code)
+                metrics.count_rejection(metric_labels, "calling_webhook_error", code)
                 raise internal_error(text) from None
             log.warning("webhook call failed", why=text)
             metrics.count_fail_open(hook.name, self._stage)
-            kind = "mutation" if self._stage == ADMIT else "validating"
-            round_ = int(attributes.rounds.is_second)  # 1 for a reinvocation
-            key = f"failed-open.{kind}.webhook.admission.k8s.io/round_{round_}_index_{index}"
-            request_notes.annotate(key, hook.name)
+            self._annotate_failed_open(hook, attributes, audit_index)
             return None
         finally:
             seconds = clock.monotonic_s() - started_s
-            metrics.observe_call(labels, seconds, code, is_rejected=is_rejected)
+            metrics.observe_call(metric_labels, seconds, code, is_rejected=is_rejected)
 
-    def _record(self, hook: Hook, attributes: Attributes, error: str = "") -> None:
+    def _annotate_failed_open(self, hook: Hook, attributes: Attributes, index: int) -> None:
+        kind = "mutation" if self._stage == ADMIT else "validating"
+        round_number = int(attributes.rounds.is_second)
+        key = f"failed-open.{kind}.webhook.admission.k8s.io/round_{round_number}_index_{index}"
+        request_notes.annotate(key, hook.name)
+
+    def _report_outcome(self, hook: Hook, attributes: Attributes, error: str = "") -> None:
         """Report a call's outcome, for the Events on the webhook's configuration."""
-        stage = "mutating" if self._stage == ADMIT else "validating"
+        prefix = "mutating" if self._stage == ADMIT else "validating"
         outcome = Outcome(
-            plural=f"{stage}webhookconfigurations",
+            plural=f"{prefix}webhookconfigurations",
             name=hook.configuration,
             webhook=hook.name,
             kind=attributes.resource.kind,
@@ -165,7 +167,7 @@ class WebhookCalls:
             version = reviews.version_of(hook.config)
         except ValueError as error:
             raise _CallError(str(error), BadRequest.http_code) from None
-        review = reviews.review(version, uid, await self._request(invocation, attributes))
+        review = reviews.review(version, uid, await self._admission_request(invocation, attributes))
         config = trees.members(hook.config, "clientConfig")
         try:
             response = await self._settings.webhooks.call(config, review, hook.timeout_s)
@@ -188,22 +190,30 @@ class WebhookCalls:
         # `convert` cannot await. If it needs a webhook's response, `run_decision` fetches that and
         # calls it again.
         return await run_decision(
-            partial(self.views.convert, obj, attributes.subresource, source, target)
+            partial(self.converter.convert, obj, attributes.subresource, source, target)
         )
 
-    async def _request(self, invocation: Invocation[Hook], attributes: Attributes) -> Json:
+    async def _admission_request(
+        self, invocation: Invocation[Hook], attributes: Attributes
+    ) -> Json:
         """Build the AdmissionRequest for a webhook."""
-        target = invocation.resource
+        hook_resource = invocation.resource
         subresource = attributes.subresource
-        kind_of = self.views.kind_of
+        kind_of = self.converter.kind_of
         namespace = attributes.namespace
         if (attributes.resource.group, attributes.resource.plural) == NAMESPACES_GROUP_RESOURCE:
             namespace = attributes.name
-        new = await self.convert_object(attributes.new, attributes, attributes.resource, target)
-        old = await self.convert_object(attributes.old, attributes, attributes.resource, target)
+        new = await self.convert_object(
+            attributes.new, attributes, attributes.resource, hook_resource
+        )
+        old = await self.convert_object(
+            attributes.old, attributes, attributes.resource, hook_resource
+        )
         identity = {"name": attributes.name, "namespace": namespace}
         return {
-            **reviews.resource_fields(target, kind_of(target, subresource), subresource),
+            **reviews.resource_fields(
+                hook_resource, kind_of(hook_resource, subresource), subresource
+            ),
             **reviews.resource_fields(
                 attributes.resource,
                 kind_of(attributes.resource, subresource),
@@ -214,8 +224,8 @@ class WebhookCalls:
             "operation": attributes.verb.upper(),
             "userInfo": reviews.user_info(attributes.user),
             # Go writes some unset fields as null, so webhooks get those nulls here too.
-            "object": self.views.with_nulls(new, subresource, target),
-            "oldObject": self.views.with_nulls(old, subresource, target, is_old=True),
+            "object": self.converter.with_nulls(new, subresource, hook_resource),
+            "oldObject": self.converter.with_nulls(old, subresource, hook_resource, is_old=True),
             "dryRun": attributes.dry_run,
             "options": _options(attributes),
         }

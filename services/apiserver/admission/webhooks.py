@@ -1,10 +1,7 @@
 """The MutatingAdmissionWebhook and ValidatingAdmissionWebhook admission plugins.
 
-The matching resources are computed when a configuration changes, so requests that no webhook
-matches skip these plugins.
-
-`Attributes` describes the request under admission. An `Invocation` is a webhook whose rules match
-it, with the API version in which that webhook wants the object. A `Verdict` is its response.
+An `Invocation` is a webhook whose rules match a request, with the API version in which that webhook
+wants the object. The modules that parse and call webhooks are imported only once one is configured.
 """
 
 from collections.abc import Iterable, Sequence
@@ -24,7 +21,7 @@ from ..core import request_notes, trees
 from ..core.admission.matching import RequestTarget
 from ..wire.decode import FieldValidation, normalised
 from ..writing.admission_chain import Attributes
-from .summary import Summary
+from .summary import CachedSummary
 from .webhook_settings import WebhookSettings
 
 if TYPE_CHECKING:
@@ -49,20 +46,28 @@ VALIDATING = Resource(
     "validatingwebhookconfigurations",
     namespaced=False,
 )
-_ANNOTATION = "mutation.webhook.admission.k8s.io/"
+_AUDIT_ANNOTATION_PREFIX = "mutation.webhook.admission.k8s.io/"
 
 
 class _Webhooks:
-    """Base class of both webhook plugins. `stage` labels the plugin's metrics."""
+    """Base class of both webhook plugins."""
 
-    def __init__(self, settings: WebhookSettings, configurations: Resource, stage: str) -> None:
+    def __init__(
+        self, settings: WebhookSettings, configuration_resource: Resource, stage: str
+    ) -> None:
+        """`stage` labels the plugin's metrics."""
         self._settings = settings
         self._stage = stage
-        self._configurations = settings.objects.of(configurations)
-        self._hooks = Summary(settings.objects, configurations, self._read, settings.manifests)
-        """Caches the result of `_read` until a configuration changes or `forget` is called."""
+        self._configuration_cache = settings.objects.of(configuration_resource)
+        self._cached_hooks = CachedSummary(
+            settings.objects,
+            configuration_resource,
+            compute=self._load_hooks,
+            manifests=settings.manifests,
+        )
         # When a CRD changes, the webhooks may match other versions of its resource.
-        settings.resources.custom.listeners.append(lambda before, after: self._hooks.forget())
+        crd_listeners = settings.resources.custom.listeners
+        crd_listeners.append(lambda before, after: self._cached_hooks.invalidate())
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         """Return whether the rules of any webhook match such requests."""
@@ -76,10 +81,10 @@ class _Webhooks:
         from .webhook_calls import WebhookCalls
 
         calls = WebhookCalls(self._settings, self._stage)
-        self._configurations.listen(calls.forget)  # a change drops the compiled match conditions
+        self._configuration_cache.listen(calls.drop_compiled_conditions)
         return calls
 
-    def _read(self, configurations: Iterable[Json]) -> "Hooks | None":
+    def _load_hooks(self, configurations: Iterable[Json]) -> "Hooks | None":
         """Return the configurations' webhooks, if any, and drop the metrics of deleted ones."""
         current = list(configurations)
         names = {hook["name"] for config in current for hook in trees.items(config, "webhooks")}
@@ -91,9 +96,11 @@ class _Webhooks:
         return Hooks(current)
 
     def _invocations(self, target: RequestTarget) -> "Sequence[Invocation[Hook]]":
-        hooks = self._hooks.get()
-        # `equivalents` finds a resource's other versions, for `matchPolicy: Equivalent`.
-        return () if hooks is None else hooks.invocations(target, self._calls.views.equivalents)
+        hooks = self._cached_hooks.get()
+        if hooks is None:
+            return ()
+        # With `matchPolicy: Equivalent`, a rule also matches the other versions of its resource.
+        return hooks.invocations(target, self._calls.converter.equivalents)
 
 
 class MutatingWebhooks(_Webhooks):
@@ -102,42 +109,43 @@ class MutatingWebhooks(_Webhooks):
     name = "MutatingAdmissionWebhook"
 
     def __init__(self, settings: WebhookSettings) -> None:
-        super().__init__(settings, MUTATING, "admit")
+        super().__init__(settings, MUTATING, stage="admit")
 
     async def admit(self, attributes: Attributes) -> None:
         """Call the webhooks, and raise the ApiError of the first that rejects the request or fails.
 
-        If any of them changes the object, admission runs a second round. That calls only the
-        webhooks with `reinvocationPolicy: IfNeeded` after whose call the object has changed.
+        If any of them changes the object, the admission chain calls this method a second time. A
+        webhook is then due again only if it has `reinvocationPolicy: IfNeeded`, and the object has
+        changed since its first call.
         """
-        rounds = attributes.rounds
-        state = rounds.of(self.name)  # tracks which webhooks are due in the second round
-        state.begin(attributes.new, is_second=rounds.is_second)
+        is_second_round = attributes.rounds.is_second
+        reinvocations = attributes.rounds.of(self.name)
+        reinvocations.begin(attributes.new, is_second=is_second_round)
         target = RequestTarget(attributes.verb, attributes.resource, attributes.subresource)
         for invocation in self._invocations(target):
             hook = invocation.hook
-            if rounds.is_second and not state.is_due(hook.id):
+            if is_second_round and not reinvocations.is_due(hook.id):
                 continue
             if not await self._calls.matches_request(invocation, attributes):
                 continue
             with request_notes.waiting(monotonic):  # this time is not the API server's latency
-                verdict = await self._calls.invoke(invocation, attributes, hook.index)
+                verdict = await self._calls.invoke(invocation, attributes, audit_index=hook.index)
             has_changed = False
             if verdict is not None:  # None if the call failed, with `failurePolicy: Ignore`
                 has_changed = await self._apply_patch(invocation, attributes, verdict)
             if has_changed:
-                rounds.needs_reinvocation = True
-            state.record_invocation(
+                attributes.rounds.needs_reinvocation = True
+            reinvocations.record_invocation(
                 hook.id, is_reinvocable=hook.is_reinvocable, has_changed=has_changed
             )
-            annotation = {
+            audit_annotation = {
                 "configuration": hook.configuration,
                 "webhook": hook.name,
                 "mutated": has_changed,
             }
-            key = f"{_ANNOTATION}round_{int(rounds.is_second)}_index_{hook.index}"
-            request_notes.annotate(key, orjson.dumps(annotation).decode())
-        state.end(attributes.new)
+            key = f"{_AUDIT_ANNOTATION_PREFIX}round_{int(is_second_round)}_index_{hook.index}"
+            request_notes.annotate(key, orjson.dumps(audit_annotation).decode())
+        reinvocations.end(attributes.new)
 
     async def _apply_patch(
         self, invocation: "Invocation[Hook]", attributes: Attributes, verdict: "Verdict"
@@ -157,21 +165,21 @@ class MutatingWebhooks(_Webhooks):
             )
         calls = self._calls
         # The patch refers to the object as the webhook got it: in its API version, and with nulls.
-        before = await calls.convert_object(new, attributes, attributes.resource, hook_resource)
-        before = calls.views.with_nulls(before, attributes.subresource, hook_resource)
+        sent_tree = await calls.convert_object(new, attributes, attributes.resource, hook_resource)
+        sent_tree = calls.converter.with_nulls(sent_tree, attributes.subresource, hook_resource)
         try:
-            patched = apply_json_patch(before, verdict.patch)
+            patched = apply_json_patch(sent_tree, verdict.patch)
             tree: Json = orjson.loads(orjson.dumps(patched))  # a deep copy
-            type_ = calls.views.type_of(hook_resource, attributes.subresource)
-            tree = normalised(tree, type_, FieldValidation.IGNORE).tree
+            schema = calls.converter.type_of(hook_resource, attributes.subresource)
+            tree = normalised(tree, schema, FieldValidation.IGNORE).tree
         except ApiError as error:
             raise internal_error(error.message) from None
-        after = await calls.convert_object(tree, attributes, hook_resource, attributes.resource)
-        assert after is not None
-        if equal(after, new):
+        new_tree = await calls.convert_object(tree, attributes, hook_resource, attributes.resource)
+        assert new_tree is not None
+        if equal(new_tree, new):
             return False
         new.clear()
-        new.update(after)
+        new.update(new_tree)
         return True
 
 
@@ -181,7 +189,7 @@ class ValidatingWebhooks(_Webhooks):
     name = "ValidatingAdmissionWebhook"
 
     def __init__(self, settings: WebhookSettings) -> None:
-        super().__init__(settings, VALIDATING, "validating")
+        super().__init__(settings, VALIDATING, stage="validating")
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise the ApiError of a webhook that rejects the request or fails."""
@@ -194,23 +202,25 @@ class ValidatingWebhooks(_Webhooks):
         if not matching:
             return
         with request_notes.waiting(monotonic):
+            # Unlike for mutating webhooks, the audit index counts only those that match.
             async with TaskGroup() as tasks:
-                calls = [
+                call_tasks = [
                     tasks.create_task(
-                        self._call_webhook(invocation, attributes, index), name="webhook"
+                        self._call_webhook(invocation, attributes, audit_index=position),
+                        name="webhook",
                     )
-                    for index, invocation in enumerate(matching)
+                    for position, invocation in enumerate(matching)
                 ]
-        for task in calls:
+        for task in call_tasks:
             if (denial := task.result()) is not None:
                 raise denial
 
     async def _call_webhook(
-        self, invocation: "Invocation[Hook]", attributes: Attributes, index: int
+        self, invocation: "Invocation[Hook]", attributes: Attributes, *, audit_index: int
     ) -> ApiError | None:
         """Call a webhook and return its error, if any. Raising it would cancel the other calls."""
         try:
-            await self._calls.invoke(invocation, attributes, index)
+            await self._calls.invoke(invocation, attributes, audit_index=audit_index)
         except ApiError as error:
             return error
         return None

@@ -50,7 +50,7 @@ class AuthorizationWebhook:
         """Return the webhook's decision. Requests that fail the matchConditions are not sent."""
         spec = spec_of(user, access)
         try:
-            if not self._matches(spec):
+            if not self._conditions_match(spec):
                 return _NO_OPINION
         except ValueError as error:
             log.warning("cannot evaluate a match condition", why=str(error))
@@ -62,13 +62,13 @@ class AuthorizationWebhook:
             if self._clock.monotonic_s() < expires_s:
                 return verdict
         try:
-            status = await self._review(spec)
+            status = await self._send_review(spec)
         except RemoteError as error:
             log.warning("authorization webhook call failed", why=str(error))
             return self._failure_verdict()
         is_denied = status.get("denied") is True
         is_allowed = status.get("allowed") is True and not is_denied
-        verdict = Verdict(is_allowed, trees.text(status, "reason"), denied=is_denied)
+        verdict = Verdict(allowed=is_allowed, reason=trees.text(status, "reason"), denied=is_denied)
         ttl_s = self._settings.allowed_s if verdict.allowed else self._settings.refused_s
         key_length = len(user_key) + len(access.path) + len(access.name)
         if ttl_s and key_length <= CHARACTERS_MAX:
@@ -83,7 +83,7 @@ class AuthorizationWebhook:
         """Return the verdict for a failure: a denial or no opinion, as the settings say."""
         return Verdict(allowed=False, denied=self._settings.denies_on_failure)
 
-    def _matches(self, spec: Json) -> bool:
+    def _conditions_match(self, spec: Json) -> bool:
         """Return whether all matchConditions are true. A false one takes precedence over errors."""
         first_error: ValueError | None = None
         for condition in self._settings.conditions:
@@ -96,7 +96,7 @@ class AuthorizationWebhook:
             raise first_error
         return True
 
-    async def _review(self, spec: Json) -> Json:
+    async def _send_review(self, spec: Json) -> Json:
         review = {
             "kind": "SubjectAccessReview",
             "apiVersion": f"authorization.k8s.io/{self._settings.version}",

@@ -76,8 +76,10 @@ class Authorizers:
         rule_sets = [authorizer.rules_for(user, namespace) for authorizer in self._chain]
         gaps = [rule_set.gap for rule_set in rule_sets if rule_set.gap]
         return Permissions(
-            tuple(dict.fromkeys(grant for rule_set in rule_sets for grant in rule_set.grants)),
-            f"[{', '.join(gaps)}]" if len(gaps) > 1 else "".join(gaps),
+            grants=tuple(
+                dict.fromkeys(grant for rule_set in rule_sets for grant in rule_set.grants)
+            ),
+            gap=f"[{', '.join(gaps)}]" if len(gaps) > 1 else "".join(gaps),
         )
 
 

@@ -92,7 +92,7 @@ class Callers:
             if (user := self._proxy.user_of(certificate, headers)) is not None:
                 peer.authenticated()
                 return user
-        user, reason = self._certificate_user(peer)
+        user, rejection = self._certificate_user(peer)
         if user is not None:
             return user
         token = bearer(headers.get("authorization", "")) or token
@@ -104,11 +104,11 @@ class Callers:
                 peer.authenticated()
                 return user
             except Unauthorized as error:
-                reason = f"{reason}; {error.message}" if reason else error.message
+                rejection = f"{rejection}; {error.message}" if rejection else error.message
         # A request with rejected credentials has a reason, and never counts as anonymous.
-        if not reason and path is not None and self._anonymous.allows_path(path):
+        if not rejection and path is not None and self._anonymous.allows_path(path):
             return ANONYMOUS
-        log.info("authentication failed", path=path, why=reason or "no credentials")
+        log.info("authentication failed", path=path, why=rejection or "no credentials")
         raise Unauthorized("Unauthorized")
 
     def _certificate_user(self, peer: Peer) -> tuple[User | None, str]:

@@ -21,21 +21,22 @@ COST_MAX: Final = 1_000_000
 
 # The fields of the CEL object types. `object_of` takes a type's name and a function that looks up a
 # field by name, which is the `get` of one of these dictionaries.
-_USER: Final = {
+_USER_FIELDS: Final = {
     "username": Field("username", STRING),
     "uid": Field("uid", STRING),
     "groups": Field("groups", list_of(STRING)),
     "extra": Field("extra", map_of(STRING, list_of(STRING))),
 }
-_REQUIREMENT: Final = {
+_REQUIREMENT_FIELDS: Final = {
     "key": Field("key", STRING),
     "operator": Field("operator", STRING),
     "values": Field("values", list_of(STRING)),
 }
-_SELECTOR: Final = {
+_SELECTOR_FIELDS: Final = {
     "rawSelector": Field("rawSelector", STRING),
     "requirements": Field(
-        "requirements", list_of(object_of("kubernetes.SelectorRequirement", _REQUIREMENT.get))
+        "requirements",
+        list_of(object_of("kubernetes.SelectorRequirement", _REQUIREMENT_FIELDS.get)),
     ),
 }
 _RESOURCE_ATTRIBUTES: Final = {
@@ -44,19 +45,19 @@ _RESOURCE_ATTRIBUTES: Final = {
         for name in ("namespace", "verb", "group", "version", "resource", "subresource", "name")
     },
     "fieldSelector": Field(
-        "fieldSelector", object_of("kubernetes.FieldSelectorAttributes", _SELECTOR.get)
+        "fieldSelector", object_of("kubernetes.FieldSelectorAttributes", _SELECTOR_FIELDS.get)
     ),
     "labelSelector": Field(
-        "labelSelector", object_of("kubernetes.LabelSelectorAttributes", _SELECTOR.get)
+        "labelSelector", object_of("kubernetes.LabelSelectorAttributes", _SELECTOR_FIELDS.get)
     ),
 }
-_PATH: Final = {"path": Field("path", STRING), "verb": Field("verb", STRING)}
-_REQUEST: Final = {
+_PATH_FIELDS: Final = {"path": Field("path", STRING), "verb": Field("verb", STRING)}
+_REQUEST_FIELDS: Final = {
     "resourceAttributes": Field(
         "resourceAttributes", object_of("kubernetes.ResourceAttributes", _RESOURCE_ATTRIBUTES.get)
     ),
     "nonResourceAttributes": Field(
-        "nonResourceAttributes", object_of("kubernetes.NonResourceAttributes", _PATH.get)
+        "nonResourceAttributes", object_of("kubernetes.NonResourceAttributes", _PATH_FIELDS.get)
     ),
     "user": Field("user", STRING),
     "groups": Field("groups", list_of(STRING)),
@@ -65,8 +66,8 @@ _REQUEST: Final = {
 }
 _VARIABLES: Final = {
     "claims": map_of(STRING, DYN),
-    "request": object_of("kubernetes.SubjectAccessReviewSpec", _REQUEST.get),
-    "user": object_of("kubernetes.UserInfo", _USER.get),
+    "request": object_of("kubernetes.SubjectAccessReviewSpec", _REQUEST_FIELDS.get),
+    "user": object_of("kubernetes.UserInfo", _USER_FIELDS.get),
 }
 
 
@@ -75,16 +76,16 @@ class _Compiled:
 
     def __init__(self, program: Program, variable: str) -> None:
         self._program = program
-        self._variable = variable
+        self._variable_name = variable
 
     def mentions(self, variable: str, field: str) -> bool:
         """Return whether the expression selects a field of a variable."""
         return any(_selects(node, variable, field) for node in _nodes(self._program.tree))
 
-    def value(self, variable: Json) -> Any:
+    def value(self, variable_value: Json) -> Any:
         """Evaluate the expression, given the value of its variable. Raises ValueError."""
         try:
-            result, _cost = self._program.evaluate({self._variable: variable}, COST_MAX)
+            result, _cost = self._program.evaluate({self._variable_name: variable_value}, COST_MAX)
         except (EvaluationError, CostExceeded) as error:
             raise ValueError(str(error)) from None
         return result

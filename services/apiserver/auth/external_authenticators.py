@@ -27,8 +27,7 @@ from .token_webhook import TIMEOUT_S, VERSIONS, TokenWebhook
 
 TOKEN_TTL_S: Final = 10.0
 
-_Key = tuple[str, tuple[str, ...]]
-"""A token and its audiences."""
+_TokenAndAudiences = tuple[str, tuple[str, ...]]
 
 
 class TokenCache:
@@ -40,7 +39,7 @@ class TokenCache:
     def __init__(self, inner: TokenAuthenticator, clock: Clock) -> None:
         self._inner = inner
         self._clock = clock
-        self._cache: BoundedCache[_Key, tuple[Identified, float]] = BoundedCache()
+        self._cache: BoundedCache[_TokenAndAudiences, tuple[Identified, float]] = BoundedCache()
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
         """Return a token's user, or None for a kind of token that `inner` does not handle.
@@ -62,27 +61,29 @@ class TokenCache:
 class ReloadedTokens:
     """Authenticates OIDC tokens with the latest valid content of a configuration file."""
 
-    def __init__(self, file: Path, read: Callable[[], OpenIdTokens], clock: Clock) -> None:
-        """`read` builds an authenticator from the file: at once, and after the file has changed.
+    def __init__(
+        self, file: Path, build_authenticator: Callable[[], OpenIdTokens], clock: Clock
+    ) -> None:
+        """`build_authenticator` is called at once, and again after the file has changed.
 
         It raises ValueError for an invalid file; at startup that error propagates.
         """
-        self._all: list[OpenIdTokens] = []
+        self._authenticators: list[OpenIdTokens] = []
         """Includes earlier authenticators, which in-flight requests may still use."""
 
-        def read_and_keep() -> OpenIdTokens:
-            self._all.append(read())
-            return self._all[-1]
+        def build_and_keep() -> OpenIdTokens:
+            self._authenticators.append(build_authenticator())
+            return self._authenticators[-1]
 
-        self._settings = ReloadedSettings("authentication", file, read_and_keep, clock)
+        self._settings = ReloadedSettings("authentication", file, build_and_keep, clock)
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
         return await self._settings.newest().identify(token, audiences)
 
     async def close(self) -> None:
         """Close the connections to issuers."""
-        for tokens in self._all:
-            await tokens.close()
+        for authenticator in self._authenticators:
+            await authenticator.close()
 
 
 def external_authenticators(
@@ -97,24 +98,26 @@ def external_authenticators(
     """
     authenticators: list[TokenAuthenticator] = []
     anonymous = None
-    flag_issuers = _from_flags(options, (own_issuer,))
+    own_issuers = (own_issuer,)
+    own_audiences = (own_issuer,)
+    flag_issuers = _issuers_from_flags(options, own_issuers)
     if file := options.authentication_config:
         if options.oidc_issuer_url:
             raise ValueError("authentication-config file and oidc-* flags are mutually exclusive")
-        # The issuers are left to `read`, because they are reloaded. `anonymous` is not.
-        _, anonymous = _from_file(file, options, (own_issuer,))
+        # `anonymous` is read only now. The issuers are read again whenever the file changes.
+        _, anonymous = _read_config_file(file, options, own_issuers)
 
-        def read() -> OpenIdTokens:
-            issuers, _ = _from_file(file, options, (own_issuer,))
-            return OpenIdTokens(issuers, clock, audiences=(own_issuer,))
+        def build_authenticator() -> OpenIdTokens:
+            issuers, _ = _read_config_file(file, options, own_issuers)
+            return OpenIdTokens(issuers, clock, audiences=own_audiences)
 
-        reloaded = ReloadedTokens(file, read, clock)
+        reloaded = ReloadedTokens(file, build_authenticator, clock)
         closing.push_async_callback(reloaded.close)
         authenticators.append(TokenCache(reloaded, clock))
     elif flag_issuers:
-        tokens = OpenIdTokens(flag_issuers, clock, audiences=(own_issuer,))
-        closing.push_async_callback(tokens.close)
-        authenticators.append(TokenCache(tokens, clock))
+        oidc = OpenIdTokens(flag_issuers, clock, audiences=own_audiences)
+        closing.push_async_callback(oidc.close)
+        authenticators.append(TokenCache(oidc, clock))
     if webhook_file := options.authentication_token_webhook_config_file:
         version = options.authentication_token_webhook_version
         if version not in VERSIONS:
@@ -122,16 +125,18 @@ def external_authenticators(
                 f'unsupported authentication webhook version "{version}", supported versions are '
                 '"v1", "v1beta1"'
             )
-        cache_ns = durations.parse(options.authentication_token_webhook_cache_ttl)
-        cache_s = cache_ns / 1e9
+        cache_ttl_ns = durations.parse(options.authentication_token_webhook_cache_ttl)
+        cache_ttl_s = cache_ttl_ns / 1e9
         remote, url = load_webhook(webhook_file, TIMEOUT_S)
         closing.push_async_callback(remote.close)
-        token_webhook = TokenWebhook(remote, url, version, cache_s, clock, audiences=(own_issuer,))
-        authenticators.append(TokenCache(token_webhook, clock) if cache_s else token_webhook)
+        token_webhook = TokenWebhook(
+            remote, url, version, cache_ttl_s, clock, audiences=own_audiences
+        )
+        authenticators.append(TokenCache(token_webhook, clock) if cache_ttl_s else token_webhook)
     return authenticators, anonymous
 
 
-def _from_file(
+def _read_config_file(
     file: Path, options: AuthenticationOptions, own_issuers: Sequence[str]
 ) -> tuple[list[Issuer], Json | None]:
     """Return an AuthenticationConfiguration's issuers and `anonymous`. Raises ValueError."""
@@ -149,7 +154,7 @@ def _from_file(
     return [replace(issuer, algorithms=ALGORITHMS) for issuer in issuers], anonymous
 
 
-def _from_flags(options: AuthenticationOptions, own_issuers: Sequence[str]) -> list[Issuer]:
+def _issuers_from_flags(options: AuthenticationOptions, own_issuers: Sequence[str]) -> list[Issuer]:
     """Return the issuer that the --oidc-* flags describe, if any. Raises ValueError."""
     url = options.oidc_issuer_url
     audience = options.oidc_client_id

@@ -56,25 +56,26 @@ def identity_of(
     """
     issuer = config.service_account_issuer
     signer = Signer(config.service_account_key)
-    uses = TokenUses(resources, registry, clock)  # labels legacy token Secrets with their last use
+    # This labels legacy token Secrets with their last use.
+    token_uses = TokenUses(resources, registry, clock)
     chain: list[TokenAuthenticator] = [
-        StaticTokens(load_tokens(config.token_file), (issuer,)),
-        ServiceAccountTokens(resources, reader, signer, clock, uses, issuer=issuer),
+        StaticTokens(load_tokens(config.token_file), audiences=(issuer,)),
+        ServiceAccountTokens(resources, reader, signer, clock, token_uses, issuer=issuer),
     ]
     if config.enable_bootstrap_token_auth:
-        chain.append(BootstrapTokens(Objects(resources, reader), clock, (issuer,)))
+        chain.append(BootstrapTokens(Objects(resources, reader), clock, audiences=(issuer,)))
     anonymous_section = None
     if config.has_external_authenticators:
         from .external_authenticators import external_authenticators  # rarely configured
 
         external, anonymous_section = external_authenticators(config, clock, issuer, closing)
         chain += external
-    authenticators = Authenticators(chain, (issuer,))
+    authenticators = Authenticators(chain, audiences=(issuer,))
     return Identity(
-        _callers(config, authenticators, clock, tls, anonymous_section),
-        authenticators,
-        authorizers,
-        TokenRequests(
+        callers=_callers(config, authenticators, clock, tls, anonymous_section),
+        authenticators=authenticators,
+        authorizers=authorizers,
+        tokens=TokenRequests(
             resources,
             reader,
             signer,
@@ -84,8 +85,8 @@ def identity_of(
             audiences=(issuer,),
             lifetime_max_s=config.token_lifetime_max_s,
         ),
-        signer,
-        issuer,
+        signer=signer,
+        issuer=issuer,
     )
 
 

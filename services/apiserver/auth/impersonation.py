@@ -21,21 +21,21 @@ from ..core.auth.impersonation import ImpersonatedUser, Mode, Requirement, modes
 from .authn import ANONYMOUS, AUTHENTICATED, UNAUTHENTICATED, User, service_account_groups
 from .authz import Authorizers, denial_error
 
-_PREFIX = b"impersonate-"
-_EXTRA = "impersonate-extra-"
+_HEADER_PREFIX = b"impersonate-"
+_EXTRA_HEADER_PREFIX = "impersonate-extra-"
 
-_last_mode: BoundedCache[str, str] = BoundedCache()
+_last_constraint_by_user: BoundedCache[str, str] = BoundedCache()
 """The last successful impersonation mode by user; tried first to save authorization checks."""
 
 
 def is_requested(fields: Mapping[bytes, bytes]) -> bool:
     """Return whether the headers (with lowercase names) request impersonation."""
-    return any(name.startswith(_PREFIX) for name in fields)
+    return any(name.startswith(_HEADER_PREFIX) for name in fields)
 
 
 def pairs_of(headers: Headers) -> list[tuple[str, str]]:
     """Return the impersonation headers of a request."""
-    names = [name.decode("latin-1") for name in headers.fields if name.startswith(_PREFIX)]
+    names = [name.decode("latin-1") for name in headers.fields if name.startswith(_HEADER_PREFIX)]
     return [(name, value) for name in names for value in headers.all(name)]
 
 
@@ -50,14 +50,15 @@ async def authorize_impersonation(
     """
     requested = _parse_headers(pairs)
     first_error: Forbidden | None = None
-    last_constraint = _last_mode.get(user.name)
+    last_constraint = _last_constraint_by_user.get(user.name)
     candidates = list(modes(user.name, user.extra, requested, access))
-    # False sorts first, so the mode that succeeded last time is tried first.
-    for mode in sorted(candidates, key=lambda mode: mode.constraint != last_constraint):
+    last_successful = [mode for mode in candidates if mode.constraint == last_constraint]
+    others = [mode for mode in candidates if mode.constraint != last_constraint]
+    for mode in last_successful + others:
         error = await _check_mode(user, mode, authorizers)
         if error is None:
             if mode.constraint != last_constraint:
-                _last_mode.put(user.name, mode.constraint)
+                _last_constraint_by_user.put(user.name, mode.constraint)
             return _with_implied_groups(requested, mode), mode.constraint
         first_error = first_error or error
     assert first_error is not None  # the legacy mode always applies
@@ -93,25 +94,28 @@ def _service_account_access(name: str, namespace: str, account: str) -> tuple[Ac
 
 async def _check_mode(user: User, mode: Mode, authorizers: Authorizers) -> Forbidden | None:
     """Return the error if the user is not authorized for an impersonation mode, else None."""
-    for need in mode.needs:
-        if (error := await _check_requirement(user, need, authorizers)) is not None:
+    for requirement in mode.needs:
+        if (error := await _check_requirement(user, requirement, authorizers)) is not None:
             return error
     return None
 
 
 async def _check_requirement(
-    user: User, need: Requirement, authorizers: Authorizers
+    user: User, requirement: Requirement, authorizers: Authorizers
 ) -> Forbidden | None:
     """Return the error unless the user meets a requirement; None if it does.
 
-    The user needs all of `need.accesses`, or else `need.instead`. A requirement with a `refusal`
+    The user needs all of its `accesses`, or else its `instead`. A requirement with a `refusal`
     can never be met.
     """
-    if need.refusal:
-        return denial_error(user, need.accesses[0], need.refusal)
-    if need.instead is not None and (await authorizers.authorize(user, need.instead)).allowed:
+    if requirement.refusal:
+        return denial_error(user, requirement.accesses[0], requirement.refusal)
+    if (
+        requirement.instead is not None
+        and (await authorizers.authorize(user, requirement.instead)).allowed
+    ):
         return None
-    for access in need.accesses:
+    for access in requirement.accesses:
         verdict = await authorizers.authorize(user, access)
         if not verdict.allowed:
             return denial_error(user, access, verdict.reason)
@@ -130,8 +134,10 @@ def _parse_headers(pairs: Sequence[tuple[str, str]]) -> ImpersonatedUser:
             uid = value
         elif header == "impersonate-group":
             groups.append(value)
-        elif header.startswith(_EXTRA):
-            extra.setdefault(unquote(header.removeprefix(_EXTRA)).lower(), []).append(value)
+        elif header.startswith(_EXTRA_HEADER_PREFIX):
+            extra.setdefault(unquote(header.removeprefix(_EXTRA_HEADER_PREFIX)).lower(), []).append(
+                value
+            )
     if not name:
         details = f"UID:{json.dumps(uid)}, Groups:{_go_slice(groups)}, Extra:{_go_map(extra)}"
         raise BadRequest(

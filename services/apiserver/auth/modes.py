@@ -22,7 +22,10 @@ from .authz import Authorizer, Authorizers, Permissions
 from .nodes import Nodes
 from .rbac import Rbac
 
-_EVERYTHING = (ResourceGrant((ALL,), (ALL,), (ALL,)), PathGrant((ALL,), (ALL,)))
+_EVERYTHING = (
+    ResourceGrant(verbs=(ALL,), groups=(ALL,), resources=(ALL,)),
+    PathGrant(verbs=(ALL,), paths=(ALL,)),
+)
 """Grants of every verb on every resource, and on every non-resource URL."""
 
 
@@ -80,13 +83,13 @@ def authorizers_of(
 
     file = options.authorization_config
     if file is None:
-        return Authorizers([build(mode) for mode in _from_flags(options)])
+        return Authorizers([build(mode) for mode in _modes_from_flags(options)])
     # A reload may change the webhooks, but must keep the other authorizers.
-    needed = {mode.type for mode in _from_file(options)} - {WEBHOOK}
+    required_types = {mode.type for mode in _modes_from_file(options)} - {WEBHOOK}
 
     def read() -> Authorizers:
-        modes = _from_file(options)
-        if missing := needed - {mode.type for mode in modes}:
+        modes = _modes_from_file(options)
+        if missing := required_types - {mode.type for mode in modes}:
             raise ValueError(f"missing required types: [{' '.join(sorted(missing))}]")
         return Authorizers([build(mode) for mode in modes])
 
@@ -102,18 +105,18 @@ def _webhook_authorizer(settings: Webhook, clock: Clock, closing: AsyncExitStack
     return AuthorizationWebhook(remote, url, settings, clock)
 
 
-def _from_flags(options: AuthorizationOptions) -> Iterator[Mode]:
-    modes = options.authorization_mode or DEFAULT_MODES
+def _modes_from_flags(options: AuthorizationOptions) -> Iterator[Mode]:
+    mode_types = options.authorization_mode or DEFAULT_MODES
     file = options.authorization_webhook_config_file
-    for mode in modes:
-        if mode not in MODES:
-            raise ValueError(f'authorization-mode "{mode}" is not a valid mode')
-    if len({*modes}) < len(modes):
-        modes_text = " ".join(f'"{mode}"' for mode in modes)
+    for mode_type in mode_types:
+        if mode_type not in MODES:
+            raise ValueError(f'authorization-mode "{mode_type}" is not a valid mode')
+    if len({*mode_types}) < len(mode_types):
+        modes_text = " ".join(f'"{mode_type}"' for mode_type in mode_types)
         raise ValueError(f"authorization-mode [{modes_text}] has mode specified more than once")
-    if file is not None and WEBHOOK not in modes:
+    if file is not None and WEBHOOK not in mode_types:
         raise ValueError("cannot specify --authorization-webhook-config-file without mode Webhook")
-    if file is None and WEBHOOK in modes:
+    if file is None and WEBHOOK in mode_types:
         raise ValueError("authorization-mode Webhook's authorization config file not passed")
     version = options.authorization_webhook_version
     if version not in REVIEWS:  # the supported versions of SubjectAccessReview
@@ -121,17 +124,17 @@ def _from_flags(options: AuthorizationOptions) -> Iterator[Mode]:
             f'unsupported authorization webhook version "{version}", supported versions are "v1", '
             '"v1beta1"'
         )
-    for mode in modes:
+    for mode_type in mode_types:
         webhook = None
-        if mode == WEBHOOK and file is not None:
+        if mode_type == WEBHOOK and file is not None:
             # `durations.parse` returns nanoseconds.
             allowed_s = durations.parse(options.authorization_webhook_cache_authorized_ttl) / 1e9
             denied_s = durations.parse(options.authorization_webhook_cache_unauthorized_ttl) / 1e9
             webhook = Webhook(file=file, version=version, allowed_s=allowed_s, refused_s=denied_s)
-        yield Mode(type=mode, name=mode.lower(), webhook=webhook)
+        yield Mode(type=mode_type, name=mode_type.lower(), webhook=webhook)
 
 
-def _from_file(options: AuthorizationOptions) -> list[Mode]:
+def _modes_from_file(options: AuthorizationOptions) -> list[Mode]:
     from .expressions import compile_expression
 
     file = options.authorization_config

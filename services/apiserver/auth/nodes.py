@@ -65,13 +65,16 @@ class Nodes:
         handlers: dict[Resource, Callable[[ObjectChange], None]] = {
             _PODS: self._on_pod,
             _VOLUMES: self._on_volume,
-            _ATTACHMENTS: partial(self._on_owned, _ATTACHMENTS.plural),
-            _SLICES: partial(self._on_owned, _SLICES.plural),
+            _ATTACHMENTS: partial(self._on_node_owned_object, _ATTACHMENTS.plural),
+            _SLICES: partial(self._on_node_owned_object, _SLICES.plural),
         }
         if not release.disables("PodCertificateRequest"):
-            handlers[POD_CERTIFICATES] = partial(self._on_owned, POD_CERTIFICATES.plural)
+            handlers[POD_CERTIFICATES] = partial(
+                self._on_node_owned_object, POD_CERTIFICATES.plural
+            )
         self._feeds = [
-            (Feed(caches, kind, self._wake), handle) for kind, handle in handlers.items()
+            (Feed(caches, resource, self._schedule_update), handle)
+            for resource, handle in handlers.items()
         ]
 
     async def authorize(self, user: Requester, access: Access) -> Verdict:
@@ -108,11 +111,8 @@ class Nodes:
                     handle(change)
         return self._graph
 
-    def _wake(self) -> None:
-        """Schedule a graph update, unless one is pending.
-
-        The feeds call this when they get a change.
-        """
+    def _schedule_update(self) -> None:
+        """Schedule a graph update, unless one is pending. The feeds call this on each change."""
         if not self._has_changes:
             self._has_changes = True
             asyncio.get_running_loop().call_later(BATCH_DELAY_S, self._apply_pending)
@@ -128,7 +128,7 @@ class Nodes:
         entry = change.entry
         if not change.is_gone:
             is_known = bool(self._graph.node_of(entry.namespace, entry.name))
-            if is_known and not any(mark in entry.raw for mark in _MUTABLE_REFERENCES):
+            if is_known and not any(field_name in entry.raw for field_name in _MUTABLE_REFERENCES):
                 return  # the pod's other references are immutable
             if b'"nodeName"' not in entry.raw:
                 return  # the pod is not bound to a node yet
@@ -137,7 +137,7 @@ class Nodes:
     def _on_volume(self, change: ObjectChange) -> None:
         self._graph.set_volume(change.entry.name, _tree(change))
 
-    def _on_owned(self, plural: str, change: ObjectChange) -> None:
+    def _on_node_owned_object(self, plural: str, change: ObjectChange) -> None:
         """Record the node that an object belongs to through its `spec.nodeName`."""
         node = trees.text(_tree(change), "spec.nodeName")
         self._graph.set_owned(plural, change.entry.name, node, change.entry.namespace)

@@ -1,5 +1,7 @@
 """OIDC (OpenID Connect) authentication: fetches the issuers' keys and follows key rotation.
 
+`jwt` is imported only when a token needs it, to save startup time.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/plugin/pkg/authenticator/token/oidc/oidc.go.
 """
 
@@ -24,7 +26,7 @@ from ..core.auth.jwt_users import check_standard_claims, groups_source, user_of
 from .authn import Identified, User, with_implied_group
 from .tokens import issuer_of
 
-DISCOVERY: Final = "/.well-known/openid-configuration"
+DISCOVERY_PATH: Final = "/.well-known/openid-configuration"
 ALGORITHMS: Final = tuple(
     f"{kind}{bits}" for kind in ("RS", "ES", "PS") for bits in (256, 384, 512)
 )
@@ -34,14 +36,18 @@ REFETCH_INTERVAL_S: Final = 1.0
 """Minimum interval between key fetches from an issuer that is down or lacks a key."""
 CLAIM_ISSUERS_MAX: Final = 100
 # The fields that are read from an issuer's documents, with their types.
-_PROVIDER: Final = {"issuer": str, "jwks_uri": str, "id_token_signing_alg_values_supported": [str]}
-_KEY_SET: Final = {"keys": [object]}
-_KEY: Final = dict.fromkeys(("kty", "kid", "alg", "use", "crv", "n", "e", "x", "y"), str)
+_DISCOVERY_FIELDS: Final = {
+    "issuer": str,
+    "jwks_uri": str,
+    "id_token_signing_alg_values_supported": [str],
+}
+_JWKS_FIELDS: Final = {"keys": [object]}
+_JWK_FIELDS: Final = dict.fromkeys(("kty", "kid", "alg", "use", "crv", "n", "e", "x", "y"), str)
 
 log = get_logger("openid")
 
 
-class _Keys:
+class _IssuerKeys:
     """An issuer's public keys."""
 
     def __init__(self, issuer: Issuer, clock: Clock) -> None:
@@ -51,7 +57,7 @@ class _Keys:
             PeerTls(issuer.authority.encode()) if issuer.authority else None, TIMEOUT_S
         )
         self._keys: Sequence[Any] = ()
-        self._fetched_s = float("-inf")
+        self._last_fetch_attempt_s = float("-inf")
         self._lock = asyncio.Lock()
 
     async def candidates(self, key_id: str) -> AsyncGenerator[Any, None]:
@@ -59,21 +65,20 @@ class _Keys:
 
         An issuer may replace a key and keep its ID, or use no IDs. Raises RemoteError.
         """
-        # A successful `_fetch` assigns a new list, so `is cached` means "not fetched since".
-        cached = self._keys
-        for key in self._matching(key_id):
+        keys_at_start = self._keys  # every successful `_fetch` assigns a new list
+        for key in self._keys_with_id(key_id):
             yield key
         async with self._lock:
-            if self._keys is cached:  # otherwise another request has fetched them meanwhile
+            if self._keys is keys_at_start:  # otherwise another request has fetched them meanwhile
                 await self._fetch()
-        if self._keys is not cached:
-            for key in self._matching(key_id):
+        if self._keys is not keys_at_start:
+            for key in self._keys_with_id(key_id):
                 yield key
 
     async def close(self) -> None:
         await self.remote.close()
 
-    def _matching(self, key_id: str) -> list[Any]:
+    def _keys_with_id(self, key_id: str) -> list[Any]:
         """Return the keys with an ID, or all keys for a token without a key ID."""
         return [key for key in self._keys if not key_id or key.key_id == key_id]
 
@@ -82,11 +87,11 @@ class _Keys:
         import jwt
 
         now_s = self._clock.monotonic_s()
-        if now_s - self._fetched_s < REFETCH_INTERVAL_S:
+        if now_s - self._last_fetch_attempt_s < REFETCH_INTERVAL_S:
             return
-        self._fetched_s = now_s
-        url = self._issuer.discovery_url or self._issuer.url.rstrip("/") + DISCOVERY
-        discovery = await self.remote.get(url, _PROVIDER)
+        self._last_fetch_attempt_s = now_s
+        url = self._issuer.discovery_url or self._issuer.url.rstrip("/") + DISCOVERY_PATH
+        discovery = await self.remote.get(url, _DISCOVERY_FIELDS)
         if discovery.get("issuer") != self._issuer.url:
             raise RemoteError(
                 "oidc: issuer did not match the issuer returned by provider, "
@@ -94,11 +99,11 @@ class _Keys:
             )
         if not discovery.get("jwks_uri"):
             raise RemoteError("provider did not return JWKS URL")
-        jwks = (await self.remote.get(discovery["jwks_uri"], _KEY_SET)).get("keys", ())
+        jwks = (await self.remote.get(discovery["jwks_uri"], _JWKS_FIELDS)).get("keys", ())
         parsed_keys = []
         for jwk in jwks:
             try:
-                fields = unmarshal(jwk, _KEY)
+                fields = unmarshal(jwk, _JWK_FIELDS)
                 fields.pop("alg", None)  # Kubernetes takes the algorithm from the token
                 parsed_keys.append(jwt.PyJWK(fields))
             except (jwt.PyJWTError, KeyError, ValueError) as error:
@@ -111,10 +116,10 @@ class OpenIdTokens:
 
     def __init__(self, issuers: Sequence[Issuer], clock: Clock, audiences: Sequence[str]) -> None:
         """`audiences` are this server's audiences; an issuer's tokens are valid for all of them."""
-        self._issuers = {issuer.url: (issuer, _Keys(issuer, clock)) for issuer in issuers}
+        self._issuers = {issuer.url: (issuer, _IssuerKeys(issuer, clock)) for issuer in issuers}
         self._clock = clock
         self._audiences = audiences
-        self._claim_keys: dict[tuple[str, str], _Keys] = {}
+        self._claim_keys: dict[tuple[str, str], _IssuerKeys] = {}
         """The keys of third parties that sign distributed claims.
 
         A distributed claim is one for which the token has only a URL, which serves another JWT.
@@ -133,9 +138,8 @@ class OpenIdTokens:
             return None
         try:
             claims = await self._verify(token, issuer, keys)
-            mapped_user = user_of(
-                issuer, claims | await self._fetch_distributed_groups(claims, issuer, keys)
-            )
+            distributed_groups = await self._fetch_distributed_groups(claims, issuer, keys)
+            mapped_user = user_of(issuer, claims | distributed_groups)
         except (ValueError, RemoteError) as error:
             raise Unauthorized(str(error)) from error
         user = User(
@@ -149,45 +153,53 @@ class OpenIdTokens:
         for keys in (*issuer_keys, *self._claim_keys.values()):
             await keys.close()
 
-    async def _fetch_distributed_groups(self, claims: Json, issuer: Issuer, keys: _Keys) -> Json:
+    async def _fetch_distributed_groups(
+        self, claims: Json, issuer: Issuer, keys: _IssuerKeys
+    ) -> Json:
         """Resolve a distributed groups claim (OpenID Connect Core, 5.6.2).
 
         Raises ValueError, RemoteError.
         """
         if (source := groups_source(issuer, claims)) is None:
             return {}
-        name = issuer.groups.claim
+        claim_name = issuer.groups.claim
         endpoint, access_token = source
         headers = {"Accept": "application/jwt, */*"}
         if access_token:
             headers["Authorization"] = f"Bearer {access_token}"
         try:
-            token = (await keys.remote.download(endpoint, headers)).decode().strip()
-            signer, signer_keys = self._signer(issuer_of(token), issuer, keys)
-            source_claims = await self._verify(token, signer, signer_keys)
+            claim_token = (await keys.remote.download(endpoint, headers)).decode().strip()
+            claim_issuer, claim_issuer_keys = self._claim_issuer(
+                issuer_of(claim_token), issuer, keys
+            )
+            source_claims = await self._verify(claim_token, claim_issuer, claim_issuer_keys)
         except (ValueError, RemoteError) as error:
             raise ValueError(
-                f'oidc: could not expand distributed claim "{name}": {error}'
+                f'oidc: could not expand distributed claim "{claim_name}": {error}'
             ) from None
-        if name not in source_claims:
-            raise ValueError(f'oidc: the JWT of {endpoint} does not contain the claim "{name}"')
-        return {name: source_claims[name]}
+        if claim_name not in source_claims:
+            raise ValueError(
+                f'oidc: the JWT of {endpoint} does not contain the claim "{claim_name}"'
+            )
+        return {claim_name: source_claims[claim_name]}
 
-    def _signer(self, url: str, issuer: Issuer, keys: _Keys) -> tuple[Issuer, _Keys]:
+    def _claim_issuer(
+        self, claim_issuer_url: str, token_issuer: Issuer, token_issuer_keys: _IssuerKeys
+    ) -> tuple[Issuer, _IssuerKeys]:
         """Return the issuer of a distributed claim and its keys. Raises ValueError."""
-        if url == issuer.url:
-            return issuer, keys
-        if not url.startswith("https://"):
+        if claim_issuer_url == token_issuer.url:
+            return token_issuer, token_issuer_keys
+        if not claim_issuer_url.startswith("https://"):
             raise ValueError("the response is not a JWT with an https issuer")
-        signer = replace(issuer, url=url, discovery_url="")
-        cache_key = (issuer.url, url)
+        claim_issuer = replace(token_issuer, url=claim_issuer_url, discovery_url="")
+        cache_key = (token_issuer.url, claim_issuer_url)
         if cache_key not in self._claim_keys:
             if len(self._claim_keys) >= CLAIM_ISSUERS_MAX:
                 raise ValueError(f"more than {CLAIM_ISSUERS_MAX} issuers of distributed claims")
-            self._claim_keys[cache_key] = _Keys(signer, self._clock)
-        return signer, self._claim_keys[cache_key]
+            self._claim_keys[cache_key] = _IssuerKeys(claim_issuer, self._clock)
+        return claim_issuer, self._claim_keys[cache_key]
 
-    async def _verify(self, token: str, issuer: Issuer, keys: _Keys) -> Json:
+    async def _verify(self, token: str, issuer: Issuer, keys: _IssuerKeys) -> Json:
         """Verify a token and return its claims. Raises ValueError, RemoteError."""
         import jwt
 

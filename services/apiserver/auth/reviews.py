@@ -16,7 +16,8 @@ from ..core import meta, trees
 from ..core.auth import review_rules
 from ..core.auth.accesses import from_resource_attributes
 from ..core.auth.grants import Access, PathGrant, ResourceGrant
-from ..writing.ownership import UNKNOWN, set_unstored_managers
+from ..writing.ownership import UNKNOWN as UNKNOWN_MANAGER
+from ..writing.ownership import set_unstored_managers
 from .authn import Authenticators, User
 from .authz import Authorizers
 
@@ -30,8 +31,13 @@ _REVIEWS = frozenset(
         ("authorization.k8s.io", "subjectaccessreviews"),
     }
 )
-_WIPED = ("uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink")
-"""The metadata that only the server may set, which is removed from a review."""
+_SERVER_SET_METADATA = (
+    "uid",
+    "creationTimestamp",
+    "deletionTimestamp",
+    "deletionGracePeriodSeconds",
+    "selfLink",
+)
 
 
 class Reviews:
@@ -49,36 +55,42 @@ class Reviews:
         return (resource.group, resource.plural) in _REVIEWS
 
     async def evaluate(
-        self, resource: Resource, namespace: str, review: Json, user: User, manager: str = UNKNOWN
+        self,
+        resource: Resource,
+        namespace: str,
+        review: Json,
+        user: User,
+        manager: str = UNKNOWN_MANAGER,
     ) -> Json:
         """Return the review with its status. Raises Invalid or BadRequest.
 
         `user` has sent the review, and `manager` is the field manager of that request.
         """
-        metadata = review["metadata"] = trees.without(review.get("metadata") or {}, *_WIPED)
+        metadata = trees.without(review.get("metadata") or {}, *_SERVER_SET_METADATA)
+        review["metadata"] = metadata
         meta.match_request_namespace(metadata, resource, namespace)
         # The response has managedFields, although a review is never stored.
         set_unstored_managers(resource, review, manager, self._clock.now())
-        head = {"kind": resource.kind, "apiVersion": resource.api_version}
+        type_meta = {"kind": resource.kind, "apiVersion": resource.api_version}
         match resource.plural:
             case "selfsubjectreviews":
                 created = timestamps.format(self._clock.now())
-                review = {**head, "metadata": {"creationTimestamp": created}}
+                review = {**type_meta, "metadata": {"creationTimestamp": created}}
                 status: Json = {"userInfo": _user_info(user)}
             case "tokenreviews":
                 status = await self._token_status(review)
             case "selfsubjectrulesreviews":
                 status = self._rules_status(review, user)
-                review = {**head, "metadata": {}, "spec": {}}
+                review = {**type_meta, "metadata": {}, "spec": {}}
             case "selfsubjectaccessreviews":
                 _raise_if_invalid(resource, review_rules.validate_self(review))
                 status = await self._access_status(review, user)
             case "localsubjectaccessreviews":
                 _raise_if_invalid(resource, review_rules.validate_local(review))
-                status = await self._access_status(review, _subject(review))
+                status = await self._access_status(review, _reviewed_user(review))
             case _:  # subjectaccessreviews
                 _raise_if_invalid(resource, review_rules.validate_subject(review))
-                status = await self._access_status(review, _subject(review))
+                status = await self._access_status(review, _reviewed_user(review))
         return {**review, "status": status}
 
     async def _token_status(self, review: Json) -> Json:
@@ -87,11 +99,11 @@ class Reviews:
             raise BadRequest("token is required for TokenReview in authentication")
         audiences = [str(audience) for audience in trees.items(review, "spec.audiences")]
         # If the token is rejected, the response repeats the rest of the status that was sent.
-        status = trees.without(trees.members(review, "status"), "authenticated")
+        sent_status = trees.without(trees.members(review, "status"), "authenticated")
         try:
             identity = await self._authenticators.identify(token, audiences)
         except Unauthorized as error:
-            return {"user": {}, **status, "error": error.message}
+            return {"user": {}, **sent_status, "error": error.message}
         info = _user_info(identity.user)
         return {"authenticated": True, "user": info, "audiences": list(identity.audiences)}
 
@@ -100,29 +112,29 @@ class Reviews:
         if not namespace:
             raise BadRequest("no namespace on request")
         permissions = self._authorizers.rules_for(user, namespace)
-        granted = permissions.grants
+        grants = permissions.grants
         why_incomplete = permissions.gap
         return {
             "resourceRules": [
-                _resource_rule(grant) for grant in granted if isinstance(grant, ResourceGrant)
+                _resource_rule(grant) for grant in grants if isinstance(grant, ResourceGrant)
             ],
             "nonResourceRules": [
-                _path_rule(grant) for grant in granted if isinstance(grant, PathGrant)
+                _path_rule(grant) for grant in grants if isinstance(grant, PathGrant)
             ],
             "incomplete": bool(why_incomplete),
             **({"evaluationError": why_incomplete} if why_incomplete else {}),
         }
 
     async def _access_status(self, review: Json, user: User) -> Json:
-        access, faults = _access(review)
+        access, parse_errors = _reviewed_access(review)
         verdict = await self._authorizers.authorize(user, access)
         status: Json = {"allowed": verdict.allowed}
         if verdict.denied:
             status["denied"] = True
         if verdict.reason:
             status["reason"] = verdict.reason
-        if faults:
-            status["evaluationError"] = "; ".join(faults)
+        if parse_errors:
+            status["evaluationError"] = "; ".join(parse_errors)
         return status
 
 
@@ -151,7 +163,7 @@ def _path_rule(grant: PathGrant) -> Json:
     return {"verbs": list(grant.verbs), "nonResourceURLs": list(grant.paths)}
 
 
-def _subject(review: Json) -> User:
+def _reviewed_user(review: Json) -> User:
     """Return the user whose access a review asks about."""
     extra = trees.members(review, "spec.extra")
     return User(
@@ -162,12 +174,14 @@ def _subject(review: Json) -> User:
     )
 
 
-def _access(review: Json) -> tuple[Access, list[str]]:
+def _reviewed_access(review: Json) -> tuple[Access, list[str]]:
     """Return the access under review, and any errors from parsing it."""
-    path = trees.at(review, "spec.nonResourceAttributes")
-    if path is not None:
+    attributes = trees.at(review, "spec.nonResourceAttributes")
+    if attributes is not None:
         # An empty path is replaced by a space, because it must not match any rule's path.
-        return Access(verb=trees.text(path, "verb"), path=trees.text(path, "path") or " "), []
+        return Access(
+            verb=trees.text(attributes, "verb"), path=trees.text(attributes, "path") or " "
+        ), []
     return from_resource_attributes(trees.members(review, "spec.resourceAttributes"))
 
 

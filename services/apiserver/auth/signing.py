@@ -28,8 +28,8 @@ if TYPE_CHECKING:
     PublicKey = EllipticCurvePublicKey | RSAPublicKey
 
 
-_PEM: Final = re.compile(rb"-----BEGIN (?P<label>[A-Z ]+)-----.+?-----END \1-----", re.DOTALL)
-_P256: Final = re.compile(
+_PEM_BLOCK: Final = re.compile(rb"-----BEGIN (?P<label>[A-Z ]+)-----.+?-----END \1-----", re.DOTALL)
+_SINGLE_P256_KEY: Final = re.compile(
     rb"-----BEGINPRIVATEKEY-----MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQg[A-Za-z0-9+/]{136}"
     rb"-----ENDPRIVATEKEY-----"
 )
@@ -73,11 +73,13 @@ class Signer:
     def check(self) -> None:
         """Raise ValueError if the file is unusable.
 
-        A file that matches `_P256` is accepted unparsed, to avoid the slow import at startup.
+        A single P-256 key is accepted unparsed, to avoid the slow import at startup.
         """
         try:
-            if self._file and not _P256.fullmatch(b"".join(self._file.read_bytes().split())):
-                self.algorithms()  # parses the keys
+            if self._file:
+                compact_pem = b"".join(self._file.read_bytes().split())
+                if not _SINGLE_P256_KEY.fullmatch(compact_pem):
+                    self.algorithms()  # parses the keys
         except OSError as error:
             raise ValueError(error.strerror) from error
 
@@ -117,7 +119,7 @@ class Signer:
 
     def public_keys(self) -> Json:
         """Return the JSON Web Key Set (JWKS) for verifying tokens."""
-        return {"keys": [_jwk(name, key) for name, key in self.keys().public.items()]}
+        return {"keys": [_jwk(key_id, key) for key_id, key in self.keys().public.items()]}
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,14 +137,18 @@ class _Keys:
 
         pem = b"" if file is None else file.read_bytes()
         private = ec.generate_private_key(ec.SECP256R1()) if file is None else _private_key(pem)
-        keys = [private.public_key()]
-        for block in list(_PEM.finditer(pem))[1:]:  # the first block is the signing key
+        public_keys = [private.public_key()]
+        for block in list(_PEM_BLOCK.finditer(pem))[1:]:  # the first block is the signing key
             if block["label"] == b"PUBLIC KEY":
-                other: Any = serialization.load_pem_public_key(block.group())
-                keys.append(other)
+                public_key: Any = serialization.load_pem_public_key(block.group())
+                public_keys.append(public_key)
             else:
-                keys.append(_private_key(block.group()).public_key())
-        return cls(private, _key_id(keys[0]), {_key_id(key): key for key in keys})
+                public_keys.append(_private_key(block.group()).public_key())
+        return cls(
+            private=private,
+            key_id=_key_id(public_keys[0]),
+            public={_key_id(key): key for key in public_keys},
+        )
 
 
 def _private_key(pem: bytes) -> "PrivateKey":
@@ -178,11 +184,11 @@ def _key_id(key: "PublicKey") -> str:
     return base64.urlsafe_b64encode(hashlib.sha256(public).digest()).rstrip(b"=").decode()
 
 
-def _jwk(name: str, key: "PublicKey") -> Json:
+def _jwk(key_id: str, key: "PublicKey") -> Json:
     from jwt.algorithms import ECAlgorithm, RSAAlgorithm
 
     algorithm = _algorithm(key)
     algorithm_class: Any = ECAlgorithm if algorithm == "ES256" else RSAAlgorithm
     jwk: Json = orjson.loads(algorithm_class.to_jwk(key))
     jwk.pop("key_ops", None)
-    return {"use": "sig", "kid": name, "alg": algorithm, **jwk}
+    return {"use": "sig", "kid": key_id, "alg": algorithm, **jwk}

@@ -63,22 +63,22 @@ class TokenWebhook:
         status = await self._status(token, audiences)
         # If the webhook names no audiences, the token is valid for the API server's own.
         token_audiences = trees.items(status, "audiences") or self._audiences
-        matching = tuple(audience for audience in audiences if audience in token_audiences)
-        if not matching:
+        valid_audiences = tuple(audience for audience in audiences if audience in token_audiences)
+        if not valid_audiences:
             return None
         if status.get("authenticated") is not True:
             if error_text := trees.text(status, "error"):
                 raise Unauthorized(error_text)
             return None
-        user = trees.members(status, "user")
-        extra = trees.members(user, "extra")
-        identity = User(
-            trees.text(user, "username"),
-            tuple(trees.items(user, "groups")),
-            trees.text(user, "uid"),
+        user_info = trees.members(status, "user")
+        extra = trees.members(user_info, "extra")
+        user = User(
+            trees.text(user_info, "username"),
+            tuple(trees.items(user_info, "groups")),
+            trees.text(user_info, "uid"),
             tuple((key, tuple(values)) for key, values in extra.items()),
         )
-        return Identified(with_implied_group(identity), matching)
+        return Identified(with_implied_group(user), valid_audiences)
 
     async def _status(self, token: str, audiences: Sequence[str]) -> Json:
         """Return a token's TokenReview status; concurrent requests share one webhook call."""
@@ -89,18 +89,18 @@ class TokenWebhook:
             if cached is not None and self._clock.monotonic_s() < cached.until_s:
                 return cached.status
             try:
-                status = await self._review(token, audiences)
+                status = await self._send_review(token, audiences)
             except RemoteError as error:
                 log.warning("token webhook call failed", why=str(error))
                 raise Unauthorized(str(error)) from error
-            self._store(key, status)
+            self._cache_status(key, status)
         return status
 
-    def _store(self, key: bytes, status: Json) -> None:
+    def _cache_status(self, key: bytes, status: Json) -> None:
         if self._cache_s:
             self._cache.put(key, _CachedStatus(status, self._clock.monotonic_s() + self._cache_s))
 
-    async def _review(self, token: str, audiences: Sequence[str]) -> Json:
+    async def _send_review(self, token: str, audiences: Sequence[str]) -> Json:
         review = {
             "kind": "TokenReview",
             "apiVersion": self._api_version,

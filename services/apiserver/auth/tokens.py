@@ -20,9 +20,9 @@ from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.memo import BoundedCache
 
 from ..core import trees
-from ..core.auth import claims as tokens
-from ..core.auth.claims import Claims, Ref
-from ..core.resources.account_volumes import TOKEN_LIFETIME_S
+from ..core.auth.claims import Claims, Ref, to_payload
+from ..core.auth.claims import read as read_claims
+from ..core.resources.account_volumes import TOKEN_LIFETIME_S as PROJECTED_LIFETIME_S
 from ..core.rules import checks
 from ..core.served_resources import ServedResources
 from ..core.watching.entry import Entry
@@ -35,7 +35,7 @@ DELETION_LEEWAY = timedelta(seconds=60)
 """How long a token stays valid after its bound object's deletionTimestamp."""
 CLOCK_LEEWAY_S = 60
 """Allowed clock skew between API servers."""
-EXTENDED_S = 365 * 24 * 3600
+EXTENDED_LIFETIME_S = 365 * 24 * 3600
 """Extended lifetime of a pod's projected token, for programs that read it only once."""
 TOKENS_BYTES_MAX = 8 << 20
 """Size of the cache of tokens with a verified signature."""
@@ -97,35 +97,37 @@ class TokenRequests:
                 TOKEN_REQUEST, name, [checks.invalid("metadata.name", sent_name, detail)]
             )
         account = (await self._objects.find("serviceaccounts", namespace, name)).tree()
-        _check_request(request, _ref(account))
+        _check_request(request, _ref_to(account))
         audiences = tuple(trees.items(request, "spec.audiences")) or self._audiences
         lifetime_s = min(trees.count(request, "spec.expirationSeconds"), self._lifetime_max_s)
-        bound = await self._bound_refs(request, namespace, name)
+        bound_refs = await self._bound_refs(request, namespace, name)
         issued_s = int(self._clock.now().timestamp())
         expires_s = issued_s + lifetime_s
         # A pod's default projected token is recognised by its odd lifetime of 3607 s. The response
-        # reports the requested expiry, but the token itself is valid for EXTENDED_S.
+        # reports the requested expiry, but the token itself is valid for a year.
         is_extended = (
-            lifetime_s == TOKEN_LIFETIME_S and "pod" in bound and audiences == self._audiences
+            lifetime_s == PROJECTED_LIFETIME_S
+            and "pod" in bound_refs
+            and audiences == self._audiences
         )
         claims = Claims(
             issuer=self._issuer,
             audiences=audiences,
             issued_s=issued_s,
-            expires_s=issued_s + EXTENDED_S if is_extended else expires_s,
+            expires_s=issued_s + EXTENDED_LIFETIME_S if is_extended else expires_s,
             warn_after_s=expires_s if is_extended else 0,
             id=self._ids.uid(),
             namespace=namespace,
-            account=_ref(account),
-            **bound,
+            account=_ref_to(account),
+            **bound_refs,
         )
         status = {
-            "token": self._signer.sign(tokens.to_payload(claims)),
-            "expirationTimestamp": _time(expires_s),
+            "token": self._signer.sign(to_payload(claims)),
+            "expirationTimestamp": _format_unix_time(expires_s),
         }
         metadata = {
             **trees.members(request, "metadata"),
-            "uid": _ref(account).uid,
+            "uid": _ref_to(account).uid,
             "name": name,
             "namespace": namespace,
             "creationTimestamp": timestamps.format(self._clock.now()),
@@ -140,42 +142,42 @@ class TokenRequests:
             "status": status,
         }
 
-    async def _bound_refs(self, request: Json, namespace: str, account: str) -> dict[str, Ref]:
+    async def _bound_refs(self, request: Json, namespace: str, account_name: str) -> dict[str, Ref]:
         """Return references to the bound object and, for a pod, to its node.
 
         The keys are fields of `Claims`: "pod", "node" or "secret".
         """
-        reference = trees.at(request, "spec.boundObjectRef")
-        if reference is None:
+        requested_ref = trees.at(request, "spec.boundObjectRef")
+        if requested_ref is None:
             return {}
-        kind = trees.text(reference, "kind")
-        group = trees.text(reference, "apiVersion").rpartition("/")[0]
+        kind = trees.text(requested_ref, "kind")
+        group = trees.text(requested_ref, "apiVersion").rpartition("/")[0]
         if group or kind not in _BINDABLE_PLURALS:
-            raise BadRequest(f"cannot bind token to object of type {trees.gvk_text(reference)}")
-        name = trees.text(reference, "name")
-        uid = trees.text(reference, "uid")
+            raise BadRequest(f"cannot bind token to object of type {trees.gvk_text(requested_ref)}")
+        name = trees.text(requested_ref, "name")
+        requested_uid = trees.text(requested_ref, "uid")
         bound_object = (await self._objects.find(_BINDABLE_PLURALS[kind], namespace, name)).tree()
-        if kind == "Pod" and trees.text(bound_object, "spec.serviceAccountName") != account:
+        if kind == "Pod" and trees.text(bound_object, "spec.serviceAccountName") != account_name:
             raise BadRequest(
-                f'cannot bind token for serviceaccount "{account}" to pod running with different '
-                "serviceaccount name."
+                f'cannot bind token for serviceaccount "{account_name}" to pod running with '
+                "different serviceaccount name."
             )
-        ref = _ref(bound_object)
-        if uid and uid != ref.uid:
+        ref = _ref_to(bound_object)
+        if requested_uid and requested_uid != ref.uid:
             raise errors.conflict(
                 Resource("", "v1", kind, plural=kind, namespaced=kind != "Node"),
                 name,
-                f"the UID in the bound object reference ({uid}) does not match the UID in record. "
-                "The object might have been deleted and then recreated",
+                f"the UID in the bound object reference ({requested_uid}) does not match the UID "
+                "in record. The object might have been deleted and then recreated",
             )
-        bound = {kind.lower(): ref}
+        bound_refs = {kind.lower(): ref}
         if kind == "Pod" and (node := trees.text(bound_object, "spec.nodeName")):
-            bound["node"] = await self._node_ref(node)
-        return bound
+            bound_refs["node"] = await self._node_ref(node)
+        return bound_refs
 
     async def _node_ref(self, name: str) -> Ref:
         try:
-            return _ref((await self._objects.find("nodes", "", name)).tree())
+            return _ref_to((await self._objects.find("nodes", "", name)).tree())
         except NotFound:  # as in Kubernetes: the pod's Node object may not exist yet
             return Ref(name, "")
 
@@ -196,31 +198,31 @@ class ServiceAccountTokens:
         self._objects = Objects(resources, reader)
         self._signer = signer
         self._clock = clock
-        self._uses = uses
+        self._token_uses = uses
         self._issuer = issuer
         self._cache: BoundedCache[str, tuple[Claims, User]] = BoundedCache(TOKENS_BYTES_MAX)
         self._keys: object = None
         """The keys that verified the cached tokens."""
-        self._check_at_s = 0.0
+        self._next_keys_check_s = 0.0
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
         """Authenticate a token; return None if this cluster is not its issuer.
 
         Raises Unauthorized if it is forged, expired, invalidated, or for other audiences.
         """
-        if self._cache and self._clock.monotonic_s() >= self._check_at_s:
+        if self._cache and self._clock.monotonic_s() >= self._next_keys_check_s:
             self._clear_cache_if_keys_changed()
-        cached = self._cache.get(token) or self._verify(token)
-        if cached is None:
+        verified = self._cache.get(token) or self._verify(token)
+        if verified is None:
             return None
-        claims, user = cached
+        claims, user = verified
         now = self._clock.now()
         if now.timestamp() - CLOCK_LEEWAY_S >= claims.expires_s:
             raise Unauthorized("service account token has expired")
         if now.timestamp() + CLOCK_LEEWAY_S < claims.issued_s:
             raise Unauthorized("service account token is not valid yet")
-        matching = tuple(audience for audience in audiences if audience in claims.audiences)
-        if not matching:
+        valid_audiences = tuple(audience for audience in audiences if audience in claims.audiences)
+        if not valid_audiences:
             raise Unauthorized(
                 f"token audiences {list(claims.audiences)} is invalid for the target audiences "
                 f"{list(audiences)}"
@@ -229,11 +231,11 @@ class ServiceAccountTokens:
             bound_object = await self._existing_object(plural, claims.namespace, ref, now)
             if plural == "secrets":
                 # Label a legacy token Secret with the day of its last use, for later cleanup.
-                await self._uses.record_use(bound_object, claims.account.name)
-        return Identified(user, matching)
+                await self._token_uses.record_use(bound_object, claims.account.name)
+        return Identified(user, valid_audiences)
 
     def _clear_cache_if_keys_changed(self) -> None:
-        self._check_at_s = self._clock.monotonic_s() + KEYS_CHECK_S
+        self._next_keys_check_s = self._clock.monotonic_s() + KEYS_CHECK_S
         # The signer returns the same object until its key file changes.
         if (keys := self._signer.keys()) is not self._keys:
             self._keys = keys
@@ -245,7 +247,7 @@ class ServiceAccountTokens:
             return None
         self._clear_cache_if_keys_changed()
         try:
-            claims = tokens.read(self._signer.verify(token))
+            claims = read_claims(self._signer.verify(token))
         except ValueError as error:
             raise Unauthorized(f"invalid bearer token: {error}") from error
         groups = service_account_groups(claims.namespace)
@@ -312,9 +314,9 @@ def _check_request(request: Json, account: Ref) -> None:
         raise errors.invalid(TOKEN_REQUEST, "", causes)
 
 
-def _ref(obj: Json) -> Ref:
+def _ref_to(obj: Json) -> Ref:
     return Ref(trees.name_of(obj), trees.text(obj, "metadata.uid"))
 
 
-def _time(moment_s: int) -> str:
+def _format_unix_time(moment_s: int) -> str:
     return timestamps.format(datetime.fromtimestamp(moment_s, UTC))

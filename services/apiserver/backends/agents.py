@@ -33,7 +33,7 @@ class Nodes:
     """The node agents of the cluster."""
 
     def __init__(self, resources: ServedResources, reader: Reader, tls: TlsFiles | None) -> None:
-        self._served = resources.find("", "v1", "nodes")
+        self._node_type = resources.find("", "v1", "nodes")
         self._reader = reader
         self._tls = tls
         self._idle: OrderedDict[str, grpc.aio.Channel] = OrderedDict()
@@ -98,7 +98,7 @@ class Nodes:
     async def address(self, node_name: str) -> str:
         """Return the address of a node's agent; nodes may share one. Raises NotFound."""
         # Nodes have no namespace, and resourceVersion "0" allows an answer from the cache.
-        entry = await self._reader.entry(self._served, "", node_name, resource_version="0")
+        entry = await self._reader.entry(self._node_type, "", node_name, resource_version="0")
         if address := agent_address(entry.tree()):
             return address
         raise errors.Unavailable(f'node "{node_name}" has not reported its kubelet endpoint')

@@ -52,14 +52,14 @@ class ResourceMetrics:
             metrics.of_node(
                 nodes[name], metrics.Window(now, reply.window_s), _resource_usage(usage)
             )
-            for names, reply in replies
-            for name, usage in _by_name(names, reply)
+            for node_names, reply in replies
+            for name, usage in _usage_by_node(node_names, reply)
         ]
 
     async def of_pods(self, selection: Selection) -> Sequence[Json]:
         """Return the PodMetrics of the selected running pods."""
         pods: dict[str, Json] = {}
-        by_node: dict[str, list[str]] = {}
+        pod_uids_by_node: dict[str, list[str]] = {}
         prefix = paths.collection(PODS, selection.namespace)
         for entry in self._caches.of(PODS).select(prefix, selection):
             pod = entry.tree()
@@ -67,58 +67,63 @@ class ResourceMetrics:
             uid = trees.text(pod, "metadata.uid")
             if node and trees.text(pod, "status.phase") == "Running":
                 pods[uid] = pod
-                by_node.setdefault(node, []).append(uid)
-        replies = await self._query(by_node)
+                pod_uids_by_node.setdefault(node, []).append(uid)
+        replies = await self._query(pod_uids_by_node)
         now = self._clock.now()
         return [
             metrics.of_pod(
-                pods[pod.uid],
+                pods[pod_usage.uid],
                 metrics.Window(now, reply.window_s),
-                {name: _resource_usage(usage) for name, usage in pod.containers.items()},
+                {name: _resource_usage(usage) for name, usage in pod_usage.containers.items()},
             )
             for _, reply in replies
-            for pod in reply.pods
+            for pod_usage in reply.pods
         ]
 
-    async def _query(self, pods_of: Mapping[str, Iterable[str]]) -> Sequence[_AgentReply]:
+    async def _query(self, pod_uids_by_node: Mapping[str, Iterable[str]]) -> Sequence[_AgentReply]:
         """Query node agents for usage, skipping those that do not respond.
 
-        `pods_of` has the pod UIDs of each node. Without any UIDs, an agent reports on its nodes.
+        Without any UIDs, an agent reports on its nodes.
         Nodes that share an agent share one request.
         """
-        by_address: dict[str, list[str]] = {}
-        for name in pods_of:
+        nodes_by_address: dict[str, list[str]] = {}
+        for name in pod_uids_by_node:
             try:
-                by_address.setdefault(await self._nodes.address(name), []).append(name)
+                nodes_by_address.setdefault(await self._nodes.address(name), []).append(name)
             except ApiError as error:
                 log.warning("cannot get metrics from a node", node=name, why=str(error))
         queries = []
         async with TaskGroup() as tasks:
-            for address, names in by_address.items():
-                uids = chain.from_iterable(pods_of[name] for name in names)
-                queries.append(tasks.create_task(self._query_agent(address, names, uids)))
+            for address, node_names in nodes_by_address.items():
+                uids = chain.from_iterable(pod_uids_by_node[name] for name in node_names)
+                queries.append(tasks.create_task(self._query_agent(address, node_names, uids)))
         return [result for task in queries if (result := task.result()) is not None]
 
     async def _query_agent(
-        self, address: str, names: Sequence[str], uids: Iterable[str]
+        self, address: str, node_names: Sequence[str], uids: Iterable[str]
     ) -> _AgentReply | None:
         request = pb.UsageRequest(pod_uids=uids)
         if not request.pod_uids:
-            request.nodes.extend(names)
+            request.nodes.extend(node_names)
         try:
-            async with self._nodes.connection(address, names[0]) as channel:
+            async with self._nodes.connection(address, node_names[0]) as channel:
                 agent = pb_grpc.NodeAgentStub(channel)
-                return names, await agent.Usage(request, timeout=TIMEOUT_S)
+                return node_names, await agent.Usage(request, timeout=TIMEOUT_S)
         except ApiError as error:
             log.warning(
-                "cannot get metrics from nodes", node=names[0], of=len(names), why=str(error)
+                "cannot get metrics from nodes",
+                node=node_names[0],
+                of=len(node_names),
+                why=str(error),
             )
             return None
 
 
-def _by_name(names: Sequence[str], reply: pb.UsageReply) -> Iterable[tuple[str, pb.Usage]]:
+def _usage_by_node(
+    node_names: Sequence[str], reply: pb.UsageReply
+) -> Iterable[tuple[str, pb.Usage]]:
     """Return the usage by node name; an agent with a single node does not name it."""
-    return reply.nodes.items() or ((names[0], reply.node),)
+    return reply.nodes.items() or ((node_names[0], reply.node),)
 
 
 def _resource_usage(usage: pb.Usage) -> metrics.ResourceUsage:

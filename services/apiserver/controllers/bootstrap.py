@@ -19,18 +19,19 @@ from pybernetes.machinery.resource import Json
 from pybernetes.rules import volumes
 from pybernetes.schema.scheme import ResourceType
 
-from ..auth.token_uses import TRACKING
+from ..auth.token_uses import TRACKING as TRACKING_CONFIG_MAP
 from ..core import trees
 from ..core.resources.priorityclasses import SYSTEM_PRIORITIES
 from ..core.served_resources import ServedResources
+from ..core.service_endpoints import SERVICE as KUBERNETES_SERVICE
 from ..core.service_endpoints import (
-    SERVICE,
     Endpoint,
     is_extra_slice,
     kubernetes_endpoints,
     kubernetes_slices,
 )
 from ..core.watching.selection import Selection
+from ..core.watching.watch_cache import WatchCache
 from ..storage import paths
 from ..storage.cache import Caches
 from ..wire.decode import FieldValidation, normalised
@@ -51,8 +52,8 @@ STORAGE_CLASS: Json = {
 }
 """The default StorageClass: a directory on the node where the PVC's first pod runs."""
 
-_SLICES = ("discovery.k8s.io", "v1", "endpointslices")
-_OPTIONS = Options(validation=FieldValidation.STRICT)
+_ENDPOINT_SLICES = ("discovery.k8s.io", "v1", "endpointslices")
+_STRICT_OPTIONS = Options(validation=FieldValidation.STRICT)
 
 PRIORITY_CLASSES: Mapping[str, str] = {
     "system-node-critical": "must not be moved from their current node",
@@ -82,7 +83,7 @@ async def make_namespace(resources: ServedResources, registry: Registry, name: s
             resource_type,
             "",
             complete_object(resource_type, {"metadata": {"name": name}}),
-            _OPTIONS,
+            _STRICT_OPTIONS,
         )
     except AlreadyExists:
         return
@@ -111,49 +112,51 @@ class Bootstrap:
         self._registry = registry
         self._caches = caches
         self._clock = clock
-        self.services = ipaddress.ip_network(service_cidr)
+        self.service_range = ipaddress.ip_network(service_cidr)
         """The primary range of cluster IPs."""
-        self._address = advertise_address
-        self._port = advertise_port
-        self._has_default_class = has_default_class
+        self._advertise_address = advertise_address
+        self._advertise_port = advertise_port
+        self._wants_default_class = has_default_class
 
     async def run(self) -> None:
         """Create the missing objects and update this server's endpoint."""
         config_maps = self._resources.find("", "v1", "configmaps")
         # Users may delete the default StorageClass, so it is created at the first start only. That
         # start is recognised by the absence of the ConfigMap that is created below.
-        if self._has_default_class and not self._cached(config_maps, "kube-system", TRACKING):
-            await self._create_default_class()
+        if self._wants_default_class:
+            is_first_start = not self._find_cached(config_maps, "kube-system", TRACKING_CONFIG_MAP)
+            if is_first_start:
+                await self._create_default_class()
         for name in NAMESPACES:
             await self.create("", "v1", "namespaces", "", {"metadata": {"name": name}})
         for name, description_end in PRIORITY_CLASSES.items():
             priority_class = {"value": SYSTEM_PRIORITIES[name], "metadata": {"name": name}}
             priority_class["description"] = f"Used for system critical pods that {description_end}."
             await self.create("scheduling.k8s.io", "v1", "priorityclasses", "", priority_class)
-        await self.create("", "v1", "services", "default", self._service())
+        await self.create("", "v1", "services", "default", self._kubernetes_service())
         # This ConfigMap records since when the uses of legacy ServiceAccount tokens are tracked.
         tracking = {
-            "metadata": {"name": TRACKING},
+            "metadata": {"name": TRACKING_CONFIG_MAP},
             "data": {"since": str(self._clock.now().date())},
         }
         await self.create("", "v1", "configmaps", "kube-system", tracking)
-        if self._address:
-            await self.put_endpoints([(self._address, self._port)])
+        if self._advertise_address:
+            await self.put_endpoints([(self._advertise_address, self._advertise_port)])
 
     async def put_endpoints(self, servers: Sequence[Endpoint]) -> None:
         """Make these servers the endpoints of the `kubernetes` Service."""
         await self.put("", "v1", "endpoints", "default", kubernetes_endpoints(servers))
         slices = kubernetes_slices(servers)
         for endpoint_slice in slices:
-            await self.put(*_SLICES, "default", endpoint_slice)
+            await self.put(*_ENDPOINT_SLICES, "default", endpoint_slice)
         # Delete the additional slices, named `kubernetes-ipv...`, that are no longer needed.
-        resource_type = self._resources.find(*_SLICES)
-        prefix = paths.key(resource_type.resource, "default", SERVICE)
+        resource_type = self._resources.find(*_ENDPOINT_SLICES)
+        prefix = paths.key(resource_type.resource, "default", KUBERNETES_SERVICE)
         cached_slices = self._caches.of(resource_type.resource).select(prefix, Selection())
         unwanted = {entry.name for entry in cached_slices} - set(map(trees.name_of, slices))
         for name in sorted(unwanted):
             if is_extra_slice(name):
-                await self.delete(*_SLICES, "default", name)
+                await self.delete(*_ENDPOINT_SLICES, "default", name)
 
     async def _create_default_class(self) -> None:
         """Create the default StorageClass, unless users already created one."""
@@ -164,9 +167,9 @@ class Bootstrap:
 
     def find(self, group: str, version: str, plural: str, namespace: str, name: str) -> Json | None:
         """Return an object from the cache."""
-        return self._cached(self._resources.find(group, version, plural), namespace, name)
+        return self._find_cached(self._resources.find(group, version, plural), namespace, name)
 
-    def _cached(self, resource_type: ResourceType, namespace: str, name: str) -> Json | None:
+    def _find_cached(self, resource_type: ResourceType, namespace: str, name: str) -> Json | None:
         """Return an object from the cache, or None. Looking here first saves most writes."""
         resource = resource_type.resource
         entry = self._caches.of(resource).get(paths.key(resource, namespace, name))
@@ -181,11 +184,11 @@ class Bootstrap:
         unavailable or times out. "" is the core API group, or no namespace.
         """
         resource_type = self._resources.find(group, version, plural)
-        if self._cached(resource_type, namespace, trees.name_of(tree)):
+        if self._find_cached(resource_type, namespace, trees.name_of(tree)):
             return
         with skip_on_error(f"{plural}/{trees.name_of(tree)}"), suppress(AlreadyExists):
             await self._registry.create(
-                resource_type, namespace, complete_object(resource_type, tree), _OPTIONS
+                resource_type, namespace, complete_object(resource_type, tree), _STRICT_OPTIONS
             )
             log.info("created", resource=plural, name=trees.name_of(tree))
 
@@ -193,16 +196,20 @@ class Bootstrap:
         """Create or update an object, unless the existing one differs only in its metadata."""
         resource_type = self._resources.find(group, version, plural)
         name = trees.name_of(tree)
-        existing = self._cached(resource_type, namespace, name)
+        existing = self._find_cached(resource_type, namespace, name)
         desired = complete_object(resource_type, tree)
         if existing is not None and existing == {**desired, "metadata": existing["metadata"]}:
             return
         with skip_on_error(f"{plural}/{name}"):
             try:
-                await self._registry.create(resource_type, namespace, desired, _OPTIONS)
+                await self._registry.create(resource_type, namespace, desired, _STRICT_OPTIONS)
             except AlreadyExists:
                 await self._registry.update(
-                    resource_type, namespace, name, complete_object(resource_type, tree), _OPTIONS
+                    resource_type,
+                    namespace,
+                    name,
+                    complete_object(resource_type, tree),
+                    _STRICT_OPTIONS,
                 )
 
     async def delete(
@@ -213,17 +220,22 @@ class Bootstrap:
         with skip_on_error(f"{plural}/{name}"):
             await self._registry.delete_if_exists(resource_type, namespace, name, {})
 
-    def _service(self) -> Json:
+    def _kubernetes_service(self) -> Json:
         return {
             "metadata": {
-                "name": SERVICE,
-                "labels": {"component": "apiserver", "provider": SERVICE},
+                "name": KUBERNETES_SERVICE,
+                "labels": {"component": "apiserver", "provider": KUBERNETES_SERVICE},
             },
             "spec": {
                 "type": "ClusterIP",
-                "clusterIP": str(self.services.network_address + 1),
+                "clusterIP": str(self.service_range.network_address + 1),
                 "ports": [
-                    {"name": "https", "port": 443, "protocol": "TCP", "targetPort": self._port}
+                    {
+                        "name": "https",
+                        "port": 443,
+                        "protocol": "TCP",
+                        "targetPort": self._advertise_port,
+                    }
                 ],
             },
         }
@@ -235,20 +247,30 @@ class SystemObjects:
     def __init__(self, resources: ServedResources, caches: Caches, bootstrap: Bootstrap) -> None:
         self._bootstrap = bootstrap
         self._wake = asyncio.Event()
-        self._keys = []
-        for plural, namespace, names in (
-            ("namespaces", "", NAMESPACES),
-            ("services", "default", (SERVICE,)),
-        ):
-            resource = resources.find("", "v1", plural).resource
-            cache = caches.of(resource)
-            cache.listen(self._wake.set)
-            self._keys += [(cache, paths.key(resource, namespace, name)) for name in names]
+        self._essential_keys: list[tuple[WatchCache, str]] = []
+        self._keep_present(resources, caches, "namespaces", namespace="", names=NAMESPACES)
+        self._keep_present(
+            resources, caches, "services", namespace="default", names=[KUBERNETES_SERVICE]
+        )
+
+    def _keep_present(
+        self,
+        resources: ServedResources,
+        caches: Caches,
+        plural: str,
+        *,
+        namespace: str,
+        names: Sequence[str],
+    ) -> None:
+        resource = resources.find("", "v1", plural).resource
+        cache = caches.of(resource)
+        cache.listen(self._wake.set)
+        self._essential_keys += [(cache, paths.key(resource, namespace, name)) for name in names]
 
     async def run(self) -> None:
         """Reconcile whenever a namespace or a Service changes, until cancelled."""
         await reconcile_on_wake("essentials", self._wake, self._reconcile)
 
     async def _reconcile(self) -> None:
-        if not all(key in cache for cache, key in self._keys):
+        if not all(key in cache for cache, key in self._essential_keys):
             await self._bootstrap.run()

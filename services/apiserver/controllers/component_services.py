@@ -50,7 +50,7 @@ async def put_services(components: Mapping[str, Sequence[Endpoint]], bootstrap: 
 
 async def _create_dns_service(bootstrap: Bootstrap) -> None:
     """Create the Service of the proxies' DNS server, unless a user's Service has its name."""
-    address = str(bootstrap.services.network_address + dns_service.ADDRESS_OFFSET)
+    address = str(bootstrap.service_range.network_address + dns_service.ADDRESS_OFFSET)
     existing = bootstrap.find("", "v1", "services", NAMESPACE, dns_service.NAME)
     if existing is None:
         # If another Service already has the address, the DNS Service becomes headless.

@@ -57,8 +57,8 @@ class Definitions:
         self._clock = clock
         self._crd_type = resources.find(DEFINITIONS.group, DEFINITIONS.version, DEFINITIONS.plural)
         """The resource type of CRDs themselves."""
-        self._names = naming.NamesInUse()
-        """Counts the uses of each accepted name, and remembers which CRDs wait for a name."""
+        self._names_in_use = naming.NamesInUse()
+        """Also remembers which CRDs wait for a name."""
         self.queue: WorkQueue[str] = WorkQueue()
         # The cache calls `refilled` and `changed`. These update the catalogue, which in turn calls
         # `_on_crd_change`.
@@ -71,14 +71,14 @@ class Definitions:
         for name in [name for name in self._catalogue.definitions if name not in by_name]:
             self._catalogue.remove(name)
         for entry in by_name.values():
-            self._put(entry.name, entry.raw, entry.revision)
+            self._put_in_catalogue(entry.name, entry.raw, entry.revision)
 
     def changed(self, key: str, entry: Entry | None) -> None:
         """Handle an added, updated or deleted (None) CRD. The store's `key` ends in `/<name>`."""
         if entry is None:
             self._catalogue.remove(key.rpartition("/")[2])
         else:
-            self._put(entry.name, entry.raw, entry.revision)
+            self._put_in_catalogue(entry.name, entry.raw, entry.revision)
 
     async def run(self) -> None:
         """Reconcile queued CRDs until cancelled."""
@@ -101,7 +101,7 @@ class Definitions:
             finally:
                 self.queue.done(name)
 
-    def _put(self, name: str, raw: bytes, revision: int) -> None:
+    def _put_in_catalogue(self, name: str, raw: bytes, revision: int) -> None:
         """Put a CRD into the catalogue, unless that has a newer revision of it."""
         before = self._catalogue.definitions.get(name)
         if before is not None and before.revision == revision:
@@ -112,45 +112,46 @@ class Definitions:
     def _on_crd_change(self, before: Definition | None, after: Definition | None) -> None:
         """Update the names in use, and queue the CRDs that the change may affect."""
         if before is not None:
-            self._names.change(before.group, before.accepted, by=-1)
+            self._names_in_use.change(before.group, before.accepted, by=-1)
         if after is not None:
-            self._names.change(after.group, after.accepted, by=1)
-            self._use_versions(after)
+            self._names_in_use.change(after.group, after.accepted, by=1)
+            self._set_readable_versions(after)
             is_settled = naming.is_settled(after)
             # Record whether the CRD still waits for its names.
-            self._names.settle(after, is_refused=not is_settled)
+            self._names_in_use.settle(after, is_refused=not is_settled)
             if after.is_deleted or not is_settled:
                 self.queue.add(after.name)
         if before is None:
             return
-        if before.accepted.plural and (after is None or after.accepted != before.accepted):
-            # Names were released, which CRDs that were refused may now get.
-            for name in self._names.refused(before.group):
+        had_names = bool(before.accepted.plural)
+        has_released_names = had_names and (after is None or after.accepted != before.accepted)
+        if has_released_names:  # a CRD that was refused one of them may now get it
+            for name in self._names_in_use.refused(before.group):
                 self.queue.add(name)
         self._invalidate_objects(before, after)
         if after is None:  # forget the deleted CRD
-            self._names.settle(before, is_refused=False)  # it no longer waits for names
+            self._names_in_use.settle(before, is_refused=False)  # it no longer waits for names
             self._caches.leave(stored_by(before).resource)  # removes the listener of `_finalize`
             self._caches.forget_versions(stored_by(before).resource)
 
     def _invalidate_objects(self, before: Definition, after: Definition | None) -> None:
         """Drop what the cache of a CRD's custom resources has derived from its old revision."""
         resource = stored_by(before).resource
-        objects = self._caches.of(resource)
+        object_cache = self._caches.of(resource)
         has_spec_changed = after is None or after.changed_at != before.changed_at
         # Encoded lists are always dropped; encoded single objects only if the spec has changed.
-        objects.forget_encodings(of_objects=has_spec_changed)
+        object_cache.forget_encodings(of_objects=has_spec_changed)
         if has_spec_changed:
-            objects.finish_all()  # ends its watches, which would keep using the old spec
+            object_cache.finish_all()  # ends its watches, which would keep using the old spec
 
-    def _use_versions(self, definition: Definition) -> None:
+    def _set_readable_versions(self, definition: Definition) -> None:
         """Tell the caches in which versions a CRD's stored objects can be read."""
         if definition.accepted.plural:
-            names = [f"{definition.group}/{version.name}" for version in definition.versions]
-            stored = stored_by(definition).resource
-            if not self._resources.is_built_in(stored.group, stored.plural):
-                versions = StoredVersions(stored.kind, names)
-                self._caches.use_versions(stored, versions, definition.revision)
+            api_versions = [f"{definition.group}/{version.name}" for version in definition.versions]
+            resource = stored_by(definition).resource
+            if not self._resources.is_built_in(resource.group, resource.plural):
+                versions = StoredVersions(resource.kind, api_versions)
+                self._caches.use_versions(resource, versions, definition.revision)
 
     async def _reconcile(self, name: str) -> None:
         """Finalize a deleted CRD, or write the accepted names and conditions of any other.
@@ -167,34 +168,34 @@ class Definitions:
         if naming.is_settled(definition):
             return
         tree = definition.tree()
-        used = self._names.of(definition.group)
-        status = naming.compute_status(tree, used, self._clock.now())
+        used_names = self._names_in_use.of(definition.group)
+        status = naming.compute_status(tree, used_names, self._clock.now())
         if status == tree.get("status"):
             return
-        reserved = Names.of(status["acceptedNames"])
+        reserved_names = Names.of(status["acceptedNames"])
         # Reserve the names during the write, so that no other worker accepts them for its CRD.
-        self._names.change(definition.group, reserved, by=1)
+        self._names_in_use.change(definition.group, reserved_names, by=1)
         try:
-            await self._write_and_apply_status({**tree, "status": status})
+            await self._write_status_and_update_catalogue({**tree, "status": status})
         finally:
-            self._names.change(definition.group, reserved, by=-1)
+            self._names_in_use.change(definition.group, reserved_names, by=-1)
 
     async def _finalize(self, definition: Definition) -> None:
         """Delete a CRD's custom resources, then remove its finalizer.
 
         Kubernetes: `CRDFinalizer`.
         """
-        stored = stored_by(definition)
+        stored_type = stored_by(definition)
         # A CRD that has the name of a built-in resource must not delete that resource's objects.
         if self._resources.is_built_in(definition.group, definition.names.plural):
             return await self._remove_finalizer(definition, crd_finalizer.OVERLAPS)
         if not definition.is_true("Established"):
             return await self._remove_finalizer(definition, crd_finalizer.NEVER_ESTABLISHED)
         await self._caches.catch_up()
-        objects = self._caches.of(stored.resource)
+        object_cache = self._caches.of(stored_type.resource)
         # Stored objects that cannot be decoded block the deletion of the CRD.
-        unreadable = self._caches.unreadable.of(stored.resource)
-        if not len(objects) and not unreadable:
+        unreadable = self._caches.unreadable.of(stored_type.resource)
+        if not len(object_cache) and not unreadable:
             return await self._remove_finalizer(definition, crd_finalizer.DONE)
         await self._set_condition(
             definition,
@@ -202,13 +203,14 @@ class Definitions:
         )
         # The CRD is queued again when its last object is gone, and then loses its finalizer.
         self._caches.listen(
-            stored.resource, _EmptyListener(objects, partial(self.queue.add, definition.name))
+            stored_type.resource,
+            _EmptyListener(object_cache, partial(self.queue.add, definition.name)),
         )
-        for entry in list(objects.select(paths.prefix(stored.resource), Selection())):
+        for entry in list(object_cache.select(paths.prefix(stored_type.resource), Selection())):
             if entry.key not in unreadable and "deletionTimestamp" not in entry.tree()["metadata"]:
-                await self._registry.delete_if_exists(stored, entry.namespace, entry.name, {})
+                await self._registry.delete_if_exists(stored_type, entry.namespace, entry.name, {})
         # This raises while objects are unreadable, so the CRD is retried until they are repaired.
-        self._caches.unreadable.check(stored.resource, "")
+        self._caches.unreadable.check(stored_type.resource, "")
 
     async def _set_condition(
         self, definition: Definition, condition: crd_finalizer.ConditionText
@@ -216,7 +218,7 @@ class Definitions:
         tree = definition.tree()
         status = crd_finalizer.with_terminating(tree["status"], condition, self._clock.now())
         if status != tree["status"]:
-            await self._write_and_apply_status({**tree, "status": status})
+            await self._write_status_and_update_catalogue({**tree, "status": status})
 
     async def _remove_finalizer(
         self, definition: Definition, condition: crd_finalizer.ConditionText
@@ -225,16 +227,16 @@ class Definitions:
         tree["status"] = crd_finalizer.with_terminating(
             tree["status"], condition, self._clock.now()
         )
-        await self._update_status(tree)
+        await self._write_status(tree)
 
-    async def _write_and_apply_status(self, tree: Json) -> None:
-        """Write a status and apply it locally at once: the next decision may depend on it."""
-        raw = await self._update_status(tree)
+    async def _write_status_and_update_catalogue(self, tree: Json) -> None:
+        """The catalogue does not wait for the watch: the next decision may depend on the status."""
+        raw = await self._write_status(tree)
         revision = int(trees.text(orjson.loads(raw), "metadata.resourceVersion"))
         if revision > self._caches.revision:  # otherwise the cache has delivered this write
-            self._put(trees.name_of(tree), raw, revision)
+            self._put_in_catalogue(trees.name_of(tree), raw, revision)
 
-    async def _update_status(self, tree: Json) -> bytes:
+    async def _write_status(self, tree: Json) -> bytes:
         written = await self._registry.update(
             self._crd_type, "", trees.name_of(tree), tree, _OPTIONS, subresource="status"
         )

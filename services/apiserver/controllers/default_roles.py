@@ -60,14 +60,18 @@ class DefaultRoles:
     async def create_missing(self) -> None:
         """Create the missing objects; return once the caches contain them."""
         for _ in range(TRIES):
-            missing = [default for default in self._defaults if self._is_missing(default)]
+            missing = [
+                default_object
+                for default_object in self._defaults
+                if self._is_missing(default_object)
+            ]
             if not missing:
                 return
             async with TaskGroup() as writing:
                 for first in range(0, len(missing), BATCH_SIZE):
                     batch = [
-                        self._stored_form(default)
-                        for default in missing[first : first + BATCH_SIZE]
+                        self._stored_form(default_object)
+                        for default_object in missing[first : first + BATCH_SIZE]
                     ]
                     # If one object of a batch exists, `add` creates none. The next try picks them
                     # up.
@@ -80,14 +84,14 @@ class DefaultRoles:
 
         Kubernetes: `EnsureRBACPolicy`.
         """
-        for default in self._defaults:
-            existing = self._cached(default)
+        for default_object in self._defaults:
+            existing = self._cached_entry(default_object)
             if existing is None:
                 continue
-            reconciled = default_roles.reconciled(existing.tree(), default.tree)
+            reconciled = default_roles.reconciled(existing.tree(), default_object.tree)
             if reconciled is None:  # it is up to date, or has opted out of updates
                 continue
-            resource_type, namespace, name = self._locate(default)
+            resource_type, namespace, name = self._locate(default_object)
             try:
                 if trees.text(reconciled, "metadata.uid"):
                     await self._registry.update(
@@ -108,14 +112,14 @@ class DefaultRoles:
             else:
                 log.info("reconciled a default RBAC object", name=name)
 
-    def _stored_form(self, default: DefaultObject) -> tuple[Resource, Json]:
+    def _stored_form(self, default_object: DefaultObject) -> tuple[Resource, Json]:
         """Return an object in its stored form; the defaults are already complete and canonical."""
-        resource_type, namespace, _ = self._locate(default)
+        resource_type, namespace, _ = self._locate(default_object)
         resource = resource_type.resource
-        tree = {"kind": resource.kind, "apiVersion": resource.api_version, **default.tree}
+        tree = {"kind": resource.kind, "apiVersion": resource.api_version, **default_object.tree}
         tree["metadata"] = {**tree["metadata"]}
         # The managedFields depend only on the resource, the top-level keys and the label keys.
-        cache_key = (default.plural, *tree, *tree["metadata"]["labels"])
+        cache_key = (default_object.plural, *tree, *tree["metadata"]["labels"])
         if cache_key not in self._managed_fields:
             self._managed_fields[cache_key] = self._ownership.after_create(
                 resource_type, tree, Options().manager
@@ -124,23 +128,27 @@ class DefaultRoles:
         set_managed_fields(tree, self._managed_fields[cache_key])
         return resource, tree
 
-    def _is_missing(self, default: DefaultObject) -> bool:
+    def _is_missing(self, default_object: DefaultObject) -> bool:
         """Return whether an object is absent.
 
         One that is stored but unreadable counts as present.
         """
-        resource_type, namespace, name = self._locate(default)
+        resource_type, namespace, name = self._locate(default_object)
         key = paths.key(resource_type.resource, namespace, name)
-        if self._cached(default) is not None:
+        if self._cached_entry(default_object) is not None:
             return False
         return key not in self._caches.unreadable.of(resource_type.resource)
 
-    def _cached(self, default: DefaultObject) -> Entry | None:
-        resource_type, namespace, name = self._locate(default)
+    def _cached_entry(self, default_object: DefaultObject) -> Entry | None:
+        resource_type, namespace, name = self._locate(default_object)
         resource = resource_type.resource
         return self._caches.of(resource).get(paths.key(resource, namespace, name))
 
-    def _locate(self, default: DefaultObject) -> tuple[ResourceType, str, str]:
+    def _locate(self, default_object: DefaultObject) -> tuple[ResourceType, str, str]:
         """Return an object's resource, namespace and name."""
-        resource_type = self._resources.find(GROUP, "v1", default.plural)
-        return resource_type, trees.namespace_of(default.tree), trees.name_of(default.tree)
+        resource_type = self._resources.find(GROUP, "v1", default_object.plural)
+        return (
+            resource_type,
+            trees.namespace_of(default_object.tree),
+            trees.name_of(default_object.tree),
+        )

@@ -58,17 +58,17 @@ class LeaseReconciler:
         self._etcd = etcd
         self._bootstrap = bootstrap
         address, port = server
-        self._key = f"{RECORDS}{address}:{port}"
-        self._record = _Record(server, dict(components))
-        self._lease = 0  # the etcd lease's ID; 0 makes the next renewal write the record
-        self._busy = asyncio.Lock()
+        self._own_key = f"{RECORDS}{address}:{port}"
+        self._own_record = _Record(server, dict(components))
+        self._lease_id = 0  # the etcd lease's ID; 0 makes the next renewal write the record
+        self._lock = asyncio.Lock()
         self._is_withdrawn = False
 
     async def run(self) -> None:
         """Renew and reconcile until `withdraw`."""
         while True:
             try:
-                async with self._busy:
+                async with self._lock:
                     if self._is_withdrawn:
                         return
                     await self._renew()
@@ -81,27 +81,27 @@ class LeaseReconciler:
         """Remove this server from the endpoints, unless it is the last one or is restarting."""
         self._is_withdrawn = True
         try:
-            async with asyncio.timeout(WITHDRAW_S), self._busy:
+            async with asyncio.timeout(WITHDRAW_S), self._lock:
                 # The supervisor, the process that started this server, has gone. So this stop is
                 # part of a restart, and the server stays listed for longer.
                 if activation.is_orphaned():
                     await self._register(RESTART_TTL_S)
                     return
-                await self._etcd.revoke(self._lease)
+                await self._etcd.revoke(self._lease_id)
                 await self._reconcile()
         except (ApiError, LeaseLostError, TimeoutError) as error:
             log.info("cannot leave the endpoints; the lease will expire", why=repr(error))
 
     async def _renew(self) -> None:
-        if not self._lease or not await self._etcd.keep_alive(self._lease):
+        if not self._lease_id or not await self._etcd.keep_alive(self._lease_id):
             await self._register(TTL_S)
 
     async def _register(self, ttl_s: int) -> None:
         """Write this server's record under a new lease."""
-        self._lease = 0
+        self._lease_id = 0
         lease = await self._etcd.grant(ttl_s)
-        await self._etcd.touch(self._key, msgspec.json.encode(self._record), lease)
-        self._lease = lease
+        await self._etcd.touch(self._own_key, msgspec.json.encode(self._own_record), lease)
+        self._lease_id = lease
 
     async def _reconcile(self) -> None:
         """Write the endpoints that all records list. Kubernetes: `ReconcileEndpoints`."""
@@ -112,8 +112,8 @@ class LeaseReconciler:
                 records.append(msgspec.json.decode(item.value, type=_Record))
             except msgspec.DecodeError as error:
                 log.debug("skipped a record", key=item.key, why=str(error))
-        if all(item.key != self._key for item in items):
-            self._lease = 0  # the record was deleted: write it again
+        if all(item.key != self._own_key for item in items):
+            self._lease_id = 0  # the record was deleted: write it again
         if not records:
             return
         await self._bootstrap.put_endpoints([record.server for record in records])

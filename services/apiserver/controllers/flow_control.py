@@ -52,9 +52,9 @@ class ConfigController:
         watches: Watches,
         clock: Clock,
     ) -> None:
-        self._control = control
-        self._levels = resources.find(GROUP, "v1", "prioritylevelconfigurations")
-        self._schemas = resources.find(GROUP, "v1", "flowschemas")
+        self._flow_control = control
+        self._level_type = resources.find(GROUP, "v1", "prioritylevelconfigurations")
+        self._schema_type = resources.find(GROUP, "v1", "flowschemas")
         self._registry = registry
         self._caches = caches
         self._watches = watches
@@ -62,30 +62,31 @@ class ConfigController:
         self._changed = asyncio.Event()
         self._next_restore_s: dict[tuple[str, str], float] = {}
         """When each default may be restored again, by its resource's plural and its name."""
-        self._postponed: dict[tuple[str, str], asyncio.TimerHandle] = {}
+        self._restore_timers: dict[tuple[str, str], asyncio.TimerHandle] = {}
         """The timers that trigger a reconcile at those times."""
 
     async def run(self) -> None:
         """Reconcile until cancelled."""
         await asyncio.sleep(START_DELAY_S)
         async with TaskGroup() as tasks:
-            for resource_type in (self._levels, self._schemas):
-                tasks.create_task(self._follow(resource_type), name="flow-control")
+            for resource_type in (self._level_type, self._schema_type):
+                tasks.create_task(self._wake_on_changes(resource_type), name="flow-control")
             await reconcile_on_wake("flow-control", self._changed, self.reconcile)
 
     async def reconcile(self) -> None:
         """Reconcile all objects once. Raises ApiError."""
-        levels = await self._ensure_defaults(self._levels, LEVELS)
-        schemas = await self._ensure_defaults(self._schemas, SCHEMAS)
+        levels = await self._ensure_defaults(self._level_type, LEVELS)
+        schemas = await self._ensure_defaults(self._schema_type, SCHEMAS)
         # Put the objects into effect only once the mandatory `exempt` and `catch-all` exist.
-        if levels.keys() >= MANDATORY and schemas.keys() >= MANDATORY:
-            valid = [schema for schema in schemas.values() if _level_of(schema) in levels]
-            self._control.use(valid, levels.values())
+        has_mandatory = MANDATORY.issubset(levels) and MANDATORY.issubset(schemas)
+        if has_mandatory:
+            valid_schemas = [schema for schema in schemas.values() if _level_of(schema) in levels]
+            self._flow_control.use(valid_schemas, levels.values())
         for name, schema in schemas.items():
             with suppress(NotFound):
                 await self._set_dangling(name, schema, is_dangling=_level_of(schema) not in levels)
 
-    async def _follow(self, resource_type: ResourceType) -> None:
+    async def _wake_on_changes(self, resource_type: ResourceType) -> None:
         """Wake the reconciler whenever an object of a resource changes."""
         while True:
             self._changed.set()
@@ -124,7 +125,8 @@ class ConfigController:
                 key = (resource_type.resource.plural, name)
                 now_s = self._clock.monotonic_s()
                 # Servers of different versions would otherwise overwrite each other without pause.
-                if _is_from_a_server(existing[name]) and now_s < self._next_restore_s.get(key, 0.0):
+                is_too_soon = now_s < self._next_restore_s.get(key, 0.0)
+                if _is_spec_written_by_servers_only(existing[name]) and is_too_soon:
                     self._postpone(key, self._next_restore_s[key] - now_s)
                     continue
                 await self._registry.update(resource_type, "", name, updated, options)
@@ -134,9 +136,9 @@ class ConfigController:
 
     def _postpone(self, key: tuple[str, str], wait_s: float) -> None:
         """Schedule a reconcile for when a default may be restored again."""
-        if key in self._postponed:
-            self._postponed[key].cancel()
-        self._postponed[key] = asyncio.get_running_loop().call_later(wait_s, self._changed.set)
+        if key in self._restore_timers:
+            self._restore_timers[key].cancel()
+        self._restore_timers[key] = asyncio.get_running_loop().call_later(wait_s, self._changed.set)
 
     async def _set_dangling(self, name: str, schema: Json, *, is_dangling: bool) -> None:
         """Set a FlowSchema's Dangling condition."""
@@ -155,14 +157,15 @@ class ConfigController:
         if any(condition.items() <= existing.items() for existing in conditions):
             return
         condition["lastTransitionTime"] = timestamps.format(self._clock.now())
-        config = {"metadata": {"name": name}, "status": {"conditions": [condition]}}
-        config |= {key: schema[key] for key in ("apiVersion", "kind")}
+        apply_configuration = {"metadata": {"name": name}, "status": {"conditions": [condition]}}
+        apply_configuration |= {key: schema[key] for key in ("apiVersion", "kind")}
         options = Options(manager=STATUS_MANAGER, force=True)
-        await self._registry.apply(self._schemas, "", name, config, options, subresource="status")
+        await self._registry.apply(
+            self._schema_type, "", name, apply_configuration, options, subresource="status"
+        )
 
 
-def _is_from_a_server(tree: Json) -> bool:
-    """Return whether only API servers have written an object's spec."""
+def _is_spec_written_by_servers_only(tree: Json) -> bool:
     entries = trees.items(tree, "metadata.managedFields")
     return all(
         entry.get("manager") == MANAGER

@@ -48,9 +48,9 @@ class Repair:
         self._allocation = allocation
         self._bootstrap = bootstrap
         self._clock = clock
-        self._unused: set[str] = set()
+        self._unused_claims: set[str] = set()
         """The claims that no Service used in the last run."""
-        self._shared: set[str] = set()
+        self._shared_port_claims: set[str] = set()
         """The claims on ports that several Services use.
 
         Deleting any of those Services releases the claim, which the others still need.
@@ -71,7 +71,9 @@ class Repair:
     async def _wait_for_shared_port_release(self, services_changed: asyncio.Event) -> None:
         while True:
             await services_changed.wait()
-            if not self._shared <= self._caches.claims:  # a shared claim is gone from the store
+            if (
+                not self._shared_port_claims <= self._caches.claims
+            ):  # a shared claim is gone from the store
                 return
             services_changed.clear()
 
@@ -82,8 +84,8 @@ class Repair:
         claimed_ports = {key for key in caches.claims if key.startswith(PORTS)}
         addresses = {entry.key: entry for entry in self._entries(IP_ADDRESSES)}
         knows_all_services = not caches.unreadable.of(SERVICES)
-        used: set[str] = set()
-        self._shared = set()
+        used_claims: set[str] = set()
+        self._shared_port_claims = set()
         for entry in self._entries(SERVICES):
             with skip_on_error(entry.key):
                 service = entry.tree()
@@ -92,26 +94,28 @@ class Repair:
                 missing = [
                     key
                     for key in claims
-                    if not (key in claimed_ports or key in addresses or key in used)
+                    if not (key in claimed_ports or key in addresses or key in used_claims)
                 ]
-                shared = {key for key in claims if key in used and key.startswith(PORTS)}
-                used.update(claims)
-                self._shared |= shared
+                shared = {key for key in claims if key in used_claims and key.startswith(PORTS)}
+                used_claims.update(claims)
+                self._shared_port_claims |= shared
                 for key in sorted(missing):
                     build_value = claims[key]
                     await self._create_claim(key, build_value(), entry)
-                for reason, message in self._faults({*claims}, shared):
-                    await self._report(service, reason, message)
+                for reason, message in self._port_problems({*claims}, shared):
+                    await self._create_event(service, reason, message)
         with skip_on_error("unused claims"):
             unused_addresses = {
-                key for key in addresses.keys() - used if _is_ours(addresses[key].tree())
+                key
+                for key in addresses.keys() - used_claims
+                if _is_managed_by_allocator(addresses[key].tree())
             }
-            unused_before = self._unused
+            unused_before = self._unused_claims
             if knows_all_services:
-                self._unused = (claimed_ports - used) | unused_addresses
+                self._unused_claims = (claimed_ports - used_claims) | unused_addresses
             else:
-                self._unused = set()  # an unreadable Service may use any of them
-            for key in sorted(unused_before & self._unused):
+                self._unused_claims = set()  # an unreadable Service may use any of them
+            for key in sorted(unused_before & self._unused_claims):
                 await self._release(key, revision)
 
     def _entries(self, resource: Resource) -> list[Entry]:
@@ -131,7 +135,7 @@ class Repair:
             await self._etcd.commit(Transaction({key: claim.revision}, deletes=[key]))
             log.warning("released an unused claim", key=key)
 
-    def _faults(self, keys: set[str], shared: set[str]) -> Iterator[tuple[str, str]]:
+    def _port_problems(self, keys: set[str], shared: set[str]) -> Iterator[tuple[str, str]]:
         """Yield an Event's reason and message for each node port that is out of range or shared."""
         first = self._allocation.node_ports.first
         last = self._allocation.node_ports.last
@@ -142,7 +146,7 @@ class Repair:
             elif key in shared:
                 yield "PortAlreadyAllocated", f"Port {port} was assigned to multiple services"
 
-    async def _report(self, service: Json, reason: str, message: str) -> None:
+    async def _create_event(self, service: Json, reason: str, message: str) -> None:
         metadata = service["metadata"]
         involved = {key: metadata[key] for key in ("namespace", "name", "uid")}
         now = timestamps.format(self._clock.now())
@@ -160,6 +164,6 @@ class Repair:
         await self._bootstrap.create("", "v1", "events", metadata["namespace"], event)
 
 
-def _is_ours(address: Json) -> bool:
+def _is_managed_by_allocator(address: Json) -> bool:
     """Return whether the API server's allocator, and not a user, manages an IPAddress."""
     return trees.labels_of(address).get(well_known.IP_MANAGED_BY) == MANAGER

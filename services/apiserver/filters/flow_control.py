@@ -59,42 +59,42 @@ class FlowControl:
 
         `count_of` returns the number of objects of a resource, by group and plural.
         """
-        self._seats = seats
+        self._total_seats = seats
         self._count_of = count_of
         self.flows: dict[str, Flow] = {}
         self.levels: dict[str, Level[Waiting]] = {}
         self._schemas: list[Schema] = []
-        self._cache: BoundedCache[tuple[object, ...], Flow] = BoundedCache()
+        self._flow_cache: BoundedCache[tuple[object, ...], Flow] = BoundedCache()
         self.use(SCHEMAS, LEVELS)  # the built-in defaults
 
     def use(self, schemas: Iterable[Json], levels: Iterable[Json]) -> None:
         """Apply a new configuration. Requests already queued keep using the old one."""
-        self.levels = levels_of(levels, self._seats)
+        self.levels = levels_of(levels, self._total_seats)
         fallback = self.levels["catch-all"]
         self._schemas = schemas_of(schemas)
-        previous = self.flows
+        old_flows = self.flows
         self.flows = {}
         for schema in self._schemas:
             flow = Flow(schema, self.levels.get(schema.level, fallback))
-            if (before := previous.get(schema.name)) is not None:
-                flow.dispatched = before.dispatched
-                flow.rejected = before.rejected
-                flow.waits = before.waits
+            if (old_flow := old_flows.get(schema.name)) is not None:
+                flow.dispatched = old_flow.dispatched
+                flow.rejected = old_flow.rejected
+                flow.waits = old_flow.waits
             self.flows[schema.name] = flow
-        self._cache.clear()
+        self._flow_cache.clear()
 
     def flow_of(self, user: User, access: Access) -> Flow:
         """Return the flow of a request."""
         # All that a FlowSchema can match, which excludes the object's name.
         target = access.group, access.resource, access.subresource, access.namespace, access.path
         key = user.name, user.groups, access.verb, target
-        if (cached := self._cache.get(key)) is not None:
+        if (cached := self._flow_cache.get(key)) is not None:
             return cached
         flow_schema = next(
             (schema for schema in self._schemas if schema.covers(user, access)), None
         )
         flow = self.flows[flow_schema.name if flow_schema is not None else "catch-all"]
-        return self._cache.put(key, flow, size_of(key))
+        return self._flow_cache.put(key, flow, size_of(key))
 
     def width(self, flow: Flow, access: Access, *, has_initial_events: bool = False) -> int:
         """Return how many seats a request takes.
@@ -119,24 +119,26 @@ class FlowControl:
             return
         loop = asyncio.get_running_loop()
         started_s = loop.time()
-        waiting = loop.create_future()
+        seats_granted = loop.create_future()
         distinguisher = flow.schema.flow(user, access)  # the user's name, the namespace or ""
         flow_id = f"{flow.schema.name}/{distinguisher}"
-        if not level.enqueue(waiting, width, flow_id):
-            raise self._reject(flow, "queue-full" if level.queues else "concurrency-limit")
+        if not level.enqueue(seats_granted, width, flow_id):
+            raise self._record_rejection(
+                flow, "queue-full" if level.queues else "concurrency-limit"
+            )
         try:
             with request_notes.waiting(monotonic):  # keeps this time out of the latency SLI
                 async with asyncio.timeout(WAIT_S):
-                    await waiting
+                    await seats_granted
         except TimeoutError:
             # The seats may have been granted together with the timeout; then the request runs.
-            if not waiting.done() or waiting.cancelled():
-                level.remove(waiting)
-                raise self._reject(flow, "time-out") from None
+            if not seats_granted.done() or seats_granted.cancelled():
+                level.remove(seats_granted)
+                raise self._record_rejection(flow, "time-out") from None
         except asyncio.CancelledError:
-            if waiting.done() and not waiting.cancelled():
+            if seats_granted.done() and not seats_granted.cancelled():
                 self.end(flow, width)  # seats were granted to a cancelled request
-            level.remove(waiting)
+            level.remove(seats_granted)
             raise
         flow.dispatched += 1
         flow.waits.observe(loop.time() - started_s)
@@ -147,13 +149,13 @@ class FlowControl:
         # The request's own level is served first.
         for level in (flow.level, *self.levels.values()):  # other levels may borrow the seats
             while level.waiting:
-                needed = level.head()  # the width of the next queued request
-                if not self._may_take(level, needed):
+                next_width = level.head()
+                if not self._may_take(level, next_width):
                     break
-                waiting = level.dequeue()
-                if not waiting.done():
-                    level.used += needed
-                    waiting.set_result(None)
+                seats_granted = level.dequeue()
+                if not seats_granted.done():
+                    level.used += next_width
+                    seats_granted.set_result(None)
 
     def _may_take(self, level: Level[Waiting], width: int) -> bool:
         """Return whether a level has enough free seats, or can borrow them."""
@@ -161,7 +163,7 @@ class FlowControl:
             return True
         return can_dispatch(level, width, self.levels.values())
 
-    def _reject(self, flow: Flow, reason: str) -> TooManyRequests:
+    def _record_rejection(self, flow: Flow, reason: str) -> TooManyRequests:
         flow.rejected[reason] = flow.rejected.get(reason, 0) + 1
         request_notes.mark_throttled()
         return TooManyRequests(THROTTLED, details={"retryAfterSeconds": 1})

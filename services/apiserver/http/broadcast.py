@@ -14,7 +14,7 @@ from typing import Final
 from pybernetes.machinery.errors import Internal
 from pybernetes.transport.http.reply import Reply
 
-from ..reading.watching import BOOKMARK_S
+from ..reading.watching import BOOKMARK_INTERVAL_S
 from ..wire.messages import Events
 
 BATCH_SIZE: Final = 64
@@ -25,28 +25,28 @@ class FanOut:
     """The queue of watches with pending events; each is queued at most once."""
 
     def __init__(self) -> None:
-        self._waiting: deque[Broadcast] = deque()
+        self._queue: deque[Broadcast] = deque()
         self._is_scheduled = False
 
     def add(self, broadcast: "Broadcast") -> None:
         """Queue a watch for sending."""
-        self._waiting.append(broadcast)
+        self._queue.append(broadcast)
         if not self._is_scheduled:
             self._schedule()
 
-    def _serve(self) -> None:
+    def _send_batch(self) -> None:
         self._is_scheduled = False
-        waiting = self._waiting
+        queue = self._queue
         try:
-            for _ in range(min(BATCH_SIZE, len(waiting))):
-                waiting.popleft().send()
+            for _ in range(min(BATCH_SIZE, len(queue))):
+                queue.popleft().send()
         finally:
             self._schedule()  # even if one send raised
 
     def _schedule(self) -> None:
-        if self._waiting and not self._is_scheduled:
+        if self._queue and not self._is_scheduled:
             self._is_scheduled = True
-            asyncio.get_running_loop().call_soon(self._serve)
+            asyncio.get_running_loop().call_soon(self._send_batch)
 
 
 class Broadcast:
@@ -92,8 +92,9 @@ class Broadcast:
                 await reply.write(b"".join([self._encode_event(item) for item in batch]))
             watch.listen(self._enqueue)  # calls it now, and whenever events are pending
             while not watch.is_cut:
+                wake_at = min(watch.deadline, loop.time() + BOOKMARK_INTERVAL_S)
                 try:
-                    async with asyncio.timeout_at(min(watch.deadline, loop.time() + BOOKMARK_S)):
+                    async with asyncio.timeout_at(wake_at):
                         await self._needs_attention.wait()
                 except TimeoutError:
                     items = watch.bookmark()  # the pending events, and then a bookmark

@@ -1,6 +1,6 @@
 """The non-resource endpoints: discovery, OpenAPI, version, health, metrics and z-pages.
 
-OpenAPI is loaded on the first request for it.
+The code for OpenAPI and the z-pages is imported on the first request that needs it.
 """
 
 import os
@@ -22,10 +22,11 @@ from ..core.custom.definition import Definition
 from ..core.discovery import Discovery
 from ..core.served_resources import ServedResources
 from ..wire.messages import JSON_TYPE, Request, Response
-from ..wire.negotiate import AGGREGATED, PROTOBUF_TYPE, Form, form
+from ..wire.negotiate import AGGREGATED, PROTOBUF_TYPE, Form
+from ..wire.negotiate import form as negotiate_form
 from .health import CHECKS, Health
 from .openid import CONFIGURATION, KEYS
-from .render import response
+from .render import response as render_response
 from .static_documents import NO_CACHE, DocumentCache
 
 if TYPE_CHECKING:
@@ -80,11 +81,11 @@ class Documents:
             if config.resource_metrics_discovery or served.resource.group != RESOURCE_METRICS_GROUP
         )
         self._clock = clock
-        self._started = clock.now()
+        self._started_at = clock.now()
         self._config = config
         self._server_address = f"{config.advertise_address}:{config.advertise_port}"
-        self._metrics = metrics
-        self._targets = targets
+        self._render_metrics = metrics
+        self._render_targets = targets
         self._cache = DocumentCache()
         self.swaggers: Callable[[], Awaitable[Mapping[str, Json]]] = _no_swaggers
         """Fetches the OpenAPI v2 documents of extension API servers.
@@ -121,17 +122,17 @@ class Documents:
             case ["version"]:
                 return self._json_response("/version", lambda: self._version, request)
             case ["metrics"]:
-                return Response(200, await self._metrics(), METRICS_TYPE, (NO_CACHE,))
+                return Response(200, await self._render_metrics(), METRICS_TYPE, (NO_CACHE,))
             case ["metrics", "targets"]:
-                return Response(200, self._targets(), JSON_TYPE, (NO_CACHE,))
+                return Response(200, self._render_targets(), JSON_TYPE, (NO_CACHE,))
             case ["metrics", "slis"]:
                 return Response(200, await self.health.slis(), METRICS_TYPE, (NO_CACHE,))
             case ["livez" | "readyz" | "healthz", *_]:
                 return await self.health.respond(request.path, request)
             case ["statusz" | "flagz" as page]:
                 return self._zpage(page, request.header("accept"))
-            case ["api" | "apis" as root]:
-                return self._discovery_root_response(root, request)
+            case ["api" | "apis" as api_root]:
+                return self._discovery_root_response(api_root, request)
             case ["api", version]:
                 return self._resource_list_response("", version, request)
             case ["apis", group]:
@@ -155,25 +156,30 @@ class Documents:
         if page == "flagz":
             return zpages.flagz(accept, self._config)
         return zpages.statusz(
-            accept, self._version, self._started, self._clock.now(), self._paths()
+            accept, self._version, self._started_at, self._clock.now(), self._paths()
         )
 
-    def _discovery_root_response(self, root: str, request: Request) -> Response:
+    def _discovery_root_response(self, api_root: str, request: Request) -> Response:
         """Return `/api` or `/apis`: aggregated discovery if the client accepts it."""
-        negotiated = form(request.header("accept"), AGGREGATED)
-        if negotiated.convert:  # the Accept header has `as=APIGroupDiscoveryList`
+        negotiated = negotiate_form(request.header("accept"), AGGREGATED)
+        wants_aggregated = bool(negotiated.convert)  # `as=APIGroupDiscoveryList` in Accept
+        if wants_aggregated:
             version = negotiated.version
             build = (
-                self._discovery.aggregated_legacy if root == "api" else self._discovery.aggregated
+                self._discovery.aggregated_legacy
+                if api_root == "api"
+                else self._discovery.aggregated
             )
             content_type = (
                 f"{negotiated.media_type};g=apidiscovery.k8s.io;v={version};as={AGGREGATED}"
             )
             document = self._cache.get(
-                f"{root} {content_type}", lambda: _encode(build(version), negotiated), content_type
+                f"{api_root} {content_type}",
+                lambda: _encode(build(version), negotiated),
+                content_type,
             )
             return document.respond(request, Vary="Accept", Cache_Control="public")
-        if root == "api":
+        if api_root == "api":
             return self._legacy_response(
                 "/api", lambda: self._discovery.legacy_versions(self._server_address), request
             )
@@ -195,7 +201,7 @@ class Documents:
 
     def _legacy_response(self, path: str, build: Callable[[], Json], request: Request) -> Response:
         """Return a legacy (unaggregated) discovery document in the negotiated format."""
-        negotiated = form(request.header("accept"), AGGREGATED)
+        negotiated = negotiate_form(request.header("accept"), AGGREGATED)
         document = self._cache.get(
             f"{path} {negotiated}",
             lambda: _encode(build(), negotiated),
@@ -212,14 +218,14 @@ class Documents:
 
     def _paths(self) -> Iterator[str]:
         """Yield the non-resource paths that `/` lists, some of them repeatedly."""
-        from pybernetes.schema.openapi_operations import root
+        from pybernetes.schema.openapi_operations import root as root_path
 
         yield from ("/api", "/apis", "/metrics", "/openapi/v2", "/openapi/v3", "/version")
         yield from (CONFIGURATION, KEYS, "/metrics/slis", "/flagz", "/statusz")
         for group, version in self._served.group_versions():
             # For example, /apis/apps/v1 and /apis/apps.
-            yield f"/{root(group, version)}"
-            yield f"/{root(group)}"
+            yield f"/{root_path(group, version)}"
+            yield f"/{root_path(group)}"
         for endpoint, checks in CHECKS.items():
             yield f"/{endpoint}"
             yield from (f"/{endpoint}/{check}" for check in checks)
@@ -233,7 +239,7 @@ def _encode(document: Json, negotiated: Form) -> bytes:
     """Encode a document. APIVersions has no apiVersion in JSON, but protobuf needs one."""
     if negotiated.media_type == PROTOBUF_TYPE:
         document = {"apiVersion": "v1", **document}
-    encoded = response(orjson.dumps(document), negotiated)
+    encoded = render_response(orjson.dumps(document), negotiated)
     assert isinstance(encoded.body, bytes)
     assert encoded.content_type == negotiated.media_type
     return encoded.body

@@ -42,10 +42,10 @@ from .upstreams import Upstreams
 
 TIMEOUT_S = 10.0
 HTTPS_PORT = 443
-CONTEXT_BYTES = 64 << 10
+TLS_CONTEXT_BYTES = 64 << 10
 """About what OpenSSL needs for the TLS contexts of one server."""
-REDIRECTED = b"the backend attempted to redirect this request, which is not permitted"
-HEADER_SAFE = "!#$&'*+^`|"
+REDIRECT_REFUSED_BODY = b"the backend attempted to redirect this request, which is not permitted"
+HEADER_NAME_PUNCTUATION = "!#$&'*+^`|"
 """Punctuation allowed in header names; other characters in extra keys are percent-encoded."""
 
 
@@ -66,10 +66,10 @@ class Extensions:
         Raises Unavailable if its APIService is registered but not available.
         """
         resources = self._operations.resources
-        api_services = resources.find("apiregistration.k8s.io", "v1", "apiservices")
-        try:
+        apiservice_type = resources.find("apiregistration.k8s.io", "v1", "apiservices")
+        try:  # resourceVersion 0 reads from the cache
             apiservice_json = await self._operations.get(
-                Target(api_services, name=f"{version}.{group}"), resource_version="0"
+                Target(apiservice_type, name=f"{version}.{group}"), resource_version="0"
             )
         except errors.NotFound:
             return None
@@ -83,27 +83,29 @@ class Extensions:
         namespace = service["namespace"]
         name = service["name"]
         port = service.get("port") or HTTPS_PORT
-        services = resources.find("", "v1", "services")
-        service_target = Target(services, namespace, name)
+        service_type = resources.find("", "v1", "services")
+        service_target = Target(service_type, namespace, name)
         service_json = await self._operations.get(service_target, resource_version="0")
         if external_name := trees.text(orjson.loads(service_json), "spec.externalName"):
             upstream = Upstream("https", external_name, port)
         else:
-            upstream = await Upstreams(self._operations, self._rng).find(
-                Target(services, namespace, f"https:{name}:{port}")
-            )
-        host = f"{name}.{namespace}.svc"
+            # The Service is named as in a proxy request: SCHEME:NAME:PORT.
+            proxy_target = Target(service_type, namespace, f"https:{name}:{port}")
+            upstream = await Upstreams(self._operations, self._rng).find(proxy_target)
+        server_name = f"{name}.{namespace}.svc"
         client_key_pair = key_pair(self._tls.cert, self._tls.key).newest() if self._tls else None
         is_insecure = bool(spec.get("insecureSkipTLSVerify"))
         tls = _peer_tls(trees.text(spec, "caBundle"), client_key_pair, is_insecure)
-        return Extension(upstream, self._nodes, user, tls, host, is_external=bool(external_name))
+        return Extension(
+            upstream, self._nodes, user, tls, server_name, is_external=bool(external_name)
+        )
 
 
 class Extension(Proxying):
     """A proxy to one extension API server on behalf of a user.
 
     The base class forwards requests, and calls `split`, `connect`, `identity` and `relay_response`.
-    `host` is the server's TLS name. `is_external` means that its Service is an ExternalName.
+    `server_name` is checked by TLS. `is_external` means that the Service is an ExternalName.
     """
 
     def __init__(
@@ -112,13 +114,13 @@ class Extension(Proxying):
         nodes: Nodes,
         user: User,
         tls: PeerTls,
-        host: str,
+        server_name: str,
         is_external: bool,
     ) -> None:
         super().__init__(upstream, nodes)
         self._user = user
         self._tls = tls
-        self._host = host
+        self._server_name = server_name
         self._dial = (
             partial(connect_external, upstream)
             if is_external
@@ -130,15 +132,17 @@ class Extension(Proxying):
 
         The prefix is empty, because the path is the same on the upstream server.
         """
-        path, mark, query = target.partition("?")
-        return "", path, mark + query
+        path, question_mark, query = target.partition("?")
+        return "", path, question_mark + query
 
     async def relay_response(
         self, opening: Opening, prefix: str, head: Head, exchange: Exchange
     ) -> None:
         """Refuse a redirect, which the client would follow with its credentials."""
         if head.is_redirect:
-            await opening.reply.respond(502, [("Content-Type", "text/plain")], REDIRECTED)
+            await opening.reply.respond(
+                502, [("Content-Type", "text/plain")], REDIRECT_REFUSED_BODY
+            )
         else:
             await super().relay_response(opening, prefix, head, exchange)
 
@@ -152,7 +156,7 @@ class Extension(Proxying):
         async with AsyncExitStack() as stack:
             try:
                 pipe = await stack.enter_async_context(
-                    connect_tls(self._dial, self._tls, self._host)
+                    connect_tls(self._dial, self._tls, self._server_name)
                 )
             except (OSError, Disconnected) as error:
                 raise errors.Unavailable(f"error trying to reach service: {error}") from None
@@ -163,7 +167,11 @@ class Extension(Proxying):
 
         Raises the ApiError in an error response.
         """
-        fields = [("Host", self._host), ("Accept", "application/json"), ("Connection", "close")]
+        fields = [
+            ("Host", self._server_name),
+            ("Accept", "application/json"),
+            ("Connection", "close"),
+        ]
         try:
             async with asyncio.timeout(TIMEOUT_S), self.connect() as pipe:
                 exchange = Exchange(pipe, method)
@@ -176,7 +184,7 @@ class Extension(Proxying):
             raise errors.Unavailable(f"error trying to reach service: {error}") from None
         if head.status == 200:
             return body
-        raise errors.from_status(_status(head.status, body))
+        raise errors.from_status(_status_of_error_response(head.status, body))
 
 
 def identity_headers(user: User) -> Fields:
@@ -188,21 +196,23 @@ def identity_headers(user: User) -> Fields:
         headers.append(("X-Remote-Group", group))
     for key, values in user.extra:
         for value in values:
-            headers.append((f"X-Remote-Extra-{quote(key, safe=HEADER_SAFE)}", value))
+            headers.append((f"X-Remote-Extra-{quote(key, safe=HEADER_NAME_PUNCTUATION)}", value))
     return headers
 
 
 # The cache is limited by size. `hidden_bytes` adds OpenSSL's memory, which it cannot measure.
-@partial(memoized, hidden_bytes=lambda *_: CONTEXT_BYTES)
-def _peer_tls(bundle: str, pair: tuple[bytes, bytes] | None, is_insecure: bool) -> PeerTls:
+@partial(memoized, hidden_bytes=lambda *_: TLS_CONTEXT_BYTES)
+def _peer_tls(
+    ca_bundle: str, client_key_pair: tuple[bytes, bytes] | None, is_insecure: bool
+) -> PeerTls:
     """Return the TLS settings for a base64 CA bundle and our key pair. Raises Unavailable."""
     try:
-        return PeerTls(base64.b64decode(bundle), pair, is_insecure=is_insecure)
+        return PeerTls(base64.b64decode(ca_bundle), client_key_pair, is_insecure=is_insecure)
     except ssl.SSLError as error:
         raise errors.Unavailable(str(error)) from None
 
 
-def _status(code: int, body: bytes) -> Json:
+def _status_of_error_response(code: int, body: bytes) -> Json:
     """Return the Status in an error response, or build one from its body."""
     try:
         decoded = orjson.loads(body)

@@ -53,26 +53,27 @@ from ..reading.reader import ListOptions
 from ..reading.watching import WatchOptions
 from ..targets import Target
 from ..wire.messages import TEXT_TYPE, Answer, Events, Request, Response, Upgrade, warning_headers
-from ..wire.negotiate import PARTIAL, PARTIAL_LIST, PROTOBUF_TYPE, TABLE, form
+from ..wire.negotiate import PARTIAL, PARTIAL_LIST, PROTOBUF_TYPE, TABLE
+from ..wire.negotiate import form as negotiate_form
 from ..writing.patches import PatchRequest, patch_type
 from ..writing.registry import Written
 from . import request_options, watch_socket
 from .documents import RESOURCE_METRICS_GROUP, Documents
 from .openid import OpenId
-from .paths import ResourcePath, parse, verb_of
+from .paths import ResourcePath, verb_of
+from .paths import parse as parse_path
 from .render import Renderer
 from .streams import NEEDS_CREATE, Streams
 
 if TYPE_CHECKING:
     from ..filters.audit.auditor import Auditor
 
-_NO_CACHE = ("Cache-Control", "no-cache, private")
+_NO_CACHE_HEADER = ("Cache-Control", "no-cache, private")
 _CONVERSION_ERRORS = {
     PARTIAL: f"you requested {PARTIAL}, but the requested object is a list",
     PARTIAL_LIST: f"you requested {PARTIAL_LIST}, but the requested object is not a list",
 }
-_TRUE = ("1", "t", "T", "TRUE", "true", "True")
-"""The texts that Go parses as true."""
+_GO_TRUE_TEXTS = ("1", "t", "T", "TRUE", "true", "True")
 _INTERACTIVE_AGENTS = ("curl", "Wget", "Mozilla/5.0")
 REPLACEABLE_GROUPS = frozenset({RESOURCE_METRICS_GROUP})
 """Groups that this server serves itself, unless an available APIService replaces them."""
@@ -117,7 +118,7 @@ class Handler:
         self._routes: BoundedCache[tuple[str, str], _Route] = BoundedCache()
         # A change of CRDs outdates the cached routes.
         operations.resources.custom.listeners.append(lambda before, after: self._routes.clear())
-        self._verbs: Mapping[str, Callable[[Target, Request], Awaitable[Answer]]] = {
+        self._verb_handlers: Mapping[str, Callable[[Target, Request], Awaitable[Answer]]] = {
             "get": self._get,
             "list": self._list,
             "watch": self._watch,
@@ -129,12 +130,12 @@ class Handler:
 
     async def handle(self, request: Request) -> Answer:
         """Return the response to a request. Raises ApiError for an error response."""
-        path = parse(request.path)
+        path = parse_path(request.path)
         if path is None:
-            access = _path_access(request.method.lower(), request.path)
+            access = _non_resource_access(request.method.lower(), request.path)
             version = ""
             verb = ""
-            route = _Route(access, None)
+            route = _Route(access, served=None)
         else:
             verb = verb_of(request.method, path, request.query)
             version = path.version
@@ -142,20 +143,19 @@ class Handler:
             route = cached_route or self._resolve_route(verb, request.path, path)
             access = route.access
         user = await self._authenticate(request, access, version)
-        control = self._flow_control
-        if control is None or access.subresource in STREAMED:  # streams are exempt from APF
+        flow_control = self._flow_control
+        if flow_control is None or access.subresource in STREAMED:  # streams are exempt from APF
             return await self._dispatch(request, path, verb, route, user)
-        flow = control.flow_of(user, access)
+        flow = flow_control.flow_of(user, access)
         request.response_headers += flow.headers
         starts_with_list = verb == "watch" and request_options.has_initial_events(request.query)
-        selected = _with_selectors(access, request)
-        # The width is the number of seats that the request takes.
-        width = control.width(flow, selected, has_initial_events=starts_with_list)
-        await control.begin(flow, user, access, width)
+        access_with_selectors = _with_selectors(access, request)
+        seats = flow_control.width(flow, access_with_selectors, has_initial_events=starts_with_list)
+        await flow_control.begin(flow, user, access, seats)
         try:
             return await self._dispatch(request, path, verb, route, user)
         finally:
-            control.end(flow, width)
+            flow_control.end(flow, seats)
 
     async def _dispatch(
         self, request: Request, path: ResourcePath | None, verb: str, route: "_Route", user: User
@@ -197,7 +197,7 @@ class Handler:
             request.response_headers += warning_headers([route.warning])
         if verb == "create":
             return await self._create(target, request, user)
-        return await self._verbs[verb](target, request)
+        return await self._verb_handlers[verb](target, request)
 
     async def _proxy_to_extension(self, group: str, version: str, user: User) -> Answer | None:
         """Return a response proxied to the group's extension API server, or None without one."""
@@ -242,9 +242,9 @@ class Handler:
         if resource_type is not None:
             resource = resource_type.resource
             lacks_namespace = resource.namespaced and path.name and not path.namespace
-            is_misplaced = path.namespace and not resource.namespaced
-            is_too_long = path.rest and path.subresource != "proxy"
-            if is_too_long or lacks_namespace or is_misplaced:
+            has_needless_namespace = path.namespace and not resource.namespaced
+            has_extra_segments = path.rest and path.subresource != "proxy"
+            if has_extra_segments or lacks_namespace or has_needless_namespace:
                 resource_type = None
         if resource_type is None:
             return _Route(access, served=None)
@@ -274,11 +274,15 @@ class Handler:
 
     async def _get(self, target: Target, request: Request) -> Response:
         renderer = self._renderer(target, request, TABLE, PARTIAL)
-        version = request.query.text("resourceVersion")
+        resource_version = request.query.text("resourceVersion")
         # An entry is the stored object with its cached encodings, which saves encoding it again.
-        if renderer.sends_entries and target.subresource != "scale":
-            return _no_cache(renderer.entry(await self._operations.entry(target, version)))
-        return _no_cache(renderer.one(await self._operations.get(target, version)))
+        if renderer.can_render_entries and target.subresource != "scale":
+            return _with_no_cache(
+                renderer.render_entry(await self._operations.entry(target, resource_version))
+            )
+        return _with_no_cache(
+            renderer.render_object(await self._operations.get(target, resource_version))
+        )
 
     async def _list(self, target: Target, request: Request) -> Response:
         renderer = self._renderer(target, request, TABLE, PARTIAL_LIST)
@@ -292,7 +296,7 @@ class Handler:
         )
         query.number("timeoutSeconds")  # only used by watches, but still validated
         list_result = await self._operations.list(target, request_options.selectors(query), options)
-        return _no_cache(await renderer.many(list_result))
+        return _with_no_cache(await renderer.render_list(list_result))
 
     async def _watch(self, target: Target, request: Request) -> Answer:
         renderer = self._renderer(target, request, TABLE, PARTIAL, streams=True)
@@ -314,10 +318,10 @@ class Handler:
             error_response = renderer.error(error)
             if is_websocket:
                 return watch_socket.upgrade_with_error(request, error_response)
-            return _no_cache(error_response)
+            return _with_no_cache(error_response)
         if is_websocket:
             return watch_socket.upgrade(request, watch, renderer, renderer.stream_type)
-        return Events(watch, renderer, renderer.stream_type, (_NO_CACHE,))
+        return Events(watch, renderer, renderer.stream_type, (_NO_CACHE_HEADER,))
 
     async def _create(self, target: Target, request: Request, user: User) -> Response:
         if target.name and not target.subresource:
@@ -349,9 +353,11 @@ class Handler:
     async def _patch(self, target: Target, request: Request) -> Response:
         _require_name(target)
         is_custom = isinstance(target.served, CustomResource)
-        kind = patch_type(request_options.media_type(request), is_strategic=not is_custom)
+        type_of_patch = patch_type(
+            request_options.media_type(request), supports_strategic=not is_custom
+        )
         renderer = self._renderer(target, request, TABLE, PARTIAL)
-        patch = PatchRequest(kind, await request.read())
+        patch = PatchRequest(type_of_patch, await request.read())
         written = await self._operations.patch(
             target, patch, request_options.write_options(request)
         )
@@ -381,24 +387,28 @@ class Handler:
             request_options.delete_options_of(query),
             request_options.media_type(request),
         )
-        return _no_cache(await renderer.many(list_result))
+        return _with_no_cache(await renderer.render_list(list_result))
 
     def _renderer(
-        self, target: Target, request: Request, *conversions: str, streams: bool = False
+        self, target: Target, request: Request, *allowed_conversions: str, streams: bool = False
     ) -> Renderer:
         """Negotiate the response's format. Raises NotAcceptable.
 
-        `conversions` are the kinds, such as Table, that this verb can return instead of objects. If
+        `allowed_conversions` are the kinds, such as Table, that the verb can return instead. If
         the target lacks the client's first choice, the negotiation is repeated without it.
         """
-        negotiated = form(request.header("accept"), TABLE, PARTIAL, PARTIAL_LIST, streams=streams)
+        negotiated = negotiate_form(
+            request.header("accept"), TABLE, PARTIAL, PARTIAL_LIST, streams=streams
+        )
         if negotiated.convert == TABLE and not _has_columns(target):
-            negotiated = form(request.header("accept"), PARTIAL, PARTIAL_LIST, streams=streams)
-        if negotiated.convert and negotiated.convert not in conversions:
+            negotiated = negotiate_form(
+                request.header("accept"), PARTIAL, PARTIAL_LIST, streams=streams
+            )
+        if negotiated.convert and negotiated.convert not in allowed_conversions:
             raise NotAcceptable(_CONVERSION_ERRORS[negotiated.convert])
         if negotiated.media_type == PROTOBUF_TYPE and not target.has_protobuf:
-            negotiated = form(
-                request.header("accept"), *conversions, streams=streams, has_message=False
+            negotiated = negotiate_form(
+                request.header("accept"), *allowed_conversions, streams=streams, has_message=False
             )
         if _is_pretty(request):
             negotiated = replace(negotiated, is_pretty=True)
@@ -408,8 +418,7 @@ class Handler:
 
 
 @memoized
-def _path_access(verb: str, path: str) -> Access:
-    """Return the access for a non-resource path."""
+def _non_resource_access(verb: str, path: str) -> Access:
     return Access(verb=verb, path=path)
 
 
@@ -424,9 +433,9 @@ def _with_selectors(access: Access, request: Request) -> Access:
 
 def _check_timeout(query: Query) -> None:
     """Validate `timeout`, which clients enforce themselves. Raises BadRequest."""
-    if limit := query.text("timeout"):
+    if timeout := query.text("timeout"):
         try:
-            durations.parse(limit)
+            durations.parse(timeout)
         except ValueError as error:
             raise BadRequest(f"invalid timeout specified in the request URL - {error}") from None
 
@@ -434,7 +443,7 @@ def _check_timeout(query: Query) -> None:
 def _is_pretty(request: Request) -> bool:
     """Return whether to pretty-print: by `?pretty`, or else by the user agent."""
     if "pretty" in request.query:
-        return request.query.text("pretty") in _TRUE
+        return request.query.text("pretty") in _GO_TRUE_TEXTS
     return request.header("user-agent").startswith(_INTERACTIVE_AGENTS)
 
 
@@ -445,13 +454,13 @@ def _write_response(renderer: Renderer, written: Written) -> Response:
         status = 202
     else:
         status = 200
-    response = renderer.one(written.raw, status)
-    response.headers = (_NO_CACHE, *warning_headers(written.warnings))
+    response = renderer.render_object(written.raw, status)
+    response.headers = (_NO_CACHE_HEADER, *warning_headers(written.warnings))
     return response
 
 
-def _no_cache(response: Response) -> Response:
-    response.headers = (_NO_CACHE,)
+def _with_no_cache(response: Response) -> Response:
+    response.headers = (_NO_CACHE_HEADER,)
     return response
 
 

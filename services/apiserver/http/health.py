@@ -15,12 +15,12 @@ from pybernetes.machinery.errors import ApiError
 from ..storage.cache import Caches
 from ..wire.messages import TEXT_TYPE, Request, Response
 
-CHECK_S = 2.0
+TIMEOUT_S = 2.0
 """The time for the store to respond, and then for the caches to reach its revision."""
 
 _HEADERS = (("Cache-Control", "no-cache, private"), ("X-Content-Type-Options", "nosniff"))
 _STORE_CHECKS = ("etcd", "etcd-readiness")
-_HOOKS = """
+_POST_START_HOOKS = """
     start-apiserver-admission-initializer generic-apiserver-start-informers storage-readiness
     priority-and-fairness-config-consumer priority-and-fairness-filter
     start-apiextensions-informers start-apiextensions-controllers crd-informer-synced
@@ -31,16 +31,27 @@ _HOOKS = """
     apiservice-status-remote-available-controller apiservice-registration-controller
     kube-apiserver-autoregistration apiservice-openapi-controller
 """
-_STARTUP = (*(f"poststarthook/{hook}" for hook in _HOOKS.split()), "autoregister-completion")
+_STARTUP_CHECKS = (
+    *(f"poststarthook/{hook}" for hook in _POST_START_HOOKS.split()),
+    "autoregister-completion",
+)
 """The checks for kube-apiserver's startup steps, which tools wait for by name.
 
 Unlike in Kubernetes, they always pass, because this server listens only once its caches are filled
 and the system objects exist.
 """
 CHECKS: Mapping[str, tuple[str, ...]] = {
-    "livez": ("ping", "log", "etcd", *_STARTUP),
-    "healthz": ("ping", "log", "etcd", *_STARTUP),
-    "readyz": ("ping", "log", "etcd", "etcd-readiness", "informer-sync", *_STARTUP, "shutdown"),
+    "livez": ("ping", "log", "etcd", *_STARTUP_CHECKS),
+    "healthz": ("ping", "log", "etcd", *_STARTUP_CHECKS),
+    "readyz": (
+        "ping",
+        "log",
+        "etcd",
+        "etcd-readiness",
+        "informer-sync",
+        *_STARTUP_CHECKS,
+        "shutdown",
+    ),
 }
 """The checks of each endpoint, in order."""
 
@@ -63,7 +74,7 @@ class Health:
         self._store_revision = store_revision
         self._wait_for_cache = wait_for_cache
         self._is_stopping = False
-        self._results: Counter[tuple[str, str, str]] = Counter()
+        self._result_counts: Counter[tuple[str, str, str]] = Counter()
         """How often a scrape has seen each result, by check, endpoint and status."""
 
     @classmethod
@@ -86,7 +97,9 @@ class Health:
         if problems:
             log.warning("health check failed", endpoint=endpoint, **problems)
         checks = {name: problems.get(name, "") for name in names}
-        return _text(*format_checks(endpoint, checks, excluded, verbose="verbose" in request.query))
+        return _text_response(
+            *format_checks(endpoint, checks, excluded, verbose="verbose" in request.query)
+        )
 
     async def slis(self) -> bytes:
         """Return `/metrics/slis`: the state of each check, and counts of its results.
@@ -100,9 +113,11 @@ class Health:
             for endpoint in CHECKS
             for name in CHECKS[endpoint]
         ]
-        self._results.update((*labels, "success" if is_up else "error") for labels, is_up in states)
+        self._result_counts.update(
+            (*labels, "success" if is_up else "error") for labels, is_up in states
+        )
         label_names = ("name", "type")
-        results = self._results.items()
+        results = self._result_counts.items()
         return exposition(
             [
                 labelled("kubernetes_healthcheck", "1 if a check passes.", label_names, states),
@@ -117,7 +132,7 @@ class Health:
 
     async def _respond_to_check(self, check: str) -> Response:
         problems = await self._run_checks([check])
-        return _text(*format_check(problems.get(check, "")))
+        return _text_response(*format_check(problems.get(check, "")))
 
     async def _run_checks(self, checks: list[str]) -> dict[str, str]:
         """Return the failure messages by check name.
@@ -133,16 +148,18 @@ class Health:
 
     async def _check_storage(self, *, includes_cache: bool) -> dict[str, str]:
         try:
-            async with asyncio.timeout(CHECK_S):
+            async with asyncio.timeout(TIMEOUT_S):
                 revision = await self._store_revision()
         except TimeoutError:
-            return dict.fromkeys(_STORE_CHECKS, f"the store did not respond within {CHECK_S:g} s")
+            return dict.fromkeys(_STORE_CHECKS, f"the store did not respond within {TIMEOUT_S:g} s")
         except ApiError as error:
             return dict.fromkeys(_STORE_CHECKS, error.message)
-        if includes_cache and not await self._wait_for_cache(revision, CHECK_S):
-            return {"informer-sync": f"the watch cache is more than {CHECK_S:g} s behind the store"}
+        if includes_cache and not await self._wait_for_cache(revision, TIMEOUT_S):
+            return {
+                "informer-sync": f"the watch cache is more than {TIMEOUT_S:g} s behind the store"
+            }
         return {}
 
 
-def _text(status: int, text: str) -> Response:
+def _text_response(status: int, text: str) -> Response:
     return Response(status, text.encode(), TEXT_TYPE, _HEADERS)

@@ -18,7 +18,7 @@ from ..backends.agents import Nodes
 from ..core import trees
 from ..core.rules import checks
 from ..core.served_resources import NOT_ALLOWED_TEXT
-from ..core.streams.containers import choose
+from ..core.streams.containers import choose as choose_container
 from ..wire.messages import TEXT_TYPE, Answer, Request, Response, Stream
 from . import log_socket
 
@@ -45,12 +45,11 @@ async def open_log(pod: Json, query: Query, nodes: Nodes) -> AsyncGenerator[byte
     """Return the log that PodLogOptions select; None if the pod has no node yet."""
     if causes := list(_validate_options(query)):
         raise errors.invalid(_POD_LOG_OPTIONS, trees.name_of(pod), causes)
-    # Without a `container` parameter, `choose` picks the pod's default or only container.
     request = pb.LogsRequest(
         container=pb.ContainerRef(
             namespace=trees.namespace_of(pod),
             pod=trees.name_of(pod),
-            container=choose(pod, query.text("container")),
+            container=choose_container(pod, query.text("container")),
             pod_uid=trees.text(pod, "metadata.uid"),
         ),
         follow=query.flag("follow"),
@@ -66,7 +65,7 @@ async def open_log(pod: Json, query: Query, nodes: Nodes) -> AsyncGenerator[byte
     node = trees.text(pod, "spec.nodeName")
     if not node:
         return None
-    chunks = _chunks(nodes, node, request)
+    chunks = _stream_from_agent(nodes, node, request)
     # Wait for the first chunk, so that an error becomes a response and not a broken stream.
     first = await anext(chunks, b"")
     return _prepend(first, chunks)
@@ -94,7 +93,9 @@ def _validate_options(query: Query) -> list[Cause]:
     return causes
 
 
-async def _chunks(nodes: Nodes, node: str, request: pb.LogsRequest) -> AsyncGenerator[bytes, None]:
+async def _stream_from_agent(
+    nodes: Nodes, node: str, request: pb.LogsRequest
+) -> AsyncGenerator[bytes, None]:
     """Yield the log as the node's agent streams it over gRPC."""
     async with nodes.agent(node) as agent:
         call = agent.Logs(request, timeout=STREAM_S)

@@ -23,7 +23,7 @@ from pybernetes.machinery.errors import NotAcceptable
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.cached import cached_property
 from pybernetes.schema import openapi, openapi_v2, openapi_wire
-from pybernetes.schema.openapi_operations import root
+from pybernetes.schema.openapi_operations import root as root_path_of
 
 from ..core.aggregation.swagger import merged
 from ..core.custom import documents as custom_documents
@@ -44,16 +44,19 @@ class OpenApi:
     """The OpenAPI documents of all served resources."""
 
     def __init__(
-        self, served: ServedResources, clock: Clock, external: Callable[[], Mapping[str, str]]
+        self,
+        served: ServedResources,
+        clock: Clock,
+        extension_schema_urls: Callable[[], Mapping[str, str]],
     ) -> None:
-        """`external` returns the schema URLs of extension API servers, by root path."""
+        """`extension_schema_urls` returns those of extension API servers, by root path."""
         self._served = served
-        self._external = external
+        self._extension_schema_urls = extension_schema_urls
         self._scheme = served.scheme
         self._clock = clock
-        self._custom: dict[str, _Encodings] = {}
+        self._custom_v3: dict[str, _Encodings] = {}
         """Documents of group versions with custom resources, by root path."""
-        self._merge_cache: tuple[_Encodings, Mapping[str, Json], _Encodings] | None = None
+        self._last_merge: tuple[_Encodings, Mapping[str, Json], _Encodings] | None = None
         """Cache of our document, the extension servers' documents, and their merge."""
         served.custom.listeners.append(self._on_crd_change)
 
@@ -68,7 +71,7 @@ class OpenApi:
         for definition in (before, after):
             if definition is not None:
                 for version in definition.versions:
-                    self._custom.pop(root(definition.group, version.name), None)
+                    self._custom_v3.pop(root_path_of(definition.group, version.name), None)
 
     async def respond(
         self, parts: list[str], request: Request, swaggers: Mapping[str, Json]
@@ -80,9 +83,7 @@ class OpenApi:
         match parts:
             case ["v2"]:
                 document = self._merged_v2(swaggers).negotiated(request)
-                # Reading these properties computes and caches them, so that `respond` does not
-                # block.
-                await asyncio.to_thread(lambda: (document.raw, document.compressed))
+                await asyncio.to_thread(_build_and_compress, document)
                 return document.respond(request, Vary="Accept")
             case ["v3"]:
                 await asyncio.to_thread(lambda: self._index.raw)
@@ -96,27 +97,27 @@ class OpenApi:
         if not swaggers:
             return self._v2_document
         local = self._v2_document
-        if self._merge_cache is not None:
-            cached_local, cached_swaggers, combined = self._merge_cache
+        if self._last_merge is not None:
+            cached_local, cached_swaggers, combined = self._last_merge
             if cached_local is local and cached_swaggers == swaggers:
                 return combined
         combined = _Encodings(lambda: merged(orjson.loads(local.json.raw), swaggers), "v2")
-        self._merge_cache = local, dict(swaggers), combined
+        self._last_merge = local, dict(swaggers), combined
         return combined
 
-    async def _respond_v3(self, name: str, request: Request) -> Response | None:
+    async def _respond_v3(self, root_path: str, request: Request) -> Response | None:
         """Serve one v3 document; None if there is none. An outdated hash is redirected."""
-        encodings = self._v3_documents.get(name)
+        encodings = self._v3_documents.get(root_path)
         if encodings is None:
             return None
         document = encodings.negotiated(request)
         # As for v2, fill the cached properties in a thread.
         await asyncio.to_thread(lambda: (document.raw, encodings.json.digest))
-        digest = request.query.text("hash")
-        if not digest:
+        requested_hash = request.query.text("hash")
+        if not requested_hash:
             return document.respond(request, Vary="Accept")
-        if digest != encodings.json.digest:
-            location = f"/openapi/v3/{name}?hash={encodings.json.digest}"
+        if requested_hash != encodings.json.digest:
+            location = f"/openapi/v3/{root_path}?hash={encodings.json.digest}"
             return Response(301, b"", JSON_TYPE, (("Location", location),))
         # The URL contains the content hash, so the response is immutable.
         response = document.respond(request, Vary="Accept", Cache_Control="public, immutable")
@@ -137,52 +138,62 @@ class OpenApi:
     def _v3_documents(self) -> Mapping[str, "_Encodings"]:
         documents = dict(self._built_in_v3)
         for (group, version), custom_resources in custom_documents.by_version(self._served).items():
-            name = root(group, version)
-            if name not in self._custom:
-                make = partial(
+            root_path = root_path_of(group, version)
+            if root_path not in self._custom_v3:
+                build = partial(
                     custom_documents.document, self._scheme, custom_resources, group, version
                 )
-                self._custom[name] = self._lazy_encodings(
-                    make, "v3", custom_documents.digest(custom_resources)
+                self._custom_v3[root_path] = self._lazy_encodings(
+                    build, "v3", custom_documents.digest(custom_resources)
                 )
-            documents[name] = self._custom[name]
+            documents[root_path] = self._custom_v3[root_path]
         return documents
 
     @cached_property
     def _built_in_v3(self) -> Mapping[str, "_Encodings"]:
-        makers = openapi.documents(self._scheme)
-        return {name: self._lazy_encodings(make, "v3") for name, make in makers.items()}
+        builders = openapi.documents(self._scheme)
+        return {
+            root_path: self._lazy_encodings(build, "v3") for root_path, build in builders.items()
+        }
 
     @cached_property
     def _index(self) -> Document:
         return Document(
-            lambda: orjson.dumps(openapi.index(self._hashes(), self._external())), JSON_TYPE
+            lambda: orjson.dumps(openapi.index(self._hashes(), self._extension_schema_urls())),
+            JSON_TYPE,
         )
 
     def _lazy_encodings(
-        self, make: Callable[[], Json], version: str, digest: str = ""
+        self, build: Callable[[], Json], openapi_version: str, digest: str = ""
     ) -> "_Encodings":
         """Return a lazily built document, adapted to the emulated release."""
-        return _Encodings(lambda: revised(make(), self._served.release), version, digest)
+        return _Encodings(lambda: revised(build(), self._served.release), openapi_version, digest)
 
     def _hashes(self) -> Mapping[str, str]:
-        return {name: encodings.json.digest for name, encodings in self._v3_documents.items()}
+        return {
+            root_path: encodings.json.digest for root_path, encodings in self._v3_documents.items()
+        }
+
+
+def _build_and_compress(document: Document) -> None:
+    """Fill a document's cached properties, so that its `respond` does not block."""
+    _ = document.raw, document.compressed
 
 
 class _Encodings:
     """An OpenAPI document in both JSON and protobuf."""
 
-    def __init__(self, make: Callable[[], Json], version: str, digest: str = "") -> None:
-        self._wire_types = openapi_wire.MEDIA_TYPES[version]
-        self.json = Document(lambda: orjson.dumps(make()), JSON_TYPE, digest)
-        self.wire = Document(lambda: openapi_wire.encode(make()), self._wire_types[0])
+    def __init__(self, build: Callable[[], Json], openapi_version: str, digest: str = "") -> None:
+        self._protobuf_types = openapi_wire.MEDIA_TYPES[openapi_version]
+        self.json = Document(lambda: orjson.dumps(build()), JSON_TYPE, digest)
+        self.protobuf = Document(lambda: openapi_wire.encode(build()), self._protobuf_types[0])
 
     def negotiated(self, request: Request) -> Document:
         """Return the encoding that the client prefers. Raises NotAcceptable."""
         for media_type, _ in accepted(request.header("accept") or "*/*"):
             if media_type in _JSON_RANGES:
                 return self.json
-            if media_type in self._wire_types:
-                return self.wire
-        media_types = f"{JSON_TYPE}, {self._wire_types[0]}"
+            if media_type in self._protobuf_types:
+                return self.protobuf
+        media_types = f"{JSON_TYPE}, {self._protobuf_types[0]}"
         raise NotAcceptable(f"only the following media types are accepted: {media_types}")

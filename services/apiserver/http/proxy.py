@@ -94,21 +94,21 @@ class Proxying:
         """Send the upstream's response, with its redirects and HTML links pointing to the proxy."""
         hosts = (*self._upstream.authorities, opening.request.header("host"))
         rewrite_url = partial(proxying.location, prefix=prefix, hosts=hosts)
-        # `page` rewrites the links of an HTML body as it streams by. It is None for other bodies.
-        page = page_of(head.status, head.fields, rewrite_url)
+        # Only an HTML body has a rewriter.
+        link_rewriter = page_of(head.status, head.fields, rewrite_url)
         reply = opening.reply
         fields = proxying.response_fields(head.fields, prefix, hosts)
-        reply.start(head.status, fields, head.size if page is None else None)
+        reply.start(head.status, fields, head.size if link_rewriter is None else None)
         try:
             async with aclosing(exchange.body()) as chunks:
                 async for chunk in chunks:
-                    if page is None:
+                    if link_rewriter is None:
                         await reply.write(chunk)
                     else:
-                        for rewritten in page.feed(chunk):
+                        for rewritten in link_rewriter.feed(chunk):
                             await reply.write(rewritten)
-            if page is not None:
-                await reply.write(page.finish())
+            if link_rewriter is not None:
+                await reply.write(link_rewriter.finish())
         except (ApiError, Disconnected, ValueError) as error:
             raise HttpError(502, str(error)) from None  # response already started: abort
         reply.end()

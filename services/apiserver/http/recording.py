@@ -22,13 +22,14 @@ from ..core.auth.grants import Access
 from ..core.served_resources import ServedResources
 from ..storage.etcd_timings import DURATIONS_S
 from ..wire.messages import Answer, Response
-from .paths import ResourcePath, parse
+from .paths import ResourcePath
+from .paths import parse as parse_path
 
 SIZE_BUCKETS: Final = tuple(10.0**power for power in range(3, 10))
 SLI_BUCKETS_S: Final = tuple(limit for limit in DURATIONS_S if limit >= 0.05)
 LABELS: Final = ("verb", "group", "version", "resource", "subresource", "scope")
 
-_VERBS: Final = {
+_METHOD_VERBS: Final = {
     "GET": "GET",
     "HEAD": "HEAD",
     "POST": "POST",
@@ -37,20 +38,20 @@ _VERBS: Final = {
     "DELETE": "DELETE",
     "OPTIONS": "OPTIONS",
 }
-_CALL_VERBS: Final = {"create": "POST", "update": "PUT"}
+_GRPC_VERBS: Final = {"create": "POST", "update": "PUT"}
 """Verb labels of gRPC calls; any other verb is labelled with its name in upper case."""
-_CALL_READS: Final = frozenset(("get", "list", "watch"))
-_OTHER: Final = "other"
+_GRPC_READ_VERBS: Final = frozenset(("get", "list", "watch"))
+_OTHER_VERB: Final = "other"
 _APPLY_TYPE: Final = "application/apply-patch"
 _CONNECT_SUBRESOURCES: Final = frozenset(("attach", "exec", "portforward", "proxy"))
-_ENDPOINTS: Final = frozenset(("healthz", "livez", "metrics", "openapi", "readyz", "version"))
+_NAMED_ENDPOINTS: Final = frozenset(("healthz", "livez", "metrics", "openapi", "readyz", "version"))
 _SIZED_VERBS: Final = frozenset(("GET", "LIST"))
 _READ_METHODS: Final = frozenset(("GET", "HEAD", "OPTIONS"))
 _UNKNOWN_RESOURCE: Final = ResourcePath("", "", "")
 """The empty group, version and resource labels of a request for an unserved resource."""
 
 
-Key = tuple[str, str, str, str, str, str, str]
+SeriesKey = tuple[str, str, str, str, str, str, str]
 """A series key: the values of LABELS and of dry_run."""
 
 
@@ -70,12 +71,13 @@ class Series:
         "verb",
     )
 
-    def __init__(self, key: Key, sli_seconds: Histogram) -> None:
+    def __init__(self, key: SeriesKey, sli_seconds: Histogram) -> None:
         self.key = key
-        self.verb = key[0]
-        self.labels = key[:-1]
+        verb, group, version, resource, subresource, scope, dry_run = key
+        self.verb = verb
+        self.labels = (verb, group, version, resource, subresource, scope)
         """The values of LABELS."""
-        self.dry_run = key[-1]
+        self.dry_run = dry_run
         self.codes: dict[int, int] = {}
         """The number of completed requests, by status code."""
         self.seconds = Histogram(DURATIONS_S)
@@ -98,12 +100,12 @@ class Recorder:
         """In-flight requests, excluding streams."""
         self.sli_seconds: dict[tuple[str, ...], Histogram] = {}
         """Latencies without the time in APF queues and admission webhooks, by LABELS."""
-        self._series: dict[Key, Series] = {}
-        self._reads: BoundedCache[str, Series] = BoundedCache()
-        """The series of plain GET requests, by path."""
+        self._series: dict[SeriesKey, Series] = {}
+        self._series_by_get_path: BoundedCache[str, Series] = BoundedCache()
+        """Holds only GET requests that are not streams."""
         self._resources = resources
         # A change of the custom resources changes which paths are served, and so their labels.
-        resources.custom.listeners.append(lambda before, after: self._reads.clear())
+        resources.custom.listeners.append(lambda before, after: self._series_by_get_path.clear())
 
     def begin(self, request: http.Request) -> "RestRecording":
         """Start recording a request; the caller must end the recording."""
@@ -121,28 +123,31 @@ class Recorder:
                 del self._series[series.key]
                 self.sli_seconds.pop(series.labels, None)
 
-    def of(self, request: http.Request, *, is_stream: bool) -> Series:
+    def series_of_request(self, request: http.Request, *, is_stream: bool) -> Series:
         """Return the series for a REST request."""
         if not is_stream and request.method == "GET":
-            if (cached_series := self._reads.get(request.path)) is not None:
+            if (cached_series := self._series_by_get_path.get(request.path)) is not None:
                 return cached_series
-            return self._reads.put(request.path, self._find(request, is_stream=False))
-        return self._find(request, is_stream=is_stream)
+            return self._series_by_get_path.put(
+                request.path, self._compute_series(request, is_stream=False)
+            )
+        return self._compute_series(request, is_stream=is_stream)
 
-    def _find(self, request: http.Request, *, is_stream: bool) -> Series:
+    def _compute_series(self, request: http.Request, *, is_stream: bool) -> Series:
         """Compute a REST request's labels, and return their series."""
         method = request.method
-        path = parse(request.path)
-        verb = _VERBS.get(method, _OTHER)
+        path = parse_path(request.path)
+        verb = _METHOD_VERBS.get(method, _OTHER_VERB)
         dry_run = ""
         if path is None:  # a non-resource path, such as /healthz
-            label_path = _endpoint(request.path)
+            label_path = _non_resource_labels(request.path)
             scope = ""
         else:
             label_path = path if self._is_served(path) else _UNKNOWN_RESOURCE
-            scope = "resource" if path.name or method == "POST" else "cluster"
-            if path.namespace and scope == "cluster":
-                scope = "namespace"
+            if path.name or method == "POST":
+                scope = "resource"
+            else:
+                scope = "namespace" if path.namespace else "cluster"
             if is_stream or label_path.subresource in _CONNECT_SUBRESOURCES:
                 verb = "CONNECT" if label_path.subresource else "WATCH"
             elif not path.name:
@@ -154,13 +159,14 @@ class Recorder:
                 verb = "APPLY"
         return self._series_for(verb, label_path, scope, dry_run)
 
-    def of_call(self, access: Access, verb: str, dry_run: str) -> Series:
+    def series_of_call(self, access: Access, verb: str, dry_run: str) -> Series:
         """Return the series for a gRPC call, shared with the equivalent REST request."""
         if access.path:  # only a non-resource call has one
-            return self._series_for(verb, _endpoint(access.path), scope="", dry_run="")
-        scope = "resource" if access.name or verb == "POST" else "cluster"
-        if access.namespace and scope == "cluster":
-            scope = "namespace"
+            return self._series_for(verb, _non_resource_labels(access.path), scope="", dry_run="")
+        if access.name or verb == "POST":
+            scope = "resource"
+        else:
+            scope = "namespace" if access.namespace else "cluster"
         group = access.group
         version = access.version
         resource = access.resource
@@ -185,8 +191,10 @@ class Recorder:
         )
         cached_series = self._series.get(key)
         if cached_series is None:
-            sli_seconds = self.sli_seconds.setdefault(key[:-1], Histogram(SLI_BUCKETS_S))
-            cached_series = self._series[key] = Series(key, sli_seconds)
+            key_without_dry_run = key[:-1]
+            sli_seconds = self.sli_seconds.setdefault(key_without_dry_run, Histogram(SLI_BUCKETS_S))
+            cached_series = Series(key, sli_seconds)
+            self._series[key] = cached_series
         return cached_series
 
     def _is_served(self, path: ResourcePath) -> bool:
@@ -197,7 +205,7 @@ class Recorder:
 class Recording:
     """The metrics recording of one in-flight request."""
 
-    __slots__ = ("_code", "_inflight_kind", "_recorder", "_series", "_started_s")
+    __slots__ = ("_code", "_inflight_kind", "_is_stream", "_recorder", "_series", "_started_s")
 
     def __init__(self, recorder: Recorder, is_read: bool) -> None:
         self._recorder = recorder
@@ -206,25 +214,25 @@ class Recording:
         """None until the response is known."""
         self._code = 0
         self._inflight_kind = "readOnly" if is_read else "mutating"
-        """The in-flight count that includes this request; "" once it has become a stream."""
+        self._is_stream = False
         recorder.inflight[self._inflight_kind] += 1
 
     def _start_stream(self, series: Series) -> None:
         """Move the request from the in-flight count to the long-running count."""
         self._recorder.inflight[self._inflight_kind] -= 1
         self._code = 200
-        self._inflight_kind = ""
+        self._is_stream = True
         self._series = series
         series.running += 1
 
     def end(self) -> None:
         """Record the request, unless the client disconnected before the response."""
-        if self._inflight_kind:
+        if not self._is_stream:
             self._recorder.inflight[self._inflight_kind] -= 1
         series = self._series
         if series is None:
             return
-        if not self._inflight_kind:  # it was a stream
+        if self._is_stream:
             series.running -= 1
         codes = series.codes
         code = self._code
@@ -247,16 +255,16 @@ class RestRecording(Recording):
     __slots__ = ("_request",)
 
     def __init__(self, recorder: Recorder, request: http.Request) -> None:
-        Recording.__init__(self, recorder, request.method in _READ_METHODS)
+        Recording.__init__(self, recorder, is_read=request.method in _READ_METHODS)
         self._request = request
 
     def record_response(self, response: Answer) -> None:
         """Record the response's status code and size."""
         if not isinstance(response, Response):  # a stream or an upgraded connection
-            self._start_stream(self._recorder.of(self._request, is_stream=True))
+            self._start_stream(self._recorder.series_of_request(self._request, is_stream=True))
             return
         self._code = response.status
-        series = self._series = self._recorder.of(self._request, is_stream=False)
+        series = self._series = self._recorder.series_of_request(self._request, is_stream=False)
         if series.verb in _SIZED_VERBS:
             body = response.body
             series.sizes.observe(len(body) if isinstance(body, bytes) else body.size)
@@ -268,26 +276,28 @@ class CallRecording(Recording):
     __slots__ = ("_access", "_dry_run", "verb")
 
     def __init__(self, recorder: Recorder, access: Access, *, is_dry_run: bool) -> None:
-        Recording.__init__(self, recorder, access.verb in _CALL_READS)
+        Recording.__init__(self, recorder, is_read=access.verb in _GRPC_READ_VERBS)
         self._access = access
         self._dry_run = "All" if is_dry_run else ""
-        self.verb = _CALL_VERBS.get(access.verb) or access.verb.upper()
+        self.verb = _GRPC_VERBS.get(access.verb) or access.verb.upper()
         if access.subresource in _CONNECT_SUBRESOURCES:
             self.verb = "CONNECT"
 
     def record_response(self, code: int) -> None:
         """Record the equivalent HTTP status code; a stream's code is fixed when it starts."""
-        if self._inflight_kind:  # it has not become a stream
+        if not self._is_stream:
             self._code = code
-            self._series = self._recorder.of_call(self._access, self.verb, self._dry_run)
+            self._series = self._recorder.series_of_call(self._access, self.verb, self._dry_run)
 
     def record_stream_start(self) -> None:
         """Record the start of a long-running response."""
         verb = "CONNECT" if self._access.subresource else "WATCH"
-        self._start_stream(self._recorder.of_call(self._access, verb, ""))
+        self._start_stream(self._recorder.series_of_call(self._access, verb, dry_run=""))
 
 
-def _endpoint(path: str) -> ResourcePath:
+def _non_resource_labels(path: str) -> ResourcePath:
     """Return the labels of a non-resource path; only known endpoints get a name."""
-    top = path.split("/", 2)[1] if "/" in path else ""
-    return ResourcePath("", "", "", subresource=f"/{top}" if top in _ENDPOINTS else "")
+    first_segment = path.split("/", 2)[1] if "/" in path else ""
+    return ResourcePath(
+        "", "", "", subresource=f"/{first_segment}" if first_segment in _NAMED_ENDPOINTS else ""
+    )

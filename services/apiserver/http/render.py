@@ -44,9 +44,9 @@ PRETTY_BYTES_MAX = 4 << 20
 YAML_BATCH_SIZE = 8
 """List items rendered before yielding to the event loop."""
 
-_META = "meta.k8s.io"
-_SCALES = Scales()
-_MEMBERS = msgspec.json.Decoder(dict[str, msgspec.Raw])
+_META_GROUP = "meta.k8s.io"
+_SCALE_STRATEGY = Scales()
+_MEMBER_SPLITTER = msgspec.json.Decoder(dict[str, msgspec.Raw])
 """Splits a JSON object into its members without parsing them."""
 
 
@@ -63,25 +63,25 @@ class Renderer:
     ) -> None:
         """`include` is the `includeObject` parameter, which tells what a Table's rows carry."""
         self._served = served
-        self._strategy = _SCALES if subresource == "scale" else strategies.of(served)
+        self._strategy = _SCALE_STRATEGY if subresource == "scale" else strategies.of(served)
         """The kind's own rules, which give a Table its columns and the order of its rows."""
         self._subresource = subresource
         self._form = form
-        self._include = include or "Metadata"
+        self._include_object = include or "Metadata"
         self._now = now
-        self._has_sent_columns = False
+        self._has_rendered_columns = False
         """Whether a Table was rendered. Of a watch's Tables, only the first defines the columns."""
 
     @property
-    def sends_entries(self) -> bool:
-        """Whether `entry` can render a response without parsing the object's JSON again."""
+    def can_render_entries(self) -> bool:
+        """Whether `render_entry` can render a response without parsing the object's JSON again."""
         return self._form.media_type == PROTOBUF_TYPE and not self._form.convert
 
-    def entry(self, entry: Entry) -> Response:
+    def render_entry(self, entry: Entry) -> Response:
         """Render a cache entry as protobuf."""
         return Response(200, protobuf_of(self._served).body(entry), PROTOBUF_TYPE)
 
-    def one(self, raw: bytes, status: int = 200) -> Response:
+    def render_object(self, raw: bytes, status: int = 200) -> Response:
         """Render one object or a Status."""
         if _is_status(raw):
             return response(raw, self._form, status)
@@ -98,15 +98,15 @@ class Renderer:
         if self._form.media_type == PROTOBUF_TYPE:
             return raw
         type_ = scheme.load().type_of(self._served, self._subresource)
-        # A subresource may have a type of its own, such as Scale. Both branches add the nulls.
-        has_resource_type = type_ is self._served.type
-        return rest_json(raw, self._served) if has_resource_type else nulls.in_json(type_, raw)
+        if type_ is self._served.type:
+            return rest_json(raw, self._served)  # adds the nulls too
+        return nulls.in_json(type_, raw)  # a subresource with a type of its own, such as Scale
 
-    async def many(self, list_result: Listed) -> Response:
+    async def render_list(self, list_result: Listed) -> Response:
         """Render a list, yielding to the event loop during a long one."""
         form = self._form
         if form.convert == TABLE:
-            return self._response_of(await self._table_of(list_result), 200)
+            return self._response_of(await self._list_table(list_result), 200)
         if form.convert:
             return self._response_of(await self._partial_list(list_result), 200)
         if form.media_type == PROTOBUF_TYPE:
@@ -118,37 +118,38 @@ class Renderer:
             return response(body.whole(), form, 200)
         return Response(200, body, JSON_TYPE)
 
-    async def _table_of(self, list_result: Listed) -> Json:
-        # a CRD's printer columns may show any field
+    async def _list_table(self, list_result: Listed) -> Json:
+        # A CRD's printer columns may show any field, even managedFields.
         is_custom = isinstance(self._served, CustomResource)
-        read = orjson.loads if is_custom else _parse_except_managed_fields
+        parse = orjson.loads if is_custom else _parse_except_managed_fields
         # Start with a Table that has only the column definitions, and add each segment's rows.
-        result = self._table([], list_result.metadata)
-        async for chunk in self._json_by_segment(list_result):
-            result["rows"] += self._table(map(read, chunk), list_result.metadata)["rows"]
-        self._strategy.arrange(result["rows"])
+        list_table = self._table([], list_result.metadata)
+        async for raw_objects in self._json_by_segment(list_result):
+            list_table["rows"] += self._table(map(parse, raw_objects), list_result.metadata)["rows"]
+        self._strategy.arrange(list_table["rows"])
         has_default_columns = self._strategy.columns is Strategy.columns
-        if not result["rows"] and has_default_columns:
-            result["rows"] = None  # as Kubernetes' default table has it
-        return result
+        if not list_table["rows"] and has_default_columns:
+            list_table["rows"] = None  # as Kubernetes' default table has it
+        return list_table
 
     async def _partial_list(self, list_result: Listed) -> Json:
         items: list[Json] = []
-        async for chunk in self._json_by_segment(list_result):
+        async for raw_objects in self._json_by_segment(list_result):
             items += [
-                self._partial_object(_unparsed(_MEMBERS.decode(raw)["metadata"])) for raw in chunk
+                self._partial_object(_unparsed(_MEMBER_SPLITTER.decode(raw)["metadata"]))
+                for raw in raw_objects
             ]
         return {
             "kind": "PartialObjectMetadataList",
-            "apiVersion": f"{_META}/{self._form.version}",
+            "apiVersion": f"{_META_GROUP}/{self._form.version}",
             "metadata": list_result.metadata,
             "items": items,
         }
 
     async def _json_by_segment(self, list_result: Listed) -> AsyncIterator[Iterator[bytes]]:
         """Yield the JSON of a list's objects by segment, letting other tasks run in between."""
-        for number, segment in enumerate(list_result.segments):
-            if number:
+        for index, segment in enumerate(list_result.segments):
+            if index > 0:
                 await asyncio.sleep(0)
             yield (versions.json_of(entry, self._served) for entry in segment.entries)
 
@@ -164,11 +165,11 @@ class Renderer:
             return item.frame  # the event as a ready-made line of JSON
         if self._form.convert != TABLE and isinstance(item, Delivery):
             # The first watcher with this form encodes the event, and the others reuse the result.
-            return item.form(self._form_name, self._encode_delivery)
+            return item.form(self._shared_encoding_key, self._encode_delivery)
         obj = self._event_object(item)
         if self._form.convert == TABLE:
-            version = {"resourceVersion": trees.text(obj, "metadata.resourceVersion")}
-            obj = self._table([obj], version)
+            list_metadata = {"resourceVersion": trees.text(obj, "metadata.resourceVersion")}
+            obj = self._table([obj], list_metadata)
         return self._encode_event(watching.type_of(item), obj)
 
     @cached_property
@@ -179,8 +180,8 @@ class Renderer:
         return is_json and versions.is_as_stored(served) and not nulls.has_nulls(served.type)
 
     @cached_property
-    def _form_name(self) -> str:
-        """The name under which watchers of this version and form share an encoded event."""
+    def _shared_encoding_key(self) -> str:
+        """The key under which watchers of this version and form share an encoded event."""
         served = self._served
         version = served.form if isinstance(served, CustomResource) else served.resource.api_version
         return f"{version} {self._form}"
@@ -207,35 +208,35 @@ class Renderer:
         body = protobuf_of(self._served).body(delivery.entry)
         return wire.watch_frame(delivery.type, body)
 
-    def _encode_event(self, type: str, obj: Json) -> bytes:
+    def _encode_event(self, event_type: str, obj: Json) -> bytes:
         if self._form.media_type != PROTOBUF_TYPE:
-            return orjson.dumps({"type": type, "object": obj}) + b"\n"
+            return orjson.dumps({"type": event_type, "object": obj}) + b"\n"
         body = protobuf.encode(obj)
         assert body is not None
-        return wire.watch_frame(type, body)
+        return wire.watch_frame(event_type, body)
 
     def _partial_object(self, metadata: Json | orjson.Fragment) -> Json:
         return {
             "kind": "PartialObjectMetadata",
-            "apiVersion": f"{_META}/{self._form.version}",
+            "apiVersion": f"{_META_GROUP}/{self._form.version}",
             "metadata": metadata,
         }
 
     def _table(self, objects: Iterable[Json], metadata: Json) -> Json:
-        with_columns = not self._has_sent_columns
-        self._has_sent_columns = True
+        with_columns = not self._has_rendered_columns
+        self._has_rendered_columns = True
         rendered = table.of(
             objects,
             self._strategy,
             self._now(),
-            include=self._include,
+            include=self._include_object,
             list_metadata=metadata,
             with_columns=with_columns,
         )
-        if self._include == "Object":
+        if self._include_object == "Object":
             for row in rendered["rows"]:
                 row["object"] = orjson.Fragment(self._with_nulls(orjson.dumps(row["object"])))
-        rendered["apiVersion"] = f"{_META}/{self._form.version}"
+        rendered["apiVersion"] = f"{_META_GROUP}/{self._form.version}"
         return rendered
 
     def _response_of(self, tree: Json, status: int) -> Response:
@@ -248,14 +249,14 @@ class Renderer:
 
 def _parse_except_managed_fields(raw: bytes) -> Json:
     """Parse an object, leaving managedFields as raw JSON: they are half of its bytes."""
-    members = _MEMBERS.decode(raw)
+    members = _MEMBER_SPLITTER.decode(raw)
     metadata = {
-        name: _unparsed(part) if name == "managedFields" else orjson.loads(memoryview(part))
-        for name, part in _MEMBERS.decode(members["metadata"]).items()
+        name: _unparsed(member) if name == "managedFields" else orjson.loads(memoryview(member))
+        for name, member in _MEMBER_SPLITTER.decode(members["metadata"]).items()
     }
     return {
-        name: metadata if name == "metadata" else orjson.loads(memoryview(part))
-        for name, part in members.items()
+        name: metadata if name == "metadata" else orjson.loads(memoryview(member))
+        for name, member in members.items()
     }
 
 
@@ -294,10 +295,10 @@ async def protobuf_list(list_result: Listed, served: ResourceType) -> ListBody:
     """Return a list in protobuf. Its length prefix requires encoding every object first."""
     encoding: Encoding = protobuf_of(served)
     metadata = wire.encode(scheme.load().types["meta.v1.ListMeta"], list_result.metadata)
-    head = wire.list_head(metadata)
-    size = len(head) + await _encode_items(list_result, encoding)
-    start = wire.envelope_head(served.resource.api_version, served.list_kind, size)
-    return ListBody(start + head, list_result.segments, encoding, wire.ENVELOPE_TAIL)
+    list_head = wire.list_head(metadata)
+    size = len(list_head) + await _encode_items(list_result, encoding)
+    envelope_head = wire.envelope_head(served.resource.api_version, served.list_kind, size)
+    return ListBody(envelope_head + list_head, list_result.segments, encoding, wire.ENVELOPE_TAIL)
 
 
 async def yaml_list(list_result: Listed, served: ResourceType) -> bytes:
@@ -306,16 +307,19 @@ async def yaml_list(list_result: Listed, served: ResourceType) -> bytes:
     chunks = ["apiVersion: ", served.resource.api_version, "\nitems:"]
     head_length = len(chunks)
     for entry in list_result.items:
-        chunks.append("\n- " + _yaml(orjson.loads(encoding.of(entry))).replace("\n", "\n  "))
+        chunks.append("\n- " + _to_yaml(orjson.loads(encoding.of(entry))).replace("\n", "\n  "))
         if len(chunks) % YAML_BATCH_SIZE == 0:
             await asyncio.sleep(0)
-    if len(chunks) == head_length:
+    is_empty = len(chunks) == head_length
+    if is_empty:
         chunks.append(" []")
-    chunks.append("\n" + _yaml({"kind": served.list_kind, "metadata": list_result.metadata}) + "\n")
+    chunks.append(
+        "\n" + _to_yaml({"kind": served.list_kind, "metadata": list_result.metadata}) + "\n"
+    )
     return "".join(chunks).encode()
 
 
-def _yaml(tree: Json) -> str:
+def _to_yaml(tree: Json) -> str:
     return yaml_values.dump(tree, sort_keys=True).rstrip("\n")
 
 
@@ -330,7 +334,7 @@ def response(raw: bytes, form: Form, status: int = 200) -> Response:
             if body is not None:
                 return Response(status, body, PROTOBUF_TYPE)
         case decode.YAML_TYPE:
-            return Response(status, f"{_yaml(orjson.loads(raw))}\n".encode(), decode.YAML_TYPE)
+            return Response(status, f"{_to_yaml(orjson.loads(raw))}\n".encode(), decode.YAML_TYPE)
     if form.is_pretty and len(raw) <= PRETTY_BYTES_MAX:
         raw = orjson.dumps(orjson.loads(raw), option=orjson.OPT_INDENT_2)
     return Response(status, raw, JSON_TYPE)

@@ -14,7 +14,7 @@ from ..writing.ownership import NAME_CHARS_MAX, UNKNOWN, check_manager
 from ..writing.patches import PatchType
 from ..writing.registry import Options
 
-_OPTIONS = {
+_OPTIONS_KIND_BY_METHOD = {
     method: Resource(
         "meta.k8s.io", "v1", f"{verb}Options", f"{verb.lower()}options", namespaced=False
     )
@@ -44,7 +44,7 @@ def write_options(request: Request) -> Options:
     query = request.query
     manager = query.text("fieldManager")
     if manager:
-        check_manager(manager, _OPTIONS[request.method])
+        check_manager(manager, _OPTIONS_KIND_BY_METHOD[request.method])
     elif request.header("content-type").startswith(PatchType.APPLY.value):
         manager = ""  # an apply gets no default, and is rejected later
     else:
@@ -53,10 +53,10 @@ def write_options(request: Request) -> Options:
     validation = query.text("fieldValidation")
     if validation not in _VALIDATIONS:
         cause = checks.not_supported("fieldValidation", validation, _VALIDATIONS)
-        raise errors.invalid(_OPTIONS[request.method], "", [cause])
+        raise errors.invalid(_OPTIONS_KIND_BY_METHOD[request.method], "", [cause])
     return Options(
-        is_dry_run(request),
-        field_validation(validation),
+        dry_run=is_dry_run(request),
+        validation=field_validation(validation),
         manager=manager,
         force=query.flag("force"),
     )
@@ -67,7 +67,7 @@ def is_dry_run(request: Request) -> bool:
     values = [value for value in request.query.all("dryRun") if value]
     if any(value != "All" for value in values):
         cause = checks.not_supported("dryRun", values, ("All",))
-        raise errors.invalid(_OPTIONS[request.method], "", [cause])
+        raise errors.invalid(_OPTIONS_KIND_BY_METHOD[request.method], "", [cause])
     return bool(values)
 
 

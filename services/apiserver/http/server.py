@@ -50,7 +50,7 @@ from .render import error_response
 if TYPE_CHECKING:
     from ..filters.audit.auditor import Auditor
 
-AUDIT_ID = "Audit-Id"
+AUDIT_ID_HEADER = "Audit-Id"
 
 BODY_BYTES_MAX = 3 << 20
 """Maximum request body size: twice etcd's request size limit, as in Kubernetes."""
@@ -87,7 +87,7 @@ class HttpServer:
         grpc_check: Check | None = None,
     ) -> None:
         self._auditor = auditor
-        self._audit_prefix = (ids or SystemIds()).uid()[:24]
+        self._audit_id_prefix = (ids or SystemIds()).uid()[:24]
         """A UUID without its last 12 digits, which the request count fills in."""
         self._request_count = 0
         self._handler = handler
@@ -95,7 +95,7 @@ class HttpServer:
         self._is_secure = tls is not None
         self._fan_out = FanOut()  # the queue of all watches that have events to send
         context = lenient_ssl_context(tls) if tls is not None else None
-        self._fronts = {
+        self._listeners = {
             address: Front(
                 self._serve,
                 tasks,
@@ -110,30 +110,31 @@ class HttpServer:
 
     async def start(self) -> None:
         """Bind and serve. Raises OSError if an address cannot be bound."""
-        for address, front in self._fronts.items():
-            port = await front.start(address)
+        for address, listener in self._listeners.items():
+            port = await listener.start(address)
             log.info("serving REST", listen=address, port=port, tls=self._is_secure)
 
     async def drain(self, grace_s: float) -> None:
         """Stop accepting, let requests in flight finish for `grace_s` seconds, then end them."""
         async with TaskGroup() as draining:
-            for front in self._fronts.values():
-                draining.create_task(front.drain(grace_s), name="http-drain")
+            for listener in self._listeners.values():
+                draining.create_task(listener.drain(grace_s), name="http-drain")
 
     async def _serve(self, request: http.Request, reply: Reply) -> None:
         """Serve one request and record its metrics."""
         recording = self._recorder.begin(request)
-        extra_headers = [(AUDIT_ID, self._audit_id(request))]
+        audit_id = self._audit_id(request)
+        extra_headers = [(AUDIT_ID_HEADER, audit_id)]  # the handler may add more
         # Code that handles a write adds warnings to these notes, through a context variable.
         notes = request_notes.begin() if request.method != "GET" else None
         try:
-            response = await self._handle(request, extra_headers)
+            answer = await self._handle(request, audit_id, extra_headers)
             if notes is not None and notes.warnings:
-                response = with_warnings(response, notes.warnings)
-            recording.record_response(response)
+                answer = with_warnings(answer, notes.warnings)
+            recording.record_response(answer)
             if self._auditor is not None:
-                self._auditor.record_response(response, notes)
-            await self._send(request, reply, response, extra_headers)
+                self._auditor.record_response(answer, notes)
+            await self._send(request, reply, answer, extra_headers)
         finally:
             recording.end()
             if self._auditor is not None:
@@ -141,16 +142,16 @@ class HttpServer:
 
     def _audit_id(self, request: http.Request) -> str:
         """Return the request's audit ID: the client's, or a generated one."""
-        client_id = request.headers.fields.get(b"audit-id")
-        if client_id:
-            return client_id.decode("latin-1")
+        sent_audit_id = request.headers.fields.get(b"audit-id")
+        if sent_audit_id:
+            return sent_audit_id.decode("latin-1")
         self._request_count += 1
-        return f"{self._audit_prefix}{self._request_count:012x}"
+        return f"{self._audit_id_prefix}{self._request_count:012x}"
 
-    async def _handle(self, request: http.Request, extra_headers: Headers) -> Answer:
+    async def _handle(self, request: http.Request, audit_id: str, extra_headers: Headers) -> Answer:
         """Handle a request, converting every error into an error response."""
         try:
-            return await self._handler.handle(_handler_request(request, extra_headers))
+            return await self._handler.handle(_handler_request(request, audit_id, extra_headers))
         except ApiError as error:
             return _status_response(error, request)
         except HttpError as error:
@@ -167,24 +168,23 @@ class HttpServer:
             )
 
     async def _send(
-        self, request: http.Request, reply: Reply, response: Answer, extra_headers: Headers
+        self, request: http.Request, reply: Reply, answer: Answer, extra_headers: Headers
     ) -> None:
-        match response:
+        match answer:
             case Response():
-                await _send_response(request, reply, response, extra_headers)
+                await _send_response(request, reply, answer, extra_headers)
             case Stream():
                 reply.allow_pauses()  # the client may stop reading for a while, as a pager does
-                await _send_stream(reply, response, extra_headers)
+                await _send_stream(reply, answer, extra_headers)
             case Events():
-                headers = (*response.headers, *extra_headers)
-                await Broadcast(reply, replace(response, headers=headers), self._fan_out).run()
+                headers = (*answer.headers, *extra_headers)
+                await Broadcast(reply, replace(answer, headers=headers), self._fan_out).run()
             case Upgrade():
                 opening = HttpOpening(request, reply, is_secure=self._is_secure)
-                await _run_upgrade(opening, response, extra_headers)
+                await _run_upgrade(opening, answer, extra_headers)
 
 
-def _handler_request(request: http.Request, extra_headers: Headers) -> Request:
-    _, audit_id = extra_headers[0]  # `_serve` puts it first
+def _handler_request(request: http.Request, audit_id: str, extra_headers: Headers) -> Request:
     parameters = request.query
     return Request(
         method=request.method,
@@ -237,14 +237,14 @@ async def _send_response(
 
 def _wants_gzip(request: http.Request, response: Response) -> bool:
     """Return whether the client accepts gzip and the response is not yet compressed."""
-    is_plain = all(name != "Content-Encoding" for name, _ in response.headers)
-    return is_plain and accepts_gzip(request.header("accept-encoding"))
+    is_uncompressed = all(name != "Content-Encoding" for name, _ in response.headers)
+    return is_uncompressed and accepts_gzip(request.header("accept-encoding"))
 
 
-async def _send_stream(reply: Reply, response: Stream, extra_headers: Headers) -> None:
-    async with aclosing(response.chunks) as chunks:
-        headers = [*extra_headers, *response.headers, ("Content-Type", response.content_type)]
-        reply.start(response.status, headers)
+async def _send_stream(reply: Reply, stream: Stream, extra_headers: Headers) -> None:
+    async with aclosing(stream.chunks) as chunks:
+        headers = [*extra_headers, *stream.headers, ("Content-Type", stream.content_type)]
+        reply.start(stream.status, headers)
         try:
             async for chunk in chunks:
                 await reply.write(chunk)
@@ -254,11 +254,11 @@ async def _send_stream(reply: Reply, response: Stream, extra_headers: Headers) -
         reply.end()
 
 
-async def _run_upgrade(opening: HttpOpening, response: Upgrade, extra_headers: Headers) -> None:
+async def _run_upgrade(opening: HttpOpening, upgrade: Upgrade, extra_headers: Headers) -> None:
     request = opening.request
     reply = opening.reply
     try:
-        await response.run(opening)
+        await upgrade.run(opening)
     except ApiError as error:
         if reply.is_started:
             raise

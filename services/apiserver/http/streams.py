@@ -28,7 +28,8 @@ from ..auth.authn import User
 from ..backends.agents import Nodes
 from ..core import trees
 from ..core.served_resources import NOT_ALLOWED_TEXT
-from ..core.streams.containers import choose, spec_of
+from ..core.streams.containers import choose as choose_container
+from ..core.streams.containers import spec_of as container_spec_of
 from ..core.streams.proxying import ProxyName, parse_name, split_target
 from ..operations import Operations
 from ..targets import Target
@@ -41,8 +42,7 @@ if TYPE_CHECKING:
 NEEDS_CREATE = frozenset({"attach", "exec", "portforward"})
 """Streams that need the verb `create`, whatever the HTTP method."""
 
-KUBELET_PORT = "status.daemonEndpoints.kubeletEndpoint.Port"
-"""The Node field with the node agent's port."""
+KUBELET_PORT_FIELD = "status.daemonEndpoints.kubeletEndpoint.Port"
 
 _TERMINAL_PHASES = ("Succeeded", "Failed")
 
@@ -66,8 +66,8 @@ class Streams:
         """Return the extension API server of a group, if an APIService names one."""
         from .extensions import Extensions
 
-        extension_proxy = Extensions(self._operations, self._nodes, self._rng, self._tls)
-        return await extension_proxy.find(group, version, user)
+        extensions = Extensions(self._operations, self._nodes, self._rng, self._tls)
+        return await extensions.find(group, version, user)
 
     async def respond(self, target: Target, request: Request) -> Answer:
         """Return the response for a streaming subresource request."""
@@ -76,7 +76,7 @@ class Streams:
             await self._operations.connect(
                 target, partial(_connect_options, request.query, request.path)
             )
-            return await self._proxy(target, request)
+            return await self._proxy_upgrade(target, request)
         # An automatic rollback keeps the log of the pod that it deletes, encrypted ("sealed"). A
         # client passes that text here to have it decrypted, so the pod need not exist any more.
         is_log = target.subresource == "log" and request.method == "GET"
@@ -89,16 +89,17 @@ class Streams:
         if request.method not in ("GET", "POST"):
             raise MethodNotAllowed(NOT_ALLOWED_TEXT)
         if target.subresource == "portforward":
-            return self._portforward(pod, request)
-        return self._console(pod, target, request)
+            return self._portforward_upgrade(pod, request)
+        return self._console_upgrade(pod, target, request)
 
     async def pod(self, target: Target, query: Query) -> Json:
         """Return the pod that a stream is for. Unless it is a log, run admission first."""
         if target.subresource != "log":
-            await self._operations.connect(target, partial(_connect_options, query, ""))
-        return await self._get(target)
+            no_path = ""  # only the options of a proxy request have one
+            await self._operations.connect(target, partial(_connect_options, query, no_path))
+        return await self._get_object(target)
 
-    async def _proxy(self, target: Target, request: Request) -> Answer:
+    async def _proxy_upgrade(self, target: Target, request: Request) -> Answer:
         """Return an upgrade that proxies the request to a pod, a Service or a node."""
         from .proxy import Proxying
         from .upstreams import Upstreams
@@ -107,14 +108,14 @@ class Streams:
             # The name in the URL may include a port, as in `node-1:9100`. The default is the
             # kubelet's.
             proxy_name = parse_name(target.name, "node")
-            node = await self._get(replace(target, name=proxy_name.name))
-            port = str(trees.at(node, KUBELET_PORT) or "")
-            if proxy_name.port in ("", port):
-                return self._kubelet(node, replace(proxy_name, port=port))
+            node = await self._get_object(replace(target, name=proxy_name.name))
+            kubelet_port = str(trees.at(node, KUBELET_PORT_FIELD) or "")
+            if proxy_name.port in ("", kubelet_port):
+                return self._kubelet_upgrade(node, replace(proxy_name, port=kubelet_port))
         upstream = await Upstreams(self._operations, self._rng).find(target)
         return Upgrade(Proxying(upstream, self._nodes).run)
 
-    def _kubelet(self, node: Json, proxy_name: ProxyName) -> Answer:
+    def _kubelet_upgrade(self, node: Json, proxy_name: ProxyName) -> Answer:
         """Return an upgrade that proxies the request to a node agent's kubelet API."""
         from .kubelet import KubeletProxying
         from .upstreams import of_node
@@ -124,12 +125,12 @@ class Streams:
         context = client_ssl_context(self._tls)
         return Upgrade(KubeletProxying(of_node(node, proxy_name), self._nodes, context).run)
 
-    def _console(self, pod: Json, target: Target, request: Request) -> Answer:
+    def _console_upgrade(self, pod: Json, target: Target, request: Request) -> Answer:
         """Return an upgrade that runs an exec or attach session."""
         from pybernetes.streaming.exec import Session
 
         node, start = console_start(pod, request.query, is_exec=target.subresource == "exec")
-        protocols = _protocols(request)
+        protocols = _offered_protocols(request)
 
         async def run(opening: Opening) -> None:
             async with self._nodes.agent(node) as agent:
@@ -137,12 +138,12 @@ class Streams:
 
         return Upgrade(run)
 
-    def _portforward(self, pod: Json, request: Request) -> Answer:
+    def _portforward_upgrade(self, pod: Json, request: Request) -> Answer:
         from pybernetes.streaming.portforward import PortForward, ports_of
 
         node, start = forward_start(pod)
         ports = ports_of(request.query.all("ports"))
-        session = PortForward(start, ports, _protocols(request))
+        session = PortForward(start, ports, _offered_protocols(request))
 
         async def run(opening: Opening) -> None:
             async with self._nodes.agent(node) as agent:
@@ -150,7 +151,7 @@ class Streams:
 
         return Upgrade(run)
 
-    async def _get(self, target: Target) -> Json:
+    async def _get_object(self, target: Target) -> Json:
         obj: Json = orjson.loads(
             await self._operations.get(Target(target.served, target.namespace, target.name))
         )
@@ -184,13 +185,13 @@ def forward_start(pod: Json) -> tuple[str, pb.ForwardStart]:
     )
 
 
-def _connect_options(query: Query, path: str, kind: Type) -> Json:
+def _connect_options(query: Query, path: str, options_type: Type) -> Json:
     """Convert a request's query parameters to an options kind, such as PodExecOptions."""
     options: Json = {}
-    if "path" in kind.fields:
+    if "path" in options_type.fields:
         _prefix, proxied_path, _query = split_target(path)
         options["path"] = proxied_path
-    for name, field in kind.fields.items():
+    for name, field in options_type.fields.items():
         if name not in query:
             continue
         values = query.all(name)
@@ -203,7 +204,7 @@ def _connect_options(query: Query, path: str, kind: Type) -> Json:
     return options
 
 
-def _protocols(request: Request) -> list[str]:
+def _offered_protocols(request: Request) -> list[str]:
     """Return the SPDY subprotocols that the client offers. Raises BadRequest without upgrade."""
     if request.upgrade not in ("websocket", "spdy/3.1"):
         raise BadRequest("Upgrade request required")
@@ -221,13 +222,13 @@ def _node_of(pod: Json) -> str:
 
 def _exec_start(pod: Json, query: Query, *, is_exec: bool) -> pb.ExecStart:
     """Build the ExecStart message for exec or attach. Raises BadRequest."""
-    container = choose(pod, query.text("container"))
+    container = choose_container(pod, query.text("container"))
     command = query.all("command") if is_exec else []
     if is_exec and not command:
         raise BadRequest("you must specify at least 1 command for the container")
     tty = query.flag("tty")
     stderr = query.flag("stderr")
-    spec = spec_of(pod, container)
+    spec = container_spec_of(pod, container)
     if not is_exec:
         tty = tty and bool(spec.get("tty"))
     start = pb.ExecStart(

@@ -63,14 +63,14 @@ class Upstreams:
         )
         slices = (entry.tree() for entry in list_result.items)
         endpoints = ready_endpoints(slices, namespace, port_name, proxy_name.scheme or HTTP)
-        pods = self._operations.resources.find("", "v1", "pods")
+        pod_type = self._operations.resources.find("", "v1", "pods")
         self._rng.shuffle(endpoints)
         for endpoint in endpoints:
             if not endpoint.pod:
                 continue
             with suppress(NotFound):
                 pod = orjson.loads(
-                    await self._operations.get(Target(pods, namespace, endpoint.pod))
+                    await self._operations.get(Target(pod_type, namespace, endpoint.pod))
                 )
                 if endpoint.host in (pod_ip["ip"] for pod_ip in trees.items(pod, "status.podIPs")):
                     node = trees.text(pod, "spec.nodeName")
@@ -85,7 +85,7 @@ def of_pod(pod: Json, proxy_name: ProxyName) -> Upstream:
     if not host:
         raise Unavailable(f'pod "{proxy_name.name}" has no address yet')
     scheme = proxy_name.scheme or HTTP
-    declared = [
+    first_container_ports = [
         int(port["containerPort"])
         for container in trees.items(pod, "spec.containers")
         for port in trees.items(container, "ports")[:1]
@@ -93,7 +93,7 @@ def of_pod(pod: Json, proxy_name: ProxyName) -> Upstream:
     if proxy_name.port:
         port = parse_port(proxy_name.port)
     else:
-        port = declared[0] if declared else DEFAULT_PORTS[scheme]
+        port = first_container_ports[0] if first_container_ports else DEFAULT_PORTS[scheme]
     return Upstream(
         scheme=scheme,
         host=host,

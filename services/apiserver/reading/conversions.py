@@ -61,7 +61,7 @@ class Conversions:
         self.report = report
         self._webhooks = webhooks
         self._ids = ids
-        self._record = record
+        self._record_outcome = record
         self.tasks = tasks
         """The task group in which watches start conversions, because they cannot await them."""
         self.in_flight: dict[tuple[Entry, str], asyncio.Event] = {}
@@ -69,35 +69,35 @@ class Conversions:
 
     async def convert(self, missing: Sequence[Unconverted], *, is_list: bool = False) -> None:
         """Convert objects of one CRD to one version, and record the outcome. Raises ApiError."""
-        crd = missing[0].versions.crd_name
-        first = missing[0].obj
-        namespace = trees.text(first, "metadata.namespace")
+        crd_name = missing[0].versions.crd_name
+        first_object = missing[0].obj
+        namespace = trees.text(first_object, "metadata.namespace")
         outcome = Outcome(
             plural="customresourcedefinitions",
-            name=crd,
+            name=crd_name,
             webhook="",
-            kind=first["kind"],
+            kind=first_object["kind"],
             namespace=namespace,
         )
         try:
-            await self._call(missing, is_list=is_list)
+            await self._send_review(missing, is_list=is_list)
         except ApiError as error:
-            self._record(outcome._replace(error=error.message))
+            self._record_outcome(outcome._replace(error=error.message))
             raise
-        self._record(outcome)
+        self._record_outcome(outcome)
 
-    async def _call(self, missing: Sequence[Unconverted], *, is_list: bool) -> None:
+    async def _send_review(self, missing: Sequence[Unconverted], *, is_list: bool) -> None:
         """Send one ConversionReview, and cache the objects of its response."""
         crd_versions = missing[0].versions
-        target = missing[0].wanted
-        first = missing[0].obj
+        target_version = missing[0].wanted
+        first_object = missing[0].obj
         webhook = trees.members(crd_versions.conversion, "webhook")
-        subject = f"{first['apiVersion']}, Kind={first['kind']}"
+        subject = f"{first_object['apiVersion']}, Kind={first_object['kind']}"
         if is_list:
-            subject = f"{target}, Kind={crd_versions.list_kind}"
+            subject = f"{target_version}, Kind={crd_versions.list_kind}"
         review = conversion.review(
             [unconverted.obj for unconverted in missing],
-            target,
+            target_version,
             self._ids.uid(),
             trees.items(webhook, "conversionReviewVersions"),
         )
@@ -107,7 +107,7 @@ class Conversions:
             raise conversion.failed(subject, error.message) from None
         converted_objects = conversion.converted(review, response, subject, is_list=is_list)
         for unconverted, converted in zip(missing, converted_objects, strict=True):
-            crd_versions.cache_response(unconverted.obj, target, converted)
+            crd_versions.cache_response(unconverted.obj, target_version, converted)
 
 
 async def ensure_converted(
@@ -116,23 +116,23 @@ async def ensure_converted(
     """Ensure that cache entries have been converted to the served version."""
     if not isinstance(served, CustomResource) or not served.definition.uses_webhook:
         return
-    waiting = list(entries)
-    while missing := _find_unconverted(waiting, served):
+    remaining = list(entries)
+    while missing := _find_unconverted(remaining, served):
         first_entry, first_unconverted = missing[0]
         converter = first_unconverted.converter
-        unclaimed = [
+        not_in_flight = [
             (entry, unconverted)
             for entry, unconverted in missing
             if (entry, served.form) not in converter.in_flight
         ]
-        if not unclaimed:  # other requests are converting all of them
+        if not not_in_flight:  # other requests are converting all of them
             await converter.in_flight[first_entry, served.form].wait()
             continue
         # One review takes as many objects as fit its limits, and at least one.
-        running_totals = accumulate(len(entry.raw) for entry, _ in unclaimed[:RESPONSES_MAX])
-        count = max(1, sum(size <= REVIEW_BYTES for size in running_totals))
-        await _convert(unclaimed[:count], served, is_list=is_list)
-        waiting = [entry for entry, _ in missing]
+        running_totals = accumulate(len(entry.raw) for entry, _ in not_in_flight[:RESPONSES_MAX])
+        batch_size = max(1, sum(total <= REVIEW_BYTES for total in running_totals))
+        await _convert_entries(not_in_flight[:batch_size], served, is_list=is_list)
+        remaining = [entry for entry, _ in missing]
 
 
 def _find_unconverted(
@@ -148,28 +148,28 @@ def _find_unconverted(
     return missing
 
 
-async def _convert(
+async def _convert_entries(
     missing: list[tuple[Entry, Unconverted]], served: CustomResource, *, is_list: bool
 ) -> None:
     """Convert entries that have no conversion in flight yet."""
     _, first_unconverted = missing[0]
     converter = first_unconverted.converter
     done = asyncio.Event()
-    pending = [(entry, served.form) for entry, _ in missing]
-    converter.in_flight.update(dict.fromkeys(pending, done))
+    in_flight_keys = [(entry, served.form) for entry, _ in missing]
+    converter.in_flight.update(dict.fromkeys(in_flight_keys, done))
     try:
         await converter.convert([unconverted for _, unconverted in missing], is_list=is_list)
         for entry, _ in missing:
             versions.json_of(entry, served)  # caches the result
     except ApiError as error:
-        keys = [entry.key for entry, _ in missing]
-        converter.report(served.resource, keys, error.message)
+        store_keys = [entry.key for entry, _ in missing]
+        converter.report(served.resource, store_keys, error.message)
         error.details["causes"] = [
             {"reason": "UnexpectedServerResponse", "field": key, "message": "conversion failed"}
-            for key in keys[:KEYS_SHOWN_MAX]
+            for key in store_keys[:KEYS_SHOWN_MAX]
         ]
         raise
     finally:
-        for in_flight_key in pending:
+        for in_flight_key in in_flight_keys:
             del converter.in_flight[in_flight_key]
         done.set()

@@ -7,7 +7,7 @@ pending objects, and then wakes the sender. `ensure_converted` returns nothing: 
 converted objects, and `versions.json_of` then finds them.
 
 A field selector may name fields that only the converted object has. So it is applied here, after
-the conversion, as `_fields`. That is None if the watch cache can do all the filtering.
+the conversion. `_converted_selector` is None if the watch cache can do all the filtering.
 """
 
 from collections.abc import Sequence
@@ -34,7 +34,7 @@ class ConvertedWatch(Watch):
     _served: ResourceType
     _pending: list[WatchItem]
     _is_converting = False
-    _is_broken = False
+    _has_conversion_failed = False
 
     def __init__(
         self,
@@ -44,27 +44,26 @@ class ConvertedWatch(Watch):
         options: WatchOptions,
         after: int,
         *,
-        wants_state: bool,
-        length_s: float,
-        tally: EventCounter,
+        sends_initial_events: bool,
+        duration_s: float,
+        event_counter: EventCounter,
     ) -> None:
         """Watch from the revision `after`. Raises Gone if its events are no longer available.
 
-        With `wants_state`, the base class puts the current objects in `_initial`, to be sent first.
-        The watch ends after `length_s`, and counts its events in `tally`. Call `prepare` before
-        `take`.
+        With `sends_initial_events`, the base class puts the current objects in `_initial_entries`.
+        Call `prepare` before `take`.
         """
         fields_of = caches.fields_of(versions.stored_as(served))
-        stored_selection, self._fields = split_selection(served, selection, fields_of)
+        stored_selection, self._converted_selector = split_selection(served, selection, fields_of)
         super().__init__(
             caches,
             served,
             stored_selection,
             options,
             after,
-            wants_state=wants_state,
-            length_s=length_s,
-            tally=tally,
+            sends_initial_events=sends_initial_events,
+            duration_s=duration_s,
+            event_counter=event_counter,
         )
 
     async def prepare(self, served: ResourceType) -> None:
@@ -72,12 +71,14 @@ class ConvertedWatch(Watch):
         self._served = served
         self._pending = []
         try:
-            await ensure_converted(self._initial, served)
+            await ensure_converted(self._initial_entries, served)
         except ApiError:
             self.close()
             raise
-        if self._fields is not None:
-            self._initial = [entry for entry in self._initial if self._fields.match(entry)]
+        if self._converted_selector is not None:
+            self._initial_entries = [
+                entry for entry in self._initial_entries if self._converted_selector.match(entry)
+            ]
 
     def take(self) -> Sequence[WatchItem]:
         """Return the pending events, up to the first that is not yet converted."""
@@ -92,7 +93,7 @@ class ConvertedWatch(Watch):
     @property
     def is_cut(self) -> bool:
         """Whether the watch fell too far behind or conversion failed; the client must relist."""
-        return self._is_broken or super().is_cut
+        return self._has_conversion_failed or super().is_cut
 
     def _take_converted(self) -> Sequence[WatchItem]:
         """Take the pending events up to the first unconverted one, and start converting that."""
@@ -103,8 +104,8 @@ class ConvertedWatch(Watch):
             if isinstance(item, Delivery):
                 try:
                     versions.json_of(item.entry, self._served)  # only to raise Unconverted
-                    if self._fields is not None:
-                        filtered = self._fields.filter_event(item)
+                    if self._converted_selector is not None:
+                        filtered = self._converted_selector.filter_event(item)
                 except Unconverted as missing:
                     if not self._is_converting:
                         self._is_converting = True
@@ -123,12 +124,12 @@ class ConvertedWatch(Watch):
         changes = [item for item in self._pending if isinstance(item, Delivery)]
         entries = [item.entry for item in changes]
         # The field selector also needs the old objects, to see which ones start or stop matching.
-        if self._fields is not None:
+        if self._converted_selector is not None:
             entries += [item.previous for item in changes if item.previous is not None]
         try:
             await ensure_converted(entries, self._served)
         except ApiError as error:
             log.warning("watch ended", resource=self.resource.plural, why=error.message)
-            self._is_broken = True
+            self._has_conversion_failed = True
         self._is_converting = False
         self._watcher.wake()

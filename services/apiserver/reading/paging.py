@@ -28,7 +28,7 @@ from ..core.watching.watch_cache import selected
 SNAPSHOTS_MAX = 64
 """The number of snapshots that are kept. A list whose snapshot is dropped reads the store."""
 
-TURN_OBJECTS = 500
+OBJECTS_PER_YIELD = 500
 """How many objects are examined before the event loop may serve other requests.
 
 Examining can be slow, because an object is parsed when a selector is first applied to it.
@@ -96,10 +96,10 @@ async def read_page(
     """
     items: list[Entry] = []
     # `scope` selects only by namespace and name. Labels and fields are matched in the loop, so that
-    # the objects that do not match count towards `TURN_OBJECTS` too.
+    # the objects that do not match count towards `OBJECTS_PER_YIELD` too.
     scope = Selection(selection.namespace, selection.name)
     for number, entry in enumerate(selected(objects, prefix, scope, prefix + start), 1):
-        if number % TURN_OBJECTS == 0:
+        if number % OBJECTS_PER_YIELD == 0:
             await asyncio.sleep(0)
         if not selection.matches(entry):
             continue
@@ -110,7 +110,7 @@ async def read_page(
             return Page(items, next_start, remaining)
         items.append(entry)
         bytes_left -= len(entry.raw)
-    return Page(items, "", None)
+    return Page(items, following="", remaining=None)
 
 
 class Snapshots:
@@ -146,9 +146,10 @@ class Snapshots:
         the watch events since then estimates that memory. So a snapshot is also dropped once
         this size exceeds the limit of the whole watch history.
         """
-        for key, (_, added_bytes) in list(self._snapshots.items()):
+        for key, (_, added_bytes_when_kept) in list(self._snapshots.items()):
             _, revision = key
-            if revision < before or self._budget.added_bytes - added_bytes > TOTAL_BYTES_MAX:
+            retained_bytes = self._budget.added_bytes - added_bytes_when_kept
+            if revision < before or retained_bytes > TOTAL_BYTES_MAX:
                 del self._snapshots[key]
 
 

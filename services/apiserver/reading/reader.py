@@ -10,9 +10,9 @@
 version. An object is *unreadable* if its stored value cannot be decoded. The caches record such
 keys, and `unreadable.check` raises if a read would include one.
 
-An `Entry` is one stored object, and a `Segment` is a run of entries in key order; `cut` splits a
-list of entries into segments. A `Selection` has the namespace and the selectors of a request.
-`ensure_converted` calls a custom resource's conversion webhook, if it has one.
+An `Entry` is one stored object, and a `Segment` is a run of entries in key order. A `Selection` has
+the namespace and the selectors of a request. `ensure_converted` calls a custom resource's
+conversion webhook, if it has one.
 
 Source: https://kubernetes.io/docs/reference/using-api/api-concepts/#resource-versions, and
 Kubernetes staging/src/k8s.io/apiserver/pkg/storage/cacher/delegator.go.
@@ -31,7 +31,8 @@ from pybernetes.schema.scheme import ResourceType
 
 from ..core.watching.entry import Entry
 from ..core.watching.list_rules import EXACT, check_list
-from ..core.watching.segments import Segment, cut
+from ..core.watching.segments import Segment
+from ..core.watching.segments import cut as into_segments
 from ..core.watching.selection import Selection
 from ..core.writing import versions
 from ..storage import paths
@@ -106,7 +107,7 @@ class Reader:
         self._caches = caches
         self._snapshots = Snapshots(caches.budget)
 
-    def forget(self, before: int) -> None:
+    def expire_snapshots(self, before: int) -> None:
         """Expire paginated lists whose snapshot is older than a revision."""
         self._snapshots.forget(before)
 
@@ -144,7 +145,7 @@ class Reader:
         selection, converted_fields = split_selection(
             served, selection, self._caches.fields_of(stored)
         )
-        list_result = await self._list(served, selection, options)
+        list_result = await self._list_unconverted(served, selection, options)
         self._caches.unreadable.check(stored, selection.namespace, selection.name)
         if options.limit <= 0 and options.message_bytes < inf:
             _check_size(list_result, options.message_bytes)
@@ -152,7 +153,7 @@ class Reader:
         if converted_fields is None:
             return list_result
         matching = [entry for entry in list_result.items if converted_fields.match(entry)]
-        return replace(list_result, segments=tuple(cut(matching)), remaining=None)
+        return replace(list_result, segments=tuple(into_segments(matching)), remaining=None)
 
     def has_any(self, served: ResourceType, namespace: str) -> bool:
         """Return whether the cache has an object in a namespace, readable or not."""
@@ -164,7 +165,7 @@ class Reader:
             return True
         return any(key.startswith(prefix) for key in self._caches.unreadable.of(stored))
 
-    async def _list(
+    async def _list_unconverted(
         self, served: ResourceType, selection: Selection, options: ListOptions
     ) -> Listed:
         _check_options(options)
@@ -172,17 +173,26 @@ class Reader:
         prefix = paths.collection(stored, selection.namespace)
         if options.continue_:
             return await self._list_continued(stored, prefix, selection, options)
-        version = options.resource_version
+        resource_version = options.resource_version
         # Without resourceVersionMatch, a limit makes a resourceVersion exact.
-        is_implicitly_exact = options.limit > 0 and not options.match and version not in ("", "0")
+        is_implicitly_exact = (
+            options.limit > 0 and not options.match and resource_version not in ("", "0")
+        )
         if options.match == EXACT or is_implicitly_exact:
-            revision = parse_version(version)
+            revision = parse_version(resource_version)
             await self._caches.require_revision(revision)
             try:
-                return await self._list_store(stored, prefix, "", revision, selection, options)
+                return await self._list_from_store(
+                    stored,
+                    prefix,
+                    start="",
+                    revision=revision,
+                    selection=selection,
+                    options=options,
+                )
             except CompactedError:
                 raise Gone("The resourceVersion for the provided list is too old.") from None
-        return await self._list_newest(stored, prefix, selection, options, version)
+        return await self._list_newest(stored, prefix, selection, options, resource_version)
 
     async def _list_newest(
         self,
@@ -190,24 +200,24 @@ class Reader:
         prefix: str,
         selection: Selection,
         options: ListOptions,
-        version: str,
+        resource_version: str,
         start: str = "",
     ) -> Listed:
-        """Return a list that is not older than `version`, or a current one if that is empty.
+        """Return a list not older than `resource_version`, or a current one if that is empty.
 
         `start` is the key at which the page begins, relative to `prefix`.
         """
-        missing_revision = await self._wait_for_cache(version, LIST_CACHE_WAIT_S)
+        missing_revision = await self._wait_for_cache(resource_version, LIST_CACHE_WAIT_S)
         if missing_revision is not None:
             try:
-                return await self._list_store(
+                return await self._list_from_store(
                     stored, prefix, start, missing_revision, selection, options
                 )
             except CompactedError:
-                # `_past_entry` also raises this for an unreadable object. Fall back to the cache,
-                # which reports such an object once it has caught up.
+                # An unreadable object raises this too. Fall back to the cache, which reports such
+                # an object once it has caught up.
                 await self._caches.require_revision(missing_revision)
-        return await self._list_cache(stored, prefix, selection, options, start)
+        return await self._list_from_cache(stored, prefix, selection, options, start)
 
     async def _list_continued(
         self, stored: Resource, prefix: str, selection: Selection, options: ListOptions
@@ -218,16 +228,16 @@ class Reader:
             # This token came with a Gone error, and the client chose to continue at the latest
             # revision.
             return await self._list_newest(
-                stored, prefix, selection, options, version="", start=token.start
+                stored, prefix, selection, options, resource_version="", start=token.start
             )
         snapshot = self._snapshots.find(stored, token.revision)
         if snapshot is not None:
-            result_page = await read_page(
+            page = await read_page(
                 snapshot, prefix, selection, options.limit, token.start, options.page_bytes
             )
-            return _page_to_list(result_page, token.revision)
+            return _page_to_list(page, token.revision)
         try:
-            return await self._list_store(
+            return await self._list_from_store(
                 stored, prefix, token.start, token.revision, selection, options
             )
         except CompactedError:
@@ -244,7 +254,7 @@ class Reader:
         revision = await self._caches.barrier.revision()  # asks the store
         return None if await self._caches.wait_for(revision, wait_s) else revision
 
-    async def _list_cache(
+    async def _list_from_cache(
         self,
         stored: Resource,
         prefix: str,
@@ -258,16 +268,16 @@ class Reader:
         # `list` checks this again afterwards. That is not enough: an unreadable object, which the
         # snapshot lacks, may be repaired during the scan.
         self._caches.unreadable.check(stored, selection.namespace, selection.name)
-        objects = cache.snapshot()
+        snapshot = cache.snapshot()
         revision = cache.revision
-        result_page = await read_page(
-            objects, prefix, selection, options.limit, start, options.page_bytes
+        page = await read_page(
+            snapshot, prefix, selection, options.limit, start, options.page_bytes
         )
-        if result_page.following:  # the start key of the next page, if there is one
-            self._snapshots.keep(stored, revision, objects)
-        return _page_to_list(result_page, revision)
+        if page.following:  # the start key of the next page, if there is one
+            self._snapshots.keep(stored, revision, snapshot)
+        return _page_to_list(page, revision)
 
-    async def _list_store(
+    async def _list_from_store(
         self,
         stored: Resource,
         prefix: str,
@@ -279,27 +289,27 @@ class Reader:
         """Read a list or a page from the store, from the key `start` on. Raises CompactedError."""
         limit = options.limit
         size = 0
-        items: list[Entry] = []
+        entries: list[Entry] = []
         async with aclosing(self._etcd.scan(prefix + start, prefix_end(prefix), revision)) as pages:
-            async for result_page in pages:
-                for index, item in enumerate(result_page.items):
-                    if selection.name and not item.key.endswith(f"/{selection.name}"):
+            async for page in pages:
+                for index, record in enumerate(page.items):
+                    if selection.name and not record.key.endswith(f"/{selection.name}"):
                         continue
-                    entry = self._past_entry(item, stored, selection)
+                    entry = self._decode_past_entry(record, stored, selection)
                     if not selection.matches(entry):
                         continue
-                    items.append(entry)
+                    entries.append(entry)
                     size += len(entry.raw)
                     # `count` covers the rest of the range, not only this page of the scan.
-                    items_left = result_page.count - index - 1
-                    is_full = limit > 0 and (len(items) == limit or size >= options.page_bytes)
+                    items_left = page.count - index - 1
+                    is_full = limit > 0 and (len(entries) == limit or size >= options.page_bytes)
                     if is_full and items_left:
-                        following = item.key[len(prefix) :] + "\0"  # the next possible key
+                        next_start = record.key[len(prefix) :] + "\0"  # the next possible key
                         remaining = items_left if selection.selects_all else None
-                        return _page_to_list(Page(items, following, remaining), revision)
-        return _page_to_list(Page(items, following="", remaining=None), revision)
+                        return _page_to_list(Page(entries, next_start, remaining), revision)
+        return _page_to_list(Page(entries, following="", remaining=None), revision)
 
-    def _past_entry(self, item: KeyValue, stored: Resource, selection: Selection) -> Entry:
+    def _decode_past_entry(self, item: KeyValue, stored: Resource, selection: Selection) -> Entry:
         """Decode an object as it was at an old revision.
 
         If it is unreadable, raises StorageReadError while the selection still has unreadable
@@ -321,9 +331,9 @@ def _check_size(list_result: Listed, bytes_max: float) -> None:
         )
 
 
-def _page_to_list(result_page: Page, revision: int) -> Listed:
-    token = Token(revision, result_page.following).encode() if result_page.following else ""
-    return Listed(tuple(cut(result_page.items)), revision, token, result_page.remaining)
+def _page_to_list(page: Page, revision: int) -> Listed:
+    token = Token(revision, page.following).encode() if page.following else ""
+    return Listed(tuple(into_segments(page.items)), revision, token, page.remaining)
 
 
 def _check_options(options: ListOptions) -> None:
@@ -341,10 +351,12 @@ VERSION_DIGITS_MAX = 18
 """Store revisions are below 2**63."""
 
 
-def parse_version(version: str) -> int:
+def parse_version(resource_version: str) -> int:
     """Parse a resourceVersion into a revision. Raises BadRequest."""
-    if not version.isascii() or not version.isdigit():
-        raise BadRequest(f'resourceVersion: Invalid value: "{version}": must be a number')
-    if len(version) > VERSION_DIGITS_MAX:
-        raise BadRequest(f'resourceVersion: Invalid value: "{version}": value out of range')
-    return int(version)
+    if not resource_version.isascii() or not resource_version.isdigit():
+        raise BadRequest(f'resourceVersion: Invalid value: "{resource_version}": must be a number')
+    if len(resource_version) > VERSION_DIGITS_MAX:
+        raise BadRequest(
+            f'resourceVersion: Invalid value: "{resource_version}": value out of range'
+        )
+    return int(resource_version)

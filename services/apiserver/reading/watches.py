@@ -15,7 +15,7 @@ from ..core.custom.kind import CustomResource
 from ..core.watching.list_rules import check_watch
 from ..core.watching.selection import Selection
 from ..core.writing import versions
-from ..storage.cache import CONSISTENT_READ_TIMEOUT_S, Caches, Owner
+from ..storage.cache import CONSISTENT_READ_TIMEOUT_S, Caches, GroupResource
 from ..storage.coordination import Worker
 from .reader import parse_version
 from .watching import EventCounter, Watch, WatchOptions
@@ -38,7 +38,7 @@ class Watches:
         """The number of events sent to all watchers, by resource."""
         return {resource: counter.count for resource, counter in self._counters.items()}
 
-    def forget(self, deleted: Collection[Owner]) -> None:
+    def forget(self, deleted: Collection[GroupResource]) -> None:
         """Drop the counters of deleted resources, each given as (group, plural)."""
         for resource in list(self._counters):
             if (resource.group, resource.plural) in deleted:
@@ -69,7 +69,7 @@ class Watches:
             # Fail if the initial events would omit a stored object that cannot be read.
             stored = versions.stored_as(served)
             self._caches.unreadable.check(stored, selection.namespace, selection.name)
-        length_s = options.timeout_s or WATCH_MIN_S * (1 + self._rng.random())
+        duration_s = options.timeout_s or WATCH_MIN_S * (1 + self._rng.random())
         watch_class = Watch
         if isinstance(served, CustomResource) and served.definition.uses_webhook:
             from .converted_watching import ConvertedWatch
@@ -81,9 +81,9 @@ class Watches:
             selection,
             options,
             start_revision,
-            wants_state=sends_initial_events,
-            length_s=length_s,
-            tally=self._counters.setdefault(served.resource, EventCounter()),
+            sends_initial_events=sends_initial_events,
+            duration_s=duration_s,
+            event_counter=self._counters.setdefault(served.resource, EventCounter()),
         )
         await watch.prepare(served)  # a ConvertedWatch converts its initial objects here
         return watch

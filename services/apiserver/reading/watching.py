@@ -16,7 +16,7 @@ from ..core.writing import versions
 from ..storage import paths
 from ..storage.cache import Caches
 
-BOOKMARK_S = 60.0
+BOOKMARK_INTERVAL_S = 60.0
 """An idle watch sends a bookmark at this interval."""
 
 INITIAL_BATCH_SIZE = 250
@@ -80,14 +80,13 @@ class Watch:
         options: WatchOptions,
         after: int,
         *,
-        wants_state: bool,
-        length_s: float,
-        tally: EventCounter,
+        sends_initial_events: bool,
+        duration_s: float,
+        event_counter: EventCounter,
     ) -> None:
         """Start watching for events after the revision `after`. Raises Gone if it is too old.
 
-        With `wants_state`, the current objects are first sent as ADDED events. The watch ends after
-        `length_s`, and counts its events in `tally`.
+        With `sends_initial_events`, the current objects are first sent as ADDED events.
         """
         # The cache holds the storage version, which may differ from the `served` one.
         stored = versions.stored_as(served)
@@ -95,15 +94,18 @@ class Watch:
         self.options = options
         self._caches = caches
         self._cache = caches.of(stored)
-        self._after = after
-        self._bookmarked = after  # the last revision that the client is known to have
-        self._counter = tally
+        self._start_revision = after
+        self._client_revision = after
+        """The last revision that the client is known to have."""
+        self._event_counter = event_counter
         prefix = paths.collection(stored, selection.namespace)
-        self._sends_initial_events = wants_state
-        self._initial = list(self._cache.select(prefix, selection)) if wants_state else []
+        self._sends_initial_events = sends_initial_events
+        self._initial_entries = (
+            list(self._cache.select(prefix, selection)) if sends_initial_events else []
+        )
         self._watcher = self._cache.watch(selection, after, _no_wake)
         loop = asyncio.get_running_loop()
-        self.deadline = loop.time() + length_s
+        self.deadline = loop.time() + duration_s
         """The watch deadline, on the event loop's clock."""
 
     async def prepare(self, served: ResourceType) -> None:
@@ -111,15 +113,15 @@ class Watch:
 
     def initial_batches(self) -> Iterator[Batch]:
         """Yield the initial events in batches, then the initial-events-end bookmark."""
-        initial = self._initial
-        self._initial = []
-        self._counter.count += len(initial)
-        for start in range(0, len(initial), INITIAL_BATCH_SIZE):
+        entries = self._initial_entries
+        self._initial_entries = []
+        self._event_counter.count += len(entries)
+        for start in range(0, len(entries), INITIAL_BATCH_SIZE):
             yield [
-                Delivery("ADDED", entry) for entry in initial[start : start + INITIAL_BATCH_SIZE]
+                Delivery("ADDED", entry) for entry in entries[start : start + INITIAL_BATCH_SIZE]
             ]
         if self._sends_initial_events and self.options.bookmarks:
-            yield [Bookmark(self._after, ends_initial=True)]
+            yield [Bookmark(self._start_revision, ends_initial=True)]
 
     def listen(self, wake: Callable[[], None]) -> None:
         """Call `wake` once now, and whenever events are pending."""
@@ -129,10 +131,10 @@ class Watch:
     def take(self) -> Sequence[WatchItem]:
         """Return the events since the last call."""
         events = self._watcher.take()
-        self._counter.count += len(events)
+        self._event_counter.count += len(events)
         if self._watcher.needs_progress:  # a bookmark has been requested
             self._watcher.needs_progress = False
-            if self._caches.revision > self._bookmarked:
+            if self._caches.revision > self._client_revision:
                 return [*events, *self._next_bookmark()]
         return events
 
@@ -149,11 +151,11 @@ class Watch:
         """Return a bookmark at the caches' revision, or nothing if the client must not get one."""
         if not self.options.bookmarks or self.is_cut:
             return ()
-        # the client's revision is ahead of this API server's cache
-        if self._caches.revision < self._after:
+        is_cache_behind_client = self._caches.revision < self._start_revision
+        if is_cache_behind_client:
             return ()
-        self._bookmarked = self._caches.revision
-        return (Bookmark(self._bookmarked),)
+        self._client_revision = self._caches.revision
+        return (Bookmark(self._client_revision),)
 
     def close(self) -> None:
         """Unregister the watch from the cache."""
@@ -169,8 +171,9 @@ class Watch:
                 yield batch
             self.listen(wake.set)
             while True:
+                wake_at = min(self.deadline, loop.time() + BOOKMARK_INTERVAL_S)
                 try:
-                    async with asyncio.timeout_at(min(self.deadline, loop.time() + BOOKMARK_S)):
+                    async with asyncio.timeout_at(wake_at):
                         await wake.wait()
                 except TimeoutError:
                     yield self.bookmark()

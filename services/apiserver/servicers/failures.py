@@ -38,28 +38,30 @@ def failure(error: Exception, method: str) -> tuple[grpc.StatusCode, str, Metada
     bytes_left = TRAILER_BYTES_MAX - _encoded_size(message)
     # The typed services (`kube.*`) send only google.rpc details. The others add a meta/v1 Status.
     is_typed_service = method.startswith("/kube.")
-    status = b"" if is_typed_service else _kubernetes_status(error, bytes_left)
-    details = _google_status(error, code, message, bytes_left - len(status))
-    trailers = ((STATUS_METADATA_KEY, status), (DETAILS_METADATA_KEY, details))
+    kubernetes_status = b"" if is_typed_service else _kubernetes_status(error, bytes_left)
+    google_status = _google_status(error, code, message, bytes_left - len(kubernetes_status))
+    trailers = ((STATUS_METADATA_KEY, kubernetes_status), (DETAILS_METADATA_KEY, google_status))
     return code, message, tuple((key, value) for key, value in trailers if value)
 
 
 def _kubernetes_status(error: ApiError, bytes_max: int) -> bytes:
     """Return the meta/v1 Status as JSON, shortened if necessary; empty if that does not suffice."""
     status = error.to_status()
-    for tree in chain([status], (_shortened(status, *cut) for cut in STATUS_CUTS)):
+    for tree in chain([status], (_with_long_values_cut(status, *cut) for cut in STATUS_CUTS)):
         raw = orjson.dumps(tree)
         if len(raw) <= bytes_max:
             return raw
     return b""
 
 
-def _shortened(tree: Any, bytes_max: int, items_max: int) -> Any:
+def _with_long_values_cut(tree: Any, bytes_max: int, items_max: int) -> Any:
     """Return a copy of a JSON value with long strings and lists cut off."""
     if isinstance(tree, dict):
-        return {key: _shortened(value, bytes_max, items_max) for key, value in tree.items()}
+        return {
+            key: _with_long_values_cut(value, bytes_max, items_max) for key, value in tree.items()
+        }
     if isinstance(tree, list):
-        return [_shortened(item, bytes_max, items_max) for item in tree[:items_max]]
+        return [_with_long_values_cut(item, bytes_max, items_max) for item in tree[:items_max]]
     return _truncate(tree, bytes_max) if isinstance(tree, str) else tree
 
 

@@ -56,10 +56,10 @@ class Call:
         self.notes = request_notes.begin()
         """The warnings and audit annotations, which any code in this task may add to."""
         self.headers: list[tuple[str, str]] = []
-        self.release_seats: Callable[[], None] | None = None
+        self.seat_releaser: Callable[[], None] | None = None
         self._context = context
         self._auditor = auditor
-        self._has_responded = False
+        self._has_sent_headers = False
 
     def record_request(self, body: bytes, *, is_patch: bool) -> None:
         """Record the request body in the audit event."""
@@ -74,30 +74,30 @@ class Call:
 
     async def start_stream(self, code: int = 200) -> None:
         """Begin a long-running response: release the APF seats and send the response headers."""
-        self.release()
+        self.release_seats()
         self.recording.record_stream_start()
         if self._auditor is not None:
             self._auditor.record_rpc_response(code, b"")
             self._auditor.record_response_started()
-        await self.send_headers(always=True)
+        await self.send_headers(even_if_empty=True)
 
-    def release(self) -> None:
-        """Release the call's API Priority and Fairness seats."""
-        release = self.release_seats
-        self.release_seats = None
+    def release_seats(self) -> None:
+        """Release the call's APF seats, if it still holds any."""
+        release = self.seat_releaser
+        self.seat_releaser = None
         if release is not None:
             release()
 
-    async def send_headers(self, *, always: bool = False) -> None:
-        """Send the audit ID and the warnings, at most once; with `always`, even if there are
-        none.
-        """
+    async def send_headers(self, *, even_if_empty: bool = False) -> None:
+        """Send the audit ID and the warnings, at most once."""
         warnings = self.notes.warnings
-        if self._has_responded or not (always or warnings or self.headers):
+        if self._has_sent_headers or not (even_if_empty or warnings or self.headers):
             return
-        self._has_responded = True
-        fitting = limited_warnings(map(_printable, warnings), overhead=WARNING_OVERHEAD_BYTES)
-        pairs = (*self.headers, *(("warning", text) for text in fitting))
+        self._has_sent_headers = True
+        fitting_warnings = limited_warnings(
+            map(_printable, warnings), overhead=WARNING_OVERHEAD_BYTES
+        )
+        pairs = (*self.headers, *(("warning", text) for text in fitting_warnings))
         await self._context.send_initial_metadata(pairs)
 
 
@@ -139,7 +139,7 @@ class Gate:
         self,
         context: Context,
         access: Access,
-        uri: Callable[[], str],
+        rest_uri: Callable[[], str],
         selection: pb.Selection | None = None,
         *,
         is_open_to_all: bool = False,
@@ -147,20 +147,20 @@ class Gate:
     ) -> AsyncIterator[Call]:
         """Authorize a call, and record it until it ends. Raises ApiError.
 
-        `uri` returns the equivalent REST URI, for the audit log. A call that `is_open_to_all` needs
+        `rest_uri` is called only for the audit log. A call that `is_open_to_all` needs
         authentication only.
         """
         peer, headers = _credentials(context)
         if isinstance(peer.user, User):  # `authenticate` has already run
             user = peer.user
         else:
-            user = await self._identify(peer, headers, access, uri)
+            user = await self._identify(peer, headers, access, rest_uri)
         recording = CallRecording(self._recorder, access, is_dry_run=is_dry_run)
         auditor = self._auditor
         call = Call(context, auditor, recording)
         try:
             if auditor is not None:
-                info = self._request_info(peer, headers, uri())
+                info = self._request_info(peer, headers, rest_uri())
                 call.event = auditor.begin_event(info, user, access, access.version)
                 call.headers.append(("audit-id", _printable(info.audit_id)))
             # `accounts_first` is a shortcut for the controllers, which impersonate a ServiceAccount
@@ -168,7 +168,7 @@ class Gate:
             user = await self._filters.impersonate(user, headers, access, accounts_first=True)
             call.user = user
             if access.subresource not in STREAMED:  # streams such as exec and log take no seats
-                call.release_seats = await self._take_seats(user, access)
+                call.seat_releaser = await self._take_seats(user, access)
             if selection is not None:
                 access = with_selectors(access, selection.label_selector, selection.field_selector)
             if not is_open_to_all:
@@ -186,37 +186,37 @@ class Gate:
             raise
         finally:
             recording.end()
-            call.release()
+            call.release_seats()
             if auditor is not None and call.event is not None:
                 call.event.annotations.update(call.notes.annotations)
                 auditor.end()
 
     async def _identify(
-        self, peer: Peer, headers: Headers, access: Access, uri: Callable[[], str]
+        self, peer: Peer, headers: Headers, access: Access, rest_uri: Callable[[], str]
     ) -> User:
         """Return the authenticated user. A failure is audited, and raises Unauthorized."""
         try:
             return await self._callers.identify(peer, headers, path=None)
         except Unauthorized:
             if self._auditor is not None:
-                info = self._request_info(peer, headers, uri())
+                info = self._request_info(peer, headers, rest_uri())
                 reason = "Authentication failed"
                 self._auditor.record_unauthenticated(info, access, access.version, reason)
             raise
 
     async def _take_seats(self, user: User, access: Access) -> Callable[[], None]:
         """Wait for the call's APF seats; return the function that releases them."""
-        control = self._flow_control
-        flow = control.flow_of(user, access)
-        seats = control.width(flow, access)
-        await control.begin(flow, user, access, seats)
-        return partial(control.end, flow, seats)
+        flow_control = self._flow_control
+        flow = flow_control.flow_of(user, access)
+        seats = flow_control.width(flow, access)
+        await flow_control.begin(flow, user, access, seats)
+        return partial(flow_control.end, flow, seats)
 
-    def _request_info(self, peer: Peer, headers: Headers, uri: str) -> RequestInfo:
+    def _request_info(self, peer: Peer, headers: Headers, rest_uri: str) -> RequestInfo:
         address = peer.address.rpartition(":")[0].strip("[]")  # "[::1]:443" becomes "::1"
         audit_id = headers.get("audit-id") or self._ids.uid()
         return RequestInfo(
-            uri, audit_id, headers.get("user-agent", ""), (address,) if address else ()
+            rest_uri, audit_id, headers.get("user-agent", ""), (address,) if address else ()
         )
 
 

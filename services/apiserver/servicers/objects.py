@@ -37,8 +37,10 @@ from ..reading.reader import ListOptions
 from ..reading.watching import WatchOptions, type_of
 from ..targets import Selectors, Target
 from ..wire import protobuf
-from ..wire.decode import field_validation, read
-from ..writing.ownership import UNKNOWN, check_manager
+from ..wire.decode import field_validation
+from ..wire.decode import read as parse_body
+from ..writing.ownership import UNKNOWN as UNKNOWN_MANAGER
+from ..writing.ownership import check_manager
 from ..writing.patches import PatchRequest, PatchType, patch_type
 from ..writing.registry import Options, Written
 from .gate import Call, Gate
@@ -57,9 +59,9 @@ from .watch_messages import watch_messages
 if TYPE_CHECKING:
     from ..http.extensions import Extension
 
-_SUCCESS: Json = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success"}
-_DISCOVERY = Access(verb="get", path="/apis")
-_DRY_RUN = Query([("dryRun", "All")])
+_SUCCESS_STATUS: Json = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success"}
+_DISCOVERY_ACCESS = Access(verb="get", path="/apis")
+_DRY_RUN_QUERY = Query([("dryRun", "All")])
 _PATCH_TYPES = {
     pb.PATCH_TYPE_MERGE: PatchType.MERGE,
     pb.PATCH_TYPE_JSON: PatchType.JSON,
@@ -156,10 +158,10 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         body = request.object
         async with self._authorized_write(request, "create", context, body) as (call, target):
             payload = payload_of(request.payload, target)
-            options = _options(request.options)
+            options = _write_options(request.options)
             # If the ref has no namespace, take it from the object, because admission needs it.
             if target.served.resource.namespaced and not target.namespace:
-                request_body = read(
+                request_body = parse_body(
                     body, payload.media_type, target.served.type, options.validation
                 )
                 namespace = trees.at(request_body.tree, "metadata.namespace")
@@ -167,32 +169,30 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
             written = await self._operations.create(
                 target, body, options, call.user, payload.media_type
             )
-            return _reply(call, written, payload)
+            return _record_and_reply(call, written, payload)
 
     async def Update(self, request: pb.UpdateRequest, context: Context) -> pb.ObjectReply:
         """Replace an object."""
         body = request.object
         async with self._authorized_write(request, "update", context, body) as (call, target):
             payload = payload_of(request.payload, target)
-            options = _options(request.options)
+            options = _write_options(request.options)
             written = await self._operations.update(target, body, options, payload.media_type)
-            return _reply(call, written, payload)
+            return _record_and_reply(call, written, payload)
 
     async def Patch(self, request: pb.PatchRequest, context: Context) -> pb.ObjectReply:
         """Patch an object."""
         body = request.patch
         async with self._authorized_write(request, "patch", context, body) as (call, target):
-            # `patch_type` is called only for its UnsupportedMediaType error: first for an unknown
-            # type, then for a strategic merge patch of a custom resource.
-            kind = _PATCH_TYPES.get(request.type) or patch_type(str(request.type))
-            supports_strategic = not isinstance(target.served, CustomResource)
-            patch_type(kind.value, is_strategic=supports_strategic)
-            if kind is PatchType.APPLY:
+            type_of_patch = _supported_patch_type(request, target)
+            if type_of_patch is PatchType.APPLY:
                 call.recording.verb = "APPLY"
-            options = replace(_options(request.options), force=request.force)
+            options = replace(_write_options(request.options), force=request.force)
             payload = payload_of(request.payload, target)
-            written = await self._operations.patch(target, PatchRequest(kind, body), options)
-            return _reply(call, written, payload)
+            written = await self._operations.patch(
+                target, PatchRequest(type_of_patch, body), options
+            )
+            return _record_and_reply(call, written, payload)
 
     async def Delete(self, request: pb.DeleteRequest, context: Context) -> pb.ObjectReply:
         """Delete an object."""
@@ -200,9 +200,9 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         async with self.authorized(request.ref, "delete", context, body=body) as (call, target):
             payload = payload_of(request.payload, target)
             written = await self._operations.delete(
-                target, body, dry_run=False, media_type=_media_type(body, payload)
+                target, body, dry_run=False, media_type=_delete_options_media_type(body, payload)
             )
-            return _reply(call, written, payload)
+            return _record_and_reply(call, written, payload)
 
     async def DeleteCollection(
         self, request: pb.DeleteCollectionRequest, context: Context
@@ -213,7 +213,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         body = request.options
         async with self._gated_call(ref, verb, context, request.selection) as call:
             payload = payload_of(request.payload)
-            media_type = _media_type(body, payload)
+            media_type = _delete_options_media_type(body, payload)
             try:
                 target = await self._resolve_target(call, ref, verb, body)
             except NotFound:
@@ -231,7 +231,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
                     dry_run=False,
                     media_type=media_type,
                 )
-            return _reply(call, Written(orjson.dumps(_SUCCESS)), payload)
+            return _record_and_reply(call, Written(orjson.dumps(_SUCCESS_STATUS)), payload)
 
     async def RequestProgress(
         self, request: pb.RequestProgressRequest, context: Context
@@ -303,7 +303,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         body: bytes,
     ) -> AbstractAsyncContextManager[tuple[Call, Target]]:
         """Like `authorized`, for a write that may be a dry run."""
-        query = _DRY_RUN if request.options.dry_run else NO_QUERY
+        query = _DRY_RUN_QUERY if request.options.dry_run else NO_QUERY
         return self.authorized(request.ref, verb, context, body=body, query=query)
 
     def _gated_call(
@@ -318,13 +318,15 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         check_size(ref, selection)
         uri = partial(rest_uri, ref, selection, query)
         access = access_of(ref, verb)
-        return self._gate.call(context, access, uri, selection, is_dry_run=query is _DRY_RUN)
+        return self._gate.call(context, access, uri, selection, is_dry_run=query is _DRY_RUN_QUERY)
 
     @asynccontextmanager
     async def _discovery_call(self, context: Context) -> AsyncIterator[None]:
         """Pass a call that any authenticated user may make through the gate, as a GET of /apis."""
         gate = self._gate
-        async with gate.call(context, _DISCOVERY, lambda: "/apis", is_open_to_all=True) as call:
+        async with gate.call(
+            context, _DISCOVERY_ACCESS, lambda: "/apis", is_open_to_all=True
+        ) as call:
             yield
             call.record_response(200)
 
@@ -358,20 +360,28 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         return urlencode({key: value for key, value in query.items() if value != ""}, doseq=True)
 
 
+def _supported_patch_type(request: pb.PatchRequest, target: Target) -> PatchType:
+    """Return a request's patch type. Raises UnsupportedMediaType, through `patch_type`."""
+    requested = _PATCH_TYPES.get(request.type) or patch_type(str(request.type))
+    supports_strategic = not isinstance(target.served, CustomResource)
+    patch_type(requested.value, supports_strategic=supports_strategic)
+    return requested
+
+
 def _selectors(selection: pb.Selection) -> Selectors:
     return Selectors(selection.label_selector, selection.field_selector)
 
 
-def _options(options: pb.WriteOptions) -> Options:
+def _write_options(options: pb.WriteOptions) -> Options:
     check_manager(options.field_manager)
     return Options(
-        options.dry_run,
-        field_validation(options.field_validation),
-        manager=options.field_manager or UNKNOWN,
+        dry_run=options.dry_run,
+        validation=field_validation(options.field_validation),
+        manager=options.field_manager or UNKNOWN_MANAGER,
     )
 
 
-def _media_type(delete_options: bytes, payload: Payload) -> str:
+def _delete_options_media_type(delete_options: bytes, payload: Payload) -> str:
     """Return the media type of encoded DeleteOptions.
 
     The typed service CustomResources sends them as protobuf, although its objects are JSON.
@@ -379,7 +389,7 @@ def _media_type(delete_options: bytes, payload: Payload) -> str:
     return protobuf.MEDIA_TYPE if delete_options.startswith(protobuf.MAGIC) else payload.media_type
 
 
-def _reply(call: Call, written: Written, payload: Payload) -> pb.ObjectReply:
+def _record_and_reply(call: Call, written: Written, payload: Payload) -> pb.ObjectReply:
     """Return and record the reply to a write; the write's warnings precede the call's others."""
     call.notes.warnings[:0] = written.warnings
     body = payload.of_json(written.raw)

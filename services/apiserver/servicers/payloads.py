@@ -53,16 +53,16 @@ class _Json:
         return raw_of(item, served)
 
 
-class _Head(msgspec.Struct, rename="camel", gc=False):
+class _MetadataFields(msgspec.Struct, rename="camel", gc=False):
     kind: str
     api_version: str
     metadata: msgspec.Raw
 
 
 class _Metadata(_Json):
-    """JSON with only kind, apiVersion and metadata: decoding into `_Head` drops the rest."""
+    """JSON with only kind, apiVersion and metadata: decoding drops the other fields."""
 
-    _decoder = msgspec.json.Decoder(_Head)
+    _decoder = msgspec.json.Decoder(_MetadataFields)
 
     def of_entry(self, entry: Entry, served: ResourceType) -> bytes:
         return msgspec.json.encode(self._decoder.decode(super().of_entry(entry, served)))

@@ -59,9 +59,11 @@ class PodStreams:
     def handler(self) -> "grpc.RpcMethodHandler[bytes, bytes]":
         """Return the method's handler."""
         if self._subresource == "log":
-            return grpc.unary_stream_rpc_method_handler(self._logs)
+            return grpc.unary_stream_rpc_method_handler(self._serve_logs)
         is_forward = self._subresource == "portforward"
-        return grpc.stream_stream_rpc_method_handler(self._forward if is_forward else self._console)
+        return grpc.stream_stream_rpc_method_handler(
+            self._serve_port_forward if is_forward else self._serve_console
+        )
 
     @asynccontextmanager
     async def _admit_stream(
@@ -83,7 +85,7 @@ class PodStreams:
             except Disconnected as error:
                 raise Unavailable(str(error)) from None
 
-    async def _logs(self, raw: bytes, context: Context) -> None:
+    async def _serve_logs(self, raw: bytes, context: Context) -> None:
         request = self._parse(raw)
         fields = ((field.name, str(value)) for field, value in request.ListFields())
         not_options = ("namespace", "name", "binary")
@@ -96,46 +98,48 @@ class PodStreams:
             async with aclosing(log):
                 await call.start_stream()
                 async for chunk in log:
-                    part = {"data": chunk} if request.binary else {"text": decode(chunk)}
-                    if any(part.values()):  # the text is empty after an incomplete character
-                        await _write(context, "LogsResponse", **part)
+                    if request.binary:
+                        if chunk:
+                            await _send_response(context, "LogsResponse", data=chunk)
+                    elif text := decode(chunk):  # empty after an incomplete character
+                        await _send_response(context, "LogsResponse", text=text)
             if rest := decode(b"", final=True):
-                await _write(context, "LogsResponse", text=rest)
+                await _send_response(context, "LogsResponse", text=rest)
 
-    async def _console(self, _: Any, context: Context) -> None:
+    async def _serve_console(self, _: Any, context: Context) -> None:
         """Serve Exec or Attach."""
-        options = await self._read_start(context)
+        client_start = await self._read_start(context)
         is_exec = self._subresource == "exec"
-        if options.command and not is_exec:
+        if client_start.command and not is_exec:
             raise BadRequest("command must be empty for Attach")
         flags = {
-            "stdin": options.stdin,
+            "stdin": client_start.stdin,
             "stdout": True,
-            "stderr": not options.tty,
-            "tty": options.tty,
+            "stderr": not client_start.tty,
+            "tty": client_start.tty,
         }
-        parameters = [("container", options.container)] if options.container else []
-        parameters += [("command", argument) for argument in options.command]
+        parameters = [("container", client_start.container)] if client_start.container else []
+        parameters += [("command", argument) for argument in client_start.command]
         parameters += [(name, "true") for name, is_set in flags.items() if is_set]
         query = Query(parameters)
-        async with self._admit_stream(options, "create", query, context) as (call, pod):
-            node, start = console_start(pod, query, is_exec=is_exec)
-            idle = Idle()
-            async with self._nodes.agent(node) as agent, idle.limited():
-                session = await sessions.start_session(agent, start)
+        async with self._admit_stream(client_start, "create", query, context) as (call, pod):
+            node, agent_start = console_start(pod, query, is_exec=is_exec)
+            idle_timeout = Idle()
+            async with self._nodes.agent(node) as agent, idle_timeout.limited():
+                session = await sessions.start_session(agent, agent_start)
                 try:
                     await call.start_stream(SWITCHING_PROTOCOLS)
-                    await _relay(
-                        self._relay_console_input(context, session, start, idle),
-                        _relay_console_output(context, session, idle, is_exec=is_exec),
+                    await _relay_both_ways(
+                        self._relay_console_input(context, session, agent_start, idle_timeout),
+                        _relay_console_output(context, session, idle_timeout, is_exec=is_exec),
                     )
                 finally:
                     session.cancel()
 
     async def _relay_console_input(
-        self, context: Context, session: Any, start: node_pb.ExecStart, idle: Idle
+        self, context: Context, session: Any, start: node_pb.ExecStart, idle_timeout: Idle
     ) -> None:
-        async for request in self._requests(context, idle):
+        async for request in self._later_messages(context, idle_timeout):
             if request.HasField("resize"):
                 if not start.tty:
                     raise BadRequest("resize requires a terminal: set start.tty")
@@ -150,25 +154,27 @@ class PodStreams:
         if start.stdin:
             await sessions.send_input(session, node_pb.ExecInput(stdin_closed=True))
 
-    async def _forward(self, _: Any, context: Context) -> None:
-        options = await self._read_start(context)
-        if not 0 < options.port <= PORT_MAX:
-            raise BadRequest(f"port must be between 1 and {PORT_MAX}, not {options.port}")
-        query = Query([("ports", str(options.port))])
-        async with self._admit_stream(options, "create", query, context) as (call, pod):
-            node, start = forward_start(pod)
-            start.port = options.port
-            idle = Idle()
-            async with self._nodes.agent(node) as agent, tunnel(agent, start) as connection:
+    async def _serve_port_forward(self, _: Any, context: Context) -> None:
+        client_start = await self._read_start(context)
+        if not 0 < client_start.port <= PORT_MAX:
+            raise BadRequest(f"port must be between 1 and {PORT_MAX}, not {client_start.port}")
+        query = Query([("ports", str(client_start.port))])
+        async with self._admit_stream(client_start, "create", query, context) as (call, pod):
+            node, agent_start = forward_start(pod)
+            agent_start.port = client_start.port
+            idle_timeout = Idle()
+            async with self._nodes.agent(node) as agent, tunnel(agent, agent_start) as connection:
                 await call.start_stream(SWITCHING_PROTOCOLS)
-                async with idle.limited():
-                    await _relay(
-                        self._forward_input(context, connection, idle),
-                        _forward_output(context, connection, idle),
+                async with idle_timeout.limited():
+                    await _relay_both_ways(
+                        self._relay_tunnel_input(context, connection, idle_timeout),
+                        _relay_tunnel_output(context, connection, idle_timeout),
                     )
 
-    async def _forward_input(self, context: Context, connection: Tunnel, idle: Idle) -> None:
-        async for request in self._requests(context, idle):
+    async def _relay_tunnel_input(
+        self, context: Context, connection: Tunnel, idle_timeout: Idle
+    ) -> None:
+        async for request in self._later_messages(context, idle_timeout):
             await connection.write(request.data)
         await connection.end()
 
@@ -180,40 +186,42 @@ class PodStreams:
             raise BadRequest("the first message must be `start`")
         return first.start
 
-    async def _requests(self, context: Context, idle: Idle) -> AsyncIterator[Any]:
+    async def _later_messages(self, context: Context, idle_timeout: Idle) -> AsyncIterator[Any]:
         """Yield the messages after `start`."""
         while (raw := await context.read()) is not grpc.aio.EOF:
             request = self._parse(raw)
             if request.HasField("start"):
                 raise BadRequest("only the first message may be `start`")
-            idle.touch()
+            idle_timeout.touch()
             yield request
 
 
 async def _relay_console_output(
-    context: Context, session: Any, idle: Idle, *, is_exec: bool
+    context: Context, session: Any, idle_timeout: Idle, *, is_exec: bool
 ) -> None:
     while (output := await session.read()) is not grpc.aio.EOF:
-        idle.touch()
+        idle_timeout.touch()
         match output.WhichOneof("output"):
             case "stdout" | "stderr" as name:
-                await _write(context, "ExecResponse", **{name: getattr(output, name)})
+                await _send_response(context, "ExecResponse", **{name: getattr(output, name)})
             case "exit":
                 if output.exit.error:
                     raise Internal(output.exit.error)
                 if is_exec:
-                    await _write(context, "ExecResponse", exitCode=output.exit.code)
+                    await _send_response(context, "ExecResponse", exitCode=output.exit.code)
                 return
     raise Unavailable("the node agent ended the session before the process exited")
 
 
-async def _forward_output(context: Context, connection: Tunnel, idle: Idle) -> None:
+async def _relay_tunnel_output(context: Context, connection: Tunnel, idle_timeout: Idle) -> None:
     while data := await connection.read():
-        idle.touch()
-        await _write(context, "PortForwardResponse", data=data)
+        idle_timeout.touch()
+        await _send_response(context, "PortForwardResponse", data=data)
 
 
-async def _relay(inputs: Coroutine[Any, Any, None], outputs: Coroutine[Any, Any, None]) -> None:
+async def _relay_both_ways(
+    inputs: Coroutine[Any, Any, None], outputs: Coroutine[Any, Any, None]
+) -> None:
     """Run both directions until the output ends; raise the first error of either."""
     try:
         async with TaskGroup() as tasks:
@@ -224,7 +232,7 @@ async def _relay(inputs: Coroutine[Any, Any, None], outputs: Coroutine[Any, Any,
         raise group.exceptions[0] from None
 
 
-async def _write(context: Context, message: str, **fields: Any) -> None:
-    """Send the client a protobuf message of the type that `message` names."""
-    response = descriptors.message_class(f"kube.rpc.v1.{message}")(**fields)
+async def _send_response(context: Context, message_name: str, **fields: Any) -> None:
+    """Send the client a protobuf message of the type that `message_name` names."""
+    response = descriptors.message_class(f"kube.rpc.v1.{message_name}")(**fields)
     await context.write(response.SerializeToString())

@@ -19,7 +19,8 @@ from pybernetes.transport.http.query import Query
 from ..core.auth.accesses import SELECTOR_VERBS, access_to
 from ..core.auth.grants import Access
 from ..core.served_resources import NOT_ALLOWED_TEXT, NOT_FOUND_TEXT
-from ..http.paths import parse, verb_of
+from ..http.paths import parse as parse_path
+from ..http.paths import verb_of
 
 TARGET_BYTES_MAX = HttpLimits().target_bytes_max
 """The longest URL (path and query) that a REST request may have."""
@@ -42,7 +43,7 @@ def access_of_path(target: str) -> tuple[Access, str, str]:
         raise BadRequest("path: must be percent-encoded")
     encoded, _, query = target.partition("?")
     decoded = unquote(encoded)
-    path = parse(decoded)
+    path = parse_path(decoded)
     if path is None:  # not a resource's path, such as /healthz or a discovery document
         match decoded.strip("/").split("/"):
             case ["apis", group, version]:

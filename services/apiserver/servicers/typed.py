@@ -25,24 +25,24 @@ from ..writing.ownership import NAME_CHARS_MAX, force_needs_apply
 from . import descriptors
 from .objects import ObjectsServicer
 
-_FIELD_1: Final = b"\x0a"
-_FIELD_2: Final = b"\x12"
+_FIELD_1_TAG: Final = b"\x0a"
+_FIELD_2_TAG: Final = b"\x12"
 """The protobuf tags of length-delimited fields 1 and 2. Responses are joined from bytes."""
 DRY_RUN_ALL: Final = "All"
 OPTIONS_BYTES_MAX: Final = 256 * 1024
 """Size limit for requests with lists, such as a command, that are parsed before authorization."""
-_OPTIONS = ("dry-run", "field-manager", "field-validation", "force")
+_OPTION_KEYS = ("dry-run", "field-manager", "field-validation", "force")
 """The write options, which typed calls pass as gRPC metadata."""
-_OPTIONS_WITHOUT_HYPHENS = {name.replace("-", ""): name for name in _OPTIONS}
-_OPTION_VALUES = {"dry-run": ("All",), "force": ("true", "false")}
+_OPTION_KEYS_BY_UNHYPHENATED = {name.replace("-", ""): name for name in _OPTION_KEYS}
+_ALLOWED_OPTION_VALUES = {"dry-run": ("All",), "force": ("true", "false")}
 
 
-def parser(message_class: Any, part_class: Any = None) -> Callable[[bytes], Any]:
+def parser(message_class: Any, partial_class: Any = None) -> Callable[[bytes], Any]:
     """Return a function that parses a request as `message_class`, or raises BadRequest.
 
-    With `part_class`, a message class with fewer fields, only those fields are parsed.
+    With `partial_class`, a message class with fewer fields, only those fields are parsed.
     """
-    from_string = (part_class or message_class).FromString
+    from_string = (partial_class or message_class).FromString
 
     def parse(raw: bytes) -> Any:
         try:
@@ -102,7 +102,7 @@ class CustomCalls:
 
     def _encode_response(self, reply: pb.ObjectReply) -> bytes:
         """Encode a response whose field 1 is the object. `delimited` prefixes the length."""
-        return _FIELD_1 + delimited(reply.object)
+        return _FIELD_1_TAG + delimited(reply.object)
 
     def _encode_delete_response(self, reply: pb.ObjectReply) -> bytes:
         return self._encode_response(reply)
@@ -110,7 +110,7 @@ class CustomCalls:
     async def Get(self, raw: bytes, context: Context) -> bytes:
         """Return one object."""
         request = self._parse(raw)
-        ref = self._ref(request, request.namespace, _required_name(request))
+        ref = self._ref(request, request.namespace, _require_name(request))
         forwarded = pb.GetRequest(
             ref=ref, resource_version=request.resourceVersion, payload=self.payload
         )
@@ -153,7 +153,7 @@ class CustomCalls:
             async for event in events:
                 event_type = delimited(event.type.encode())
                 item = delimited(self._encode_item(event.object))
-                yield b"".join((_FIELD_1, event_type, _FIELD_2, item))
+                yield b"".join((_FIELD_1_TAG, event_type, _FIELD_2_TAG, item))
 
     async def Create(self, raw: bytes, context: Context) -> bytes:
         """Create an object or a subresource."""
@@ -165,7 +165,7 @@ class CustomCalls:
     async def Update(self, raw: bytes, context: Context) -> bytes:
         """Replace an object or a subresource."""
         ref, body = self._parse_write(raw)
-        _required_name(ref)
+        _require_name(ref)
         options, _ = write_options(context)
         forwarded = pb.UpdateRequest(ref=ref, object=body, options=options, payload=self.payload)
         return self._encode_response(await self._objects.Update(forwarded, context))
@@ -184,7 +184,7 @@ class CustomCalls:
     async def _patch(
         self, ref: pb.ResourceRef, patch_type: Any, body: bytes, context: Context
     ) -> bytes:
-        _required_name(ref)
+        _require_name(ref)
         options, force = write_options(context, is_apply=patch_type == pb.PATCH_TYPE_APPLY)
         forwarded = pb.PatchRequest(
             ref=ref, type=patch_type, patch=body, options=options, force=force, payload=self.payload
@@ -194,7 +194,7 @@ class CustomCalls:
     async def Delete(self, raw: bytes, context: Context) -> bytes:
         """Delete an object."""
         request = self._parse(check_options_size(raw))
-        ref = self._ref(request, request.namespace, _required_name(request))
+        ref = self._ref(request, request.namespace, _require_name(request))
         options = _delete_options(request, context)
         forwarded = pb.DeleteRequest(ref=ref, options=options, payload=self.payload)
         return self._encode_delete_response(await self._objects.Delete(forwarded, context))
@@ -230,10 +230,10 @@ class BuiltInCalls(CustomCalls):
         super().__init__(objects, request_class)
         self._resource = served.resource
         self._method = method
-        self._parse_head = parser(request_class, descriptors.head_class())
-        """Parses only the `metadata.name` and `metadata.namespace` of an object."""
+        self._parse_name_and_namespace = parser(request_class, descriptors.head_class())
 
     def _ref(self, request: Any, namespace: str, name: str = "") -> pb.ResourceRef:
+        """Return a ref to this service's resource; the request itself names none."""
         resource = self._resource
         if namespace and not resource.namespaced:
             raise BadRequest(f"{resource.plural} are cluster-scoped: namespace must be empty")
@@ -249,11 +249,13 @@ class BuiltInCalls(CustomCalls):
         )
 
     def _parse_write(self, raw: bytes, *, is_create: bool = False) -> tuple[pb.ResourceRef, bytes]:
-        metadata = self._parse_head(raw).metadata
-        name = "" if is_create and not self._method.subresource else _required_name(metadata)
+        metadata = self._parse_name_and_namespace(raw).metadata
+        creates_object = is_create and not self._method.subresource
+        # As in REST, a new object is named only in the body.
+        name = "" if creates_object else _require_name(metadata)
         type_ = self._method.type
         body = wire.wrap(type_.api_version, type_.short_name, raw)
-        return self._ref(None, metadata.namespace, name), body
+        return self._ref(request=None, namespace=metadata.namespace, name=name), body
 
     def _encode_item(self, body: bytes) -> bytes:
         return wire.message_of(body)
@@ -264,10 +266,11 @@ class BuiltInCalls(CustomCalls):
     def _encode_delete_response(self, reply: pb.ObjectReply) -> bytes:
         """Encode a Delete's response, which has either the object (field 1) or a Status (2)."""
         envelope = wire.unwrap(reply.object)
-        return (_FIELD_2 if envelope.kind == "Status" else _FIELD_1) + delimited(envelope.raw)
+        tag = _FIELD_2_TAG if envelope.kind == "Status" else _FIELD_1_TAG
+        return tag + delimited(envelope.raw)
 
 
-def _required_name(message: Any) -> str:
+def _require_name(message: Any) -> str:
     if not message.name:
         raise BadRequest("name is required")
     return str(message.name)
@@ -290,11 +293,11 @@ def write_options(context: Context, *, is_apply: bool = False) -> tuple[pb.Write
     """Return the options, and whether to force an apply. Raises BadRequest, Invalid."""
     values: dict[str, str] = {}
     for key, value in context.invocation_metadata() or ():
-        canonical = _OPTIONS_WITHOUT_HYPHENS.get(key.replace("-", "").replace("_", ""), key)
+        canonical = _OPTION_KEYS_BY_UNHYPHENATED.get(key.replace("-", "").replace("_", ""), key)
         if canonical != key:  # ignoring REST's `dryRun` would turn a dry run into a real write
             raise BadRequest(f'unknown metadata "{key}": use "{canonical}"')
-        if key in _OPTION_VALUES and value not in _OPTION_VALUES[key]:
-            supported = ", ".join(f'"{choice}"' for choice in _OPTION_VALUES[key])
+        if key in _ALLOWED_OPTION_VALUES and value not in _ALLOWED_OPTION_VALUES[key]:
+            supported = ", ".join(f'"{choice}"' for choice in _ALLOWED_OPTION_VALUES[key])
             raise BadRequest(
                 f'{key}: Unsupported value: "{value!s}": supported values: {supported}'
             )

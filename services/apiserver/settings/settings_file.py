@@ -99,23 +99,23 @@ class ReloadedSettings(Generic[T]):
         self._file = file
         self._read = read
         self._clock = clock
-        self._state = state_of(file)
-        self._polled_s = clock.monotonic_s()
+        self._file_state = state_of(file)
+        self._last_poll_s = clock.monotonic_s()
         self._newest = read()
 
     def newest(self) -> T:
         """Return the current settings, reloading them if the file changed."""
         now_s = self._clock.monotonic_s()
-        if now_s - self._polled_s >= POLL_INTERVAL_S:
-            self._polled_s = now_s
+        if now_s - self._last_poll_s >= POLL_INTERVAL_S:
+            self._last_poll_s = now_s
             self._reload_if_changed()
         return self._newest
 
     def _reload_if_changed(self) -> None:
         state = state_of(self._file)
-        if state == self._state:
+        if state == self._file_state:
             return
-        self._state = state
+        self._file_state = state
         try:
             self._newest = self._read()
         except ValueError as error:

@@ -39,16 +39,16 @@ SERVICE_CIDRS = Resource("networking.k8s.io", "v1", "ServiceCIDR", "servicecidrs
 PORTS = paths.CLAIMS + "nodeports/"
 """The prefix of the store keys that claim node ports. Each value is a Service's namespace/name."""
 MANAGER = "ipallocator.k8s.io"
-_BEFORE_PLACEHOLDER_PORTS = 32768
+_PLACEHOLDER_PORTS_BASE = 32768
 """A dry run gets placeholder node ports, which count up from the one after this."""
 
 
 def address_key(address: str) -> str:
     """Return the store key of an address's IPAddress object."""
-    return paths.key(IP_ADDRESSES, "", _canonical(address))
+    return paths.key(IP_ADDRESSES, "", _canonical_address(address))
 
 
-def _canonical(address: str) -> str:
+def _canonical_address(address: str) -> str:
     """Return the canonical form of an address, which is its IPAddress object's name."""
     return str(ips.parse(address) or address)
 
@@ -57,7 +57,7 @@ def _port_key(number: object) -> str:
     return f"{PORTS}{number}"
 
 
-class _Claimed:
+class _ClaimedValues:
     """Answers `address in claimed` or `port in claimed`.
 
     `key_of` turns the address or port into its store key, which is looked up in each of `claims`.
@@ -67,41 +67,45 @@ class _Claimed:
         self._key_of = key_of
         self._claims = claims
 
-    def __contains__(self, number: object) -> bool:
-        key = self._key_of(number)
-        return any(key in claims for claims in self._claims)
+    def __contains__(self, address_or_port: object) -> bool:
+        key = self._key_of(address_or_port)
+        return any(key in claimed_keys for claimed_keys in self._claims)
 
 
-class _Ports:
+class _PortAllocator:
     """The node ports that one write takes. `rng` is None in a dry run."""
 
-    def __init__(self, range_: NodePorts, used: Container[int], rng: random.Random | None) -> None:
-        self._range = range_
-        self._used = used
+    def __init__(
+        self, port_range: NodePorts, used: Container[int], rng: random.Random | None
+    ) -> None:
+        self._port_range = port_range
+        self._claimed = used
         self._rng = rng
-        self._taken: set[int] = set()
+        self._is_dry_run = rng is None
+        self._taken_by_this_write: set[int] = set()
 
     def __contains__(self, number: object) -> bool:
         """Whether a port is in use. The methods below pass `self` as the set of ports to avoid."""
-        return number in self._taken or number in self._used
+        return number in self._taken_by_this_write or number in self._claimed
 
     def take(self, number: int) -> str:
         """Take a requested port; return why it is not available, or "" if it is."""
-        is_checked = self._rng is not None or number in self  # a dry run ignores the range
-        why = self._range.problem(number, self) if is_checked else ""
-        self._taken.add(number)
-        return why
+        # A dry run accepts a port outside the range, but not one that is in use.
+        is_checked = not self._is_dry_run or number in self
+        problem = self._port_range.problem(number, self) if is_checked else ""
+        self._taken_by_this_write.add(number)
+        return problem
 
     def take_free(self, subject: str) -> int:
         """Take and return any free port. `subject` names it in the error for a full range."""
         try:
             if self._rng:
-                number = self._range.allocate(self, self._rng)
+                number = self._port_range.allocate(self, self._rng)
             else:
-                number = max(self._taken, default=_BEFORE_PLACEHOLDER_PORTS) + 1
+                number = max(self._taken_by_this_write, default=_PLACEHOLDER_PORTS_BASE) + 1
         except RangeFullError:
             raise allocation_error(subject) from None
-        self._taken.add(number)
+        self._taken_by_this_write.add(number)
         return number
 
 
@@ -118,8 +122,8 @@ class Allocation:
         ids: Ids,
     ) -> None:
         """`cidrs` returns the ready ServiceCIDRs. Addresses in `avoided` are chosen last."""
-        self._avoided = ip_network(avoided) if avoided else ()
-        self._cidrs = cidrs
+        self._last_resort_range = ip_network(avoided) if avoided else ()
+        self._ready_cidrs = cidrs
         self.node_ports = node_ports
         self._clock = clock
         self._ids = ids
@@ -139,12 +143,12 @@ class Allocation:
         """
         if new is not None:
             self.allocate(old, new, *claims, dry_run=dry_run)
-        allocated = self.claims_of(old)
-        needed = self.claims_of(new)
-        for key in sorted(needed.keys() - allocated.keys()):
+        old_claims = self.claims_of(old)
+        new_claims = self.claims_of(new)
+        for key in sorted(new_claims.keys() - old_claims.keys()):
             transaction.guards[key] = 0  # the key must not exist
-            transaction.puts[key] = needed[key]()
-        transaction.deletes.extend(sorted(allocated.keys() - needed.keys()))
+            transaction.puts[key] = new_claims[key]()
+        transaction.deletes.extend(sorted(old_claims.keys() - new_claims.keys()))
 
     def allocate(
         self, old: Json | None, new: Json, *claims: Container[str], dry_run: bool = False
@@ -155,21 +159,24 @@ class Allocation:
         same values while they are free. Raises ApiError if a requested value is not available.
         As in Kubernetes, a dry run gets placeholders, and its requests are checked only in part.
         """
-        version = trees.text(old, "metadata.resourceVersion")
-        seed = f"{trees.text(new, 'metadata.uid')}/{version}"
+        old_version = trees.text(old, "metadata.resourceVersion")
+        seed = f"{trees.text(new, 'metadata.uid')}/{old_version}"
         rng = None if dry_run else random.Random(seed)
         if services.needs_cluster_ip(new):
-            used = () if dry_run else _Claimed(address_key, *claims)
-            self._allocate_addresses(new, old, used, rng)
-        ports = _Ports(self.node_ports, _Claimed(_port_key, *claims), rng)
+            claimed_addresses = () if dry_run else _ClaimedValues(address_key, *claims)
+            self._allocate_addresses(new, old, claimed_addresses, rng)
+        port_allocator = _PortAllocator(self.node_ports, _ClaimedValues(_port_key, *claims), rng)
         if service_rules.type_of(new) in service_rules.WITH_NODE_PORTS:
-            _allocate_ports(new, old, ports)
+            _allocate_ports(new, old, port_allocator)
         if not service_rules.has_health_port(new):
             return
-        if not (number := services.health_port(new)):
-            new["spec"]["healthCheckNodePort"] = ports.take_free("a HealthCheck NodePort 0")
-        elif not services.health_port(old) and (why := ports.take(number)):
-            raise allocation_error(f"requested HealthCheck NodePort {number}", why)
+        health_port = services.health_port(new)
+        if not health_port:
+            new["spec"]["healthCheckNodePort"] = port_allocator.take_free(
+                "a HealthCheck NodePort 0"
+            )
+        elif not services.health_port(old) and (problem := port_allocator.take(health_port)):
+            raise allocation_error(f"requested HealthCheck NodePort {health_port}", problem)
 
     def _allocate_addresses(
         self, new: Json, old: Json | None, used: Container[str], rng: random.Random | None
@@ -179,9 +186,9 @@ class Allocation:
         families = trees.items(new, "spec.ipFamilies")
         old_count = len(trees.items(old, "spec.clusterIPs"))
         for address in addresses[old_count:]:
-            ranges = _ranges(self._cidrs(), ips.family(address))
-            if why := address_problem(address, ranges, used):
-                reason = f"failed to allocate IP {address}: {why}"
+            ranges = _address_ranges(self._ready_cidrs(), ips.family(address))
+            if problem := address_problem(address, ranges, used):
+                reason = f"failed to allocate IP {address}: {problem}"
                 raise _invalid(new, "spec.clusterIPs", addresses, reason)
         # Earlier releases stored Services with two families and one address. Such a Service gets no
         # second address from an update that leaves its families unchanged.
@@ -194,11 +201,11 @@ class Allocation:
         self, new: Json, family: str, used: Container[str], rng: random.Random | None
     ) -> str:
         """Choose a free cluster IP. A dry run (no `rng`) gets the network address instead."""
-        for ip_range in _ranges(self._cidrs(), family):
+        for ip_range in _address_ranges(self._ready_cidrs(), family):
             if rng is None:
                 return str(ip_range.network.network_address)
             try:
-                return ip_range.allocate(used, rng, self._avoided)
+                return ip_range.allocate(used, rng, self._last_resort_range)
             except RangeFullError:
                 continue
         raise allocation_error(f'a serviceIP for Service "{trees.name_of(new)}"')
@@ -212,10 +219,11 @@ class Allocation:
         ports = [*services.node_ports(service), services.health_port(service)] if has_ports else []
         has_addresses = services.needs_cluster_ip(service)
         addresses = trees.items(service, "spec.clusterIPs") if has_addresses else []
-        return {
-            **{address_key(ip): partial(self._ip_address_json, ip, service) for ip in addresses},
-            **{_port_key(number): owner.encode for number in ports if number},
+        address_claims = {
+            address_key(ip): partial(self._ip_address_json, ip, service) for ip in addresses
         }
+        port_claims = {_port_key(number): owner.encode for number in ports if number}
+        return {**address_claims, **port_claims}
 
     def _ip_address_json(self, address: str, service: Json) -> bytes:
         """Return the JSON of the IPAddress object that claims an address for a Service."""
@@ -225,7 +233,7 @@ class Allocation:
             "kind": IP_ADDRESSES.kind,
             "apiVersion": IP_ADDRESSES.api_version,
             "metadata": {
-                "name": _canonical(address),
+                "name": _canonical_address(address),
                 "labels": labels,
                 "uid": self._ids.uid(),
                 "generation": 1,
@@ -236,19 +244,19 @@ class Allocation:
         return orjson.dumps(tree)
 
 
-def _allocate_ports(new: Json, old: Json | None, allocator: _Ports) -> None:
+def _allocate_ports(new: Json, old: Json | None, allocator: _PortAllocator) -> None:
     """Take the node ports that a Service requests, and choose the missing ones, in place.
 
     On a create, entries with the same `port` (for TCP and UDP, say) share a node port, and other
     entries must not. On an update, any entries may request the same node port.
     """
     ports = trees.items(new, "spec.ports")
-    is_new = old is None
+    is_create = old is None
     # Reversed, so that the first entry of each `port` wins.
     node_port_by_port = {
         port.get("port"): port["nodePort"] for port in reversed(ports) if port.get("nodePort")
     }
-    if is_new:
+    if is_create:
         for port in services.ports_without_node_port(new):
             if port.get("port") in node_port_by_port:
                 port["nodePort"] = node_port_by_port[port.get("port")]
@@ -256,12 +264,12 @@ def _allocate_ports(new: Json, old: Json | None, allocator: _Ports) -> None:
     _take_requested_ports(new, old, allocator)
 
     for port in services.ports_without_node_port(new):
-        if not is_new or port.get("port") not in node_port_by_port:
+        if not is_create or port.get("port") not in node_port_by_port:
             node_port_by_port[port.get("port")] = allocator.take_free("a nodePort")
         port["nodePort"] = node_port_by_port[port.get("port")]
 
 
-def _take_requested_ports(new: Json, old: Json | None, allocator: _Ports) -> None:
+def _take_requested_ports(new: Json, old: Json | None, allocator: _PortAllocator) -> None:
     """Take each node port that a Service names and does not have yet. Raises Invalid.
 
     A node port may be repeated only within one "holder". On a create, each `port` number is a
@@ -274,8 +282,8 @@ def _take_requested_ports(new: Json, old: Json | None, allocator: _Ports) -> Non
         node_port = port.get("nodePort")
         holder = port.get("port") if old is None else whole_service
         if node_port and (holder, node_port) not in held:
-            if why := allocator.take(node_port):
-                raise _invalid(new, f"spec.ports[{index}].nodePort", node_port, why)
+            if problem := allocator.take(node_port):
+                raise _invalid(new, f"spec.ports[{index}].nodePort", node_port, problem)
             held.add((holder, node_port))
 
 
@@ -285,6 +293,6 @@ def _invalid(service: Json, field: str, value: object, reason: str) -> errors.Ap
 
 
 @lru_cache(maxsize=16)
-def _ranges(cidrs: tuple[str, ...], family: str) -> tuple[ClusterIps, ...]:
+def _address_ranges(cidrs: tuple[str, ...], family: str) -> tuple[ClusterIps, ...]:
     """Return an allocator for each of the CIDRs that belong to an IP family."""
     return tuple(ClusterIps(cidr) for cidr in cidrs if (":" in cidr) == (family == "IPv6"))

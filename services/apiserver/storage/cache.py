@@ -27,7 +27,8 @@ from ..core.watching.history import Budget
 from ..core.watching.lag import Lag
 from ..core.watching.selection import Selection
 from ..core.watching.unreadable import StoredVersions, Unreadable, decoding_fault, read_error
-from ..core.watching.watch_cache import Clock, WatchCache
+from ..core.watching.watch_cache import Clock as SharedRevision
+from ..core.watching.watch_cache import WatchCache
 from . import paths
 from .etcd import CompactedError, Etcd, KeyValue, not_attempted, prefix_end
 from .etcd_watch import MARKER, Batch, Change, EtcdWatch
@@ -62,8 +63,8 @@ RETRY_MAX_S = 1.0
 log = get_logger("cache")
 
 
-Owner = tuple[str, str]
-"""The group and plural of the resource that a key belongs to."""
+GroupResource = tuple[str, str]
+"""A resource's group and plural. The *owner* of a key is the resource that the key belongs to."""
 
 
 class Listener(Protocol):
@@ -91,8 +92,8 @@ class Caches:
     ) -> None:
         self.revision = 0
         """All store changes up to this revision have been applied."""
-        self.newest = 0
-        """The store's revision when the caches were filled."""
+        self.revision_at_load = 0
+        """The store's newest revision when the caches were filled."""
         self.changed_bytes = 0
         """The size of all changes that were applied, which is what the store's history grew by."""
         self.claims: set[str] = set()
@@ -109,24 +110,24 @@ class Caches:
         """Asks the store for its current revision, on behalf of consistent reads."""
         self._etcd = etcd
         self._layout = layout
-        self._versions: dict[Owner, StoredVersions] = {}
-        """The versions that each CRD defines."""
+        self._crd_versions: dict[GroupResource, StoredVersions] = {}
         self._needs_reload = False
         """Whether the watch was abandoned in order to reload objects that became decryptable."""
         self._is_stopping = False
-        self._clock = Clock()
-        """Shares `revision` with every cache. It does not measure time."""
-        self._empty_since = 0
-        """The revision since which every resource without a cache is known to have no objects."""
-        self._caches = {owner: WatchCache(self._clock, 0, self.budget) for owner in self.loaded}
+        self._shared_revision = SharedRevision()
+        self._empty_since_revision = 0
+        """Since this revision, every resource without a cache is known to have no objects."""
+        self._caches = {
+            owner: WatchCache(self._shared_revision, 0, self.budget) for owner in self.loaded
+        }
         self._fields_of = fields_of
-        self._fields = {owner: fields_of(*owner) for owner in layout.resources()}
-        self._listeners: dict[Owner, Listener] = {}
+        self._field_extractors = {owner: fields_of(*owner) for owner in layout.resources()}
+        self._listeners: dict[GroupResource, Listener] = {}
         self._rng = rng or random.Random()
         self._waiters: dict[asyncio.Future[None], int] = {}
         """The revision that each waiting request needs."""
         self._has_waiters = asyncio.Event()
-        self._advanced = asyncio.Event()
+        self._has_advanced = asyncio.Event()
         self._watch: EtcdWatch | None = None
 
     def of(self, resource: Resource) -> WatchCache:
@@ -135,16 +136,18 @@ class Caches:
         cache = self._caches.get(owner)
         return self._add_cache(owner) if cache is None else cache
 
-    def _add_cache(self, owner: Owner) -> WatchCache:
+    def _add_cache(self, owner: GroupResource) -> WatchCache:
         """Create a cache; those of custom resources are created on first use."""
-        cache = self._caches[owner] = WatchCache(self._clock, self._empty_since, self.budget)
-        self._fields[owner] = self._fields_of(*owner)
+        cache = self._caches[owner] = WatchCache(
+            self._shared_revision, self._empty_since_revision, self.budget
+        )
+        self._field_extractors[owner] = self._fields_of(*owner)
         return cache
 
     def fields_of(self, resource: Resource) -> FieldsOf:
         """Return the function that extracts a resource's selectable fields."""
         self.of(resource)  # registers a custom resource on first use
-        return self._fields[resource.group, resource.plural]
+        return self._field_extractors[resource.group, resource.plural]
 
     def listen(self, resource: Resource, listener: Listener) -> None:
         """Register a resource's listener, and pass it the current objects."""
@@ -170,9 +173,9 @@ class Caches:
         """Record a CRD's versions as of a revision; objects in other versions are unreadable."""
         owner = (resource.group, resource.plural)
         cache = self.of(resource)
-        before = self._versions.get(owner)
-        self._versions[owner] = versions
-        if before is not None and before.api_versions == versions.api_versions:
+        old_versions = self._crd_versions.get(owner)
+        self._crd_versions[owner] = versions
+        if old_versions is not None and old_versions.api_versions == versions.api_versions:
             return
         # A watch must not resume across an event in a removed version, nor across the moment at
         # which an object became readable or unreadable.
@@ -192,9 +195,9 @@ class Caches:
 
     def forget_versions(self, resource: Resource) -> None:
         """Drop the versions of a deleted CRD."""
-        self._versions.pop((resource.group, resource.plural), None)
+        self._crd_versions.pop((resource.group, resource.plural), None)
 
-    def expire_history(self, revision: int) -> set[Owner]:
+    def expire_history(self, revision: int) -> set[GroupResource]:
         """Drop the events up to a revision, and the unused caches of CRDs deleted before it.
 
         Return the resources whose caches were dropped.
@@ -203,18 +206,18 @@ class Caches:
         for owner, cache in list(self._caches.items()):
             history = cache.history
             history.expire(revision)
-            is_defined = owner in self._layout.stored or owner in self._versions
+            is_defined = owner in self._layout.stored or owner in self._crd_versions
             if is_defined or history.newest > revision or not cache.is_unused:
                 continue
             history.shrink_to(0)
-            # `floor` is the revision up to which events were dropped.
-            self._empty_since = max(self._empty_since, history.floor)
-            del self._caches[owner], self._fields[owner]
+            dropped_up_to = history.floor
+            self._empty_since_revision = max(self._empty_since_revision, dropped_up_to)
+            del self._caches[owner], self._field_extractors[owner]
             self.loaded.pop(owner, None)
             deleted.add(owner)
         return deleted
 
-    def counts(self) -> Mapping[Owner, int]:
+    def counts(self) -> Mapping[GroupResource, int]:
         """Return the number of objects by resource."""
         return {owner: len(cache) for owner, cache in self._caches.items()}
 
@@ -243,17 +246,17 @@ class Caches:
 
         The first load reads the state of REPLAYED_REVISIONS ago, and `follow` replays the rest.
         """
-        self.newest = newest = await self._etcd.current_revision()
+        newest = self.revision_at_load = await self._etcd.current_revision()
         is_first_load = not self.revision
         try:
-            await self._load(max(newest - REPLAYED_REVISIONS, 1) if is_first_load else newest)
+            await self._load_at(max(newest - REPLAYED_REVISIONS, 1) if is_first_load else newest)
         except CompactedError:
-            await self._load(newest)
+            await self._load_at(newest)
 
-    async def _load(self, revision: int) -> None:
+    async def _load_at(self, revision: int) -> None:
         """Replace the contents of all caches by the store's at a revision."""
-        loaded: dict[Owner, list[Entry]] = {owner: [] for owner in self._caches}
-        unreadable: list[tuple[Owner, Unreadable]] = []
+        entries_by_owner: dict[GroupResource, list[Entry]] = {owner: [] for owner in self._caches}
+        unreadable_objects: list[tuple[GroupResource, Unreadable]] = []
         claims: set[str] = set()
         async for page in self._etcd.scan(paths.ROOT, prefix_end(paths.ROOT), revision):
             for item in page.items:
@@ -261,33 +264,34 @@ class Caches:
                 if owner is not None:
                     if owner not in self._caches:
                         self._add_cache(owner)
-                    entry, fault = self._decode(owner, item)
+                    entry, unreadable = self._decode(owner, item)
                     if entry is not None:
-                        loaded.setdefault(owner, []).append(entry)
-                    if fault is not None:
-                        unreadable.append((owner, fault))
+                        entries_by_owner.setdefault(owner, []).append(entry)
+                    if unreadable is not None:
+                        unreadable_objects.append((owner, unreadable))
                 elif item.key.startswith(paths.CLAIMS):
                     claims.add(item.key)
         self.unreadable.clear()
-        for owner, fault in unreadable:
-            self.unreadable.add(owner, fault)
+        for owner, unreadable in unreadable_objects:
+            self.unreadable.add(owner, unreadable)
         self.claims = claims
-        self._empty_since = revision
-        for owner, entries in loaded.items():
+        self._empty_since_revision = revision
+        for owner, entries in entries_by_owner.items():
             if owner not in self._caches:  # `expire_history` dropped it during the scan
                 self._add_cache(owner)
             self._caches[owner].refill(entries, revision)
             self.loaded[owner] = self.loaded.get(owner, 0) + len(entries)
         for owner, listener in list(self._listeners.items()):
-            listener.refilled(loaded.get(owner, ()))
+            listener.refilled(entries_by_owner.get(owner, ()))
         self._advance(revision)
-        log.info("registry loaded", revision=revision, objects=sum(map(len, loaded.values())))
+        object_count = sum(map(len, entries_by_owner.values()))
+        log.info("registry loaded", revision=revision, objects=object_count)
 
     async def follow(self) -> None:
         """Apply the store's changes until cancelled. Call `load` first."""
         attempt = 0
         while True:
-            before = self.revision
+            revision_before = self.revision
             try:
                 await self._follow_once()
             except CompactedError:
@@ -299,20 +303,21 @@ class Caches:
                     await self._reload_decrypted()
                     continue
                 log.warning("watch of the store ended", why=error.message, revision=self.revision)
-            attempt = 0 if self.revision != before else attempt + 1
+            attempt = 0 if self.revision != revision_before else attempt + 1
             wait_s = delay_s(attempt, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S, rng=self._rng)
             await asyncio.sleep(wait_s)
 
     async def retry_decryption(self) -> None:
-        """Reload the caches when a missing key or KMS plugin becomes available again.
-
-        Returns immediately if encryption is disabled.
-        """
-        while (vault := self._etcd.vault) is not None:
+        """Reload the caches whenever a missing key or KMS plugin becomes available again."""
+        encryption = self._etcd.encryption
+        if encryption is None:
+            return
+        while True:
             await asyncio.sleep(DECRYPT_RETRY_S)
-            failed = [entry for entry in self.unreadable if entry.ciphertext]
-            for entry in self._rng.sample(failed, min(len(failed), DECRYPT_RETRY_MAX)):
-                _, fault = await vault.open(entry.key, entry.ciphertext)
+            undecryptable = [unreadable for unreadable in self.unreadable if unreadable.ciphertext]
+            sample_size = min(len(undecryptable), DECRYPT_RETRY_MAX)
+            for unreadable in self._rng.sample(undecryptable, sample_size):
+                _, fault = await encryption.open(unreadable.key, unreadable.ciphertext)
                 if not fault and self._watch is not None:
                     self._needs_reload = True
                     self._watch.abandon()  # the watch fails in `follow`, which then reloads
@@ -334,10 +339,10 @@ class Caches:
             while self._waiters:
                 try:
                     async with asyncio.timeout(wait_s):
-                        await self._advanced.wait()
+                        await self._has_advanced.wait()
                     # Clear after waiting, not before: an advance during `request_progress` below
                     # must not be missed.
-                    self._advanced.clear()
+                    self._has_advanced.clear()
                     silent_s = 0.0
                     wait_s = PROGRESS_AFTER_S
                     continue
@@ -423,15 +428,16 @@ class Caches:
                     self.claims.add(change.key)
         self._advance(batch.revision)
 
-    def _apply_change(self, owner: Owner, change: Change) -> None:
+    def _apply_change(self, owner: GroupResource, change: Change) -> None:
         cache = self._caches.get(owner)
         if cache is None:
             cache = self._add_cache(owner)
-        entry = fault = None
+        entry = unreadable = None
         if change.value is not None:
-            entry, fault = self._decode(owner, _key_value_of(change))
-        if fault is not None:  # no event: watchers keep the last state that they saw
-            self.unreadable.add(owner, fault)
+            item = KeyValue(change.key, change.value, change.revision, fault=change.fault)
+            entry, unreadable = self._decode(owner, item)
+        if unreadable is not None:  # no event: watchers keep the last state that they saw
+            self.unreadable.add(owner, unreadable)
             if entry is not None:
                 cache.replace(change.key, entry)
             return
@@ -447,38 +453,36 @@ class Caches:
     def _advance(self, revision: int) -> None:
         """Record that the caches have reached a revision, and wake the requests that waited."""
         if revision > self.revision:
-            self.revision = self._clock.revision = revision
+            self.revision = self._shared_revision.revision = revision
             self.lag.record_advance(revision, now_s=asyncio.get_running_loop().time())
         # Report only after the replay, whose older states may use a retired encryption key.
-        if self.revision >= self.newest:
+        if self.revision >= self.revision_at_load:
             self.unreadable.report()
-        self._advanced.set()
+        self._has_advanced.set()
         for reached, needed_revision in list(self._waiters.items()):
             if needed_revision <= self.revision:
                 del self._waiters[reached]
                 if not reached.done():
                     reached.set_result(None)
 
-    def _decode(self, owner: Owner, item: KeyValue) -> tuple[Entry | None, Unreadable | None]:
+    def _decode(
+        self, owner: GroupResource, item: KeyValue
+    ) -> tuple[Entry | None, Unreadable | None]:
         """Return the entry (None if undecodable) and the reason it is unreadable, if any."""
         if item.fault:
             return None, Unreadable(item.key, item.fault, item.value)
-        built_in = self._layout.stored.get(owner)
-        if fault := decoding_fault(item.key, item.value, built_in.kind if built_in else ""):
+        built_in_resource = self._layout.stored.get(owner)
+        expected_kind = built_in_resource.kind if built_in_resource else ""
+        if fault := decoding_fault(item.key, item.value, expected_kind):
             return None, Unreadable(item.key, fault)
         namespace = self._layout.namespace_of(item.key, owner)
         raw = with_version(item.value, item.revision)
-        entry = Entry(item.key, namespace, raw, item.revision, self._fields[owner])
-        if built_in is None and owner in self._versions:
-            fault = self._versions[owner].fault(raw)
+        entry = Entry(item.key, namespace, raw, item.revision, self._field_extractors[owner])
+        if built_in_resource is None and owner in self._crd_versions:
+            fault = self._crd_versions[owner].fault(raw)
             if fault:
                 return entry, Unreadable(item.key, fault, is_decoded=True)
         return entry, None
-
-
-def _key_value_of(change: Change) -> KeyValue:
-    assert change.value is not None
-    return KeyValue(change.key, change.value, change.revision, fault=change.fault)
 
 
 def _too_large_error(requested: int, current: int) -> Timeout:

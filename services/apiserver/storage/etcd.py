@@ -54,9 +54,9 @@ RETRY_MAX_S = 0.5
 
 R = TypeVar("R")
 
-_DISK_FULL = "no space left on device"
+_DISK_FULL_TEXT = "no space left on device"
 
-_TRANSIENT = frozenset(
+_TRANSIENT_CODES = frozenset(
     {
         grpc.StatusCode.UNAVAILABLE,
         grpc.StatusCode.DEADLINE_EXCEEDED,
@@ -147,11 +147,11 @@ class Etcd:
         pair: Pair | None = None,
         rng: random.Random | None = None,
         timings: Timings | None = None,
-        vault: "Transformer | None" = None,
+        encryption: "Transformer | None" = None,
     ) -> None:
-        """`pair` is the gRPC implementation to use. `vault` encrypts and decrypts stored values."""
+        """`pair` is the gRPC implementation to use."""
         self.timings = timings or Timings()
-        self.vault = vault
+        self.encryption = encryption
         self._members = [Member(address, tls, pair) for address in servers]
         self.member_count = len(servers)
         self.has_quorum = True
@@ -171,8 +171,8 @@ class Etcd:
 
     async def close(self) -> None:
         """Close every channel."""
-        if self.vault is not None:
-            await self.vault.close()
+        if self.encryption is not None:
+            await self.encryption.close()
         for member in self._members:
             await member.channel.close()
 
@@ -200,8 +200,8 @@ class Etcd:
     async def get(self, key: str) -> KeyValue | None:
         """Return a key's current value, with a linearizable read."""
         request = pb.RangeRequest(key=key.encode()).SerializeToString()
-        reply = await self._call(lambda member: member.get, request, ("get", key))
-        records = await self._key_values(reply.kvs)
+        reply = await self._call(lambda member: member.get, request, metric_labels=("get", key))
+        records = await self._decrypted_records(reply.kvs)
         return records[0] if records else None
 
     async def range(self, start: str, end: str, *, limit: int = 0, revision: int = 0) -> Page:
@@ -209,12 +209,17 @@ class Etcd:
 
         Raises CompactedError if the revision is compacted.
         """
-        first = start.encode(errors="surrogateescape")
-        request = pb.RangeRequest(key=first, range_end=end.encode(), limit=limit, revision=revision)
-        reply = await self._call(
-            lambda member: member.kv.Range, request, ("list", start), attempt_s=RANGE_TIMEOUT_S
+        start_key = start.encode(errors="surrogateescape")
+        request = pb.RangeRequest(
+            key=start_key, range_end=end.encode(), limit=limit, revision=revision
         )
-        items = await self._key_values(reply.kvs)
+        reply = await self._call(
+            lambda member: member.kv.Range,
+            request,
+            metric_labels=("list", start),
+            attempt_timeout_s=RANGE_TIMEOUT_S,
+        )
+        items = await self._decrypted_records(reply.kvs)
         return Page(items, revision or reply.header.revision, reply.more, reply.count)
 
     async def scan(self, start: str, end: str, revision: int) -> AsyncGenerator[Page, None]:
@@ -243,14 +248,14 @@ class Etcd:
         """Return a revision at least as new as every write acknowledged before the call."""
         request = pb.RangeRequest(key=paths.ROOT.encode(), count_only=True).SerializeToString()
         reply = await self._call(
-            lambda member: member.get, request, ("revision", ""), is_probe=is_probe
+            lambda member: member.get, request, metric_labels=("revision", ""), is_probe=is_probe
         )
         return int(reply.header.revision)
 
     async def touch(self, key: str, value: bytes = b"", lease: int = 0) -> None:
         """Write a non-object key unconditionally. Raises LeaseLostError."""
         request = pb.PutRequest(key=key.encode(), value=value, lease=lease)
-        await self._call(lambda member: member.kv.Put, request, ("update", key))
+        await self._call(lambda member: member.kv.Put, request, metric_labels=("update", key))
 
     async def commit(self, transaction: Transaction) -> Committed | Refused:
         """Commit a transaction if its guards hold; otherwise return the current values.
@@ -260,61 +265,72 @@ class Etcd:
         """
         assert transaction.guards
         puts = transaction.puts
-        if self.vault is not None:
-            puts = await self.vault.seal(puts)  # encrypts the values
+        if self.encryption is not None:
+            puts = await self.encryption.seal(puts)
         request = etcd_txn.encode(transaction.guards, puts, transaction.deletes, transaction.lease)
-        tried_before = False
+        was_retried = False
 
         def note_retry() -> None:
-            nonlocal tried_before
-            tried_before = True
+            nonlocal was_retried
+            was_retried = True
 
-        labels = operation_of(transaction.guards, transaction.puts)
-        reply = await self._call(lambda member: member.txn, request, labels, on_retry=note_retry)
+        metric_labels = operation_of(transaction.guards, transaction.puts)
+        reply = await self._call(
+            lambda member: member.txn, request, metric_labels, on_retry=note_retry
+        )
         if reply.succeeded:
             return Committed(int(reply.header.revision))
         current: dict[str, KeyValue | None] = {}
         # If a guard fails, the encoded transaction reads each guarded key instead, in order.
         for key, response in zip(transaction.guards, reply.responses, strict=True):
-            records = await self._key_values(response.response_range.kvs)
+            records = await self._decrypted_records(response.response_range.kvs)
             current[key] = records[0] if records else None
-        if tried_before and (revision := _own_commit_revision(transaction, current)):
+        if was_retried and (revision := _own_commit_revision(transaction, current)):
             return Committed(revision)
-        return Refused(current, is_doubtful=tried_before)
+        return Refused(current, is_doubtful=was_retried)
 
     async def is_stale(self, key: str) -> bool:
         """Return whether an unchanged object must be rewritten with the current encryption key."""
-        return self.vault is not None and await self.vault.is_stale(key)
+        return self.encryption is not None and await self.encryption.is_stale(key)
 
-    async def _key_values(self, kvs: Sequence[Any]) -> list[KeyValue]:
-        if self.vault is None:
+    async def _decrypted_records(self, kvs: Sequence[Any]) -> list[KeyValue]:
+        if self.encryption is None:
             return [_key_value(kv, kv.value) for kv in kvs]
-        # `open` decrypts, and returns the `value` and `fault` of a KeyValue.
-        return [_key_value(kv, *await self.vault.open(key_text(kv.key), kv.value)) for kv in kvs]
+        records = []
+        for kv in kvs:
+            value, fault = await self.encryption.open(key_text(kv.key), kv.value)
+            records.append(_key_value(kv, value, fault))
+        return records
 
     async def grant(self, ttl_s: int) -> int:
         """Grant a lease with a TTL. A retry after a lost response grants a second one."""
         request = pb.LeaseGrantRequest(TTL=ttl_s)
         reply = await self._call(
-            lambda member: member.lease.LeaseGrant, request, ("leaseGrant", "")
+            lambda member: member.lease.LeaseGrant, request, metric_labels=("leaseGrant", "")
         )
         return int(reply.ID)
 
     async def keep_alive(self, lease: int) -> bool:
         """Renew a lease; return False if it has expired."""
         request = pb.LeaseKeepAliveRequest(ID=lease)
-        return await self._call(lambda member: member.keep_alive, request, ("leaseRenew", ""))
+        return await self._call(
+            lambda member: member.keep_alive, request, metric_labels=("leaseRenew", "")
+        )
 
     async def revoke(self, lease: int) -> None:
         """Revoke a lease, which deletes its keys. Raises LeaseLostError."""
         request = pb.LeaseRevokeRequest(ID=lease)
-        await self._call(lambda member: member.lease.LeaseRevoke, request, ("leaseRevoke", ""))
+        await self._call(
+            lambda member: member.lease.LeaseRevoke, request, metric_labels=("leaseRevoke", "")
+        )
 
     async def compact(self, revision: int) -> None:
         """Compact the history before a revision; a no-op if it is already compacted."""
         request = pb.CompactionRequest(revision=revision)
         try:
-            await self._call(lambda member: member.kv.Compact, request, ("compact", ""))
+            await self._call(
+                lambda member: member.kv.Compact, request, metric_labels=("compact", "")
+            )
         except CompactedError:
             return
 
@@ -325,7 +341,9 @@ class Etcd:
         """
 
         async def alarm(request: pb.AlarmRequest) -> Any:
-            return await self._call(lambda member: member.maintenance.Alarm, request, ("alarm", ""))
+            return await self._call(
+                lambda member: member.maintenance.Alarm, request, metric_labels=("alarm", "")
+            )
 
         response = await alarm(pb.AlarmRequest(action=pb.AlarmRequest.GET))
         member_ids = [raised.memberID for raised in response.alarms if raised.alarm == pb.NOSPACE]
@@ -341,34 +359,35 @@ class Etcd:
         self,
         method: Callable[[Member], Callable[..., Awaitable[R]]],
         request: Any,
-        labels: tuple[str, str],
+        metric_labels: tuple[str, str],
         *,
-        attempt_s: float = ATTEMPT_TIMEOUT_S,
+        attempt_timeout_s: float = ATTEMPT_TIMEOUT_S,
         on_retry: Callable[[], None] | None = None,
         is_probe: bool = False,
     ) -> R:
         """Call the store, and retry transient failures on the next member.
 
-        `method` picks the gRPC method from the current member. `labels` is the operation and a key,
-        for metrics. Only transactions pass `on_retry`. With `is_probe`, the call is sent even while
+        `method` picks the gRPC method from the current member. `metric_labels` are the operation
+        and a key. Only transactions pass `on_retry`. With `is_probe`, the call is sent even while
         the store is thought to have no quorum.
         """
         loop = asyncio.get_running_loop()
-        started = loop.time()
-        deadline = started + CALL_TIMEOUT_S
+        started_s = loop.time()
+        deadline_s = started_s + CALL_TIMEOUT_S
+        is_transaction = on_retry is not None
         attempt = 0
         while True:
-            may_have_committed = attempt > 0 and on_retry is not None
+            may_have_committed = is_transaction and attempt > 0
             if not (is_probe or may_have_committed):
                 self.check_quorum()
             member = self.member
             try:
-                reply = await method(member)(request, timeout=attempt_s)
-                self.timings.observe(*labels, loop.time() - started)
+                reply = await method(member)(request, timeout=attempt_timeout_s)
+                self.timings.observe(*metric_labels, loop.time() - started_s)
                 return reply
             except grpc.aio.AioRpcError as error:
-                if error.code() not in _TRANSIENT:
-                    if _DISK_FULL in (error.details() or ""):
+                if error.code() not in _TRANSIENT_CODES:
+                    if _DISK_FULL_TEXT in (error.details() or ""):
                         # The next member may have free space for later calls.
                         self.fail_over_from(member)
                     raise translate_error(error) from None
@@ -376,7 +395,7 @@ class Etcd:
                 wait_s = delay_s(
                     attempt, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S, rng=self._rng
                 )
-                if loop.time() + wait_s >= deadline:
+                if loop.time() + wait_s >= deadline_s:
                     raise translate_error(error) from None
             attempt += 1
             if on_retry is not None:
@@ -396,9 +415,9 @@ def translate_error(
     if "request is too large" in text:
         return RequestEntityTooLarge(f"the object is larger than the store accepts: {text}")
     if error.code() == grpc.StatusCode.RESOURCE_EXHAUSTED:
-        failure = ResponseTooLarge if "larger than max" in text else Unavailable
-        return failure(f"the store refused: {text}")
-    if error.code() in _TRANSIENT:
+        error_class = ResponseTooLarge if "larger than max" in text else Unavailable
+        return error_class(f"the store refused: {text}")
+    if error.code() in _TRANSIENT_CODES:
         return Unavailable(f"the store cannot be reached: {text}")
     return Internal(f"the store refused: {text}")
 

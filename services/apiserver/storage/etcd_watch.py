@@ -61,7 +61,7 @@ class EtcdWatch:
     def __init__(self, etcd: Etcd, prefix: str, start_revision: int) -> None:
         self._etcd = etcd
         self._prefix = prefix
-        self._start = start_revision
+        self._start_revision = start_revision
         self._member = etcd.member
         self._call: Any = None
         self._has_ordered_progress = False
@@ -71,7 +71,7 @@ class EtcdWatch:
 
     async def batches(self) -> AsyncGenerator[Batch, None]:
         """Yield batches forever. Raises CompactedError, or Unavailable: then reopen the watch."""
-        pending: list[Change] = []  # changes of a revision that the next fragment may continue
+        unfinished: list[Change] = []  # changes of a revision that the next fragment may continue
         try:
             self._has_ordered_progress = has_ordered_progress(await self._member.version())
             self._call = self._member.watch.Watch(self._requests(), metadata=_REQUIRE_LEADER)
@@ -83,11 +83,11 @@ class EtcdWatch:
                     raise _cancel_error(response)
                 if response.created:
                     continue
-                batch, pending = _assemble_batch(response, pending)
-                if pending and not batch.changes:
+                batch, unfinished = _assemble_batch(response, unfinished)
+                if unfinished and not batch.changes:
                     continue
-                if self._etcd.vault is not None:  # encryption at rest is configured
-                    batch = await _decrypt(batch, self._etcd.vault)
+                if self._etcd.encryption is not None:
+                    batch = await _decrypt(batch, self._etcd.encryption)
                 yield batch
         except grpc.aio.AioRpcError as error:
             self._etcd.fail_over_from(self._member)
@@ -113,7 +113,7 @@ class EtcdWatch:
         create = pb.WatchCreateRequest(
             key=self._prefix.encode(),
             range_end=prefix_end(self._prefix).encode(),
-            start_revision=self._start,
+            start_revision=self._start_revision,
             progress_notify=True,
             fragment=True,
         )
@@ -148,21 +148,20 @@ class EtcdWatch:
             self._call.cancel()
 
 
-async def _decrypt(batch: Batch, vault: "Transformer") -> Batch:
+async def _decrypt(batch: Batch, encryption: "Transformer") -> Batch:
     """Return a batch with its values decrypted."""
     changes = []
     for change in batch.changes:
         if change.value is None:
-            vault.forget(change.key)
+            encryption.forget(change.key)
             changes.append(change)
         else:
-            value, fault = await vault.open(change.key, change.value)
+            value, fault = await encryption.open(change.key, change.value)
             changes.append(Change(change.key, value, change.revision, fault))
     return Batch(changes, batch.revision)
 
 
 def _is_task_cancelled() -> bool:
-    """Return whether this task was cancelled; a cancelled gRPC call raises the same error."""
     task = asyncio.current_task()
     return task is not None and task.cancelling() > 0
 
@@ -181,9 +180,9 @@ def _cancel_error(response: Any) -> Exception:
     return Unavailable(f"the store ended the watch: {response.cancel_reason or 'no reason given'}")
 
 
-def _assemble_batch(response: Any, pending: list[Change]) -> tuple[Batch, list[Change]]:
+def _assemble_batch(response: Any, unfinished: list[Change]) -> tuple[Batch, list[Change]]:
     """Return the complete revisions so far, and the changes that wait for the next fragment."""
-    changes = pending + [
+    changes = unfinished + [
         Change(
             key_text(event.kv.key),
             None if event.type == kv_pb2.Event.DELETE else event.kv.value,
@@ -191,10 +190,11 @@ def _assemble_batch(response: Any, pending: list[Change]) -> tuple[Batch, list[C
         )
         for event in response.events
     ]
-    pending = []
-    if response.fragment and changes:
-        pending = [change for change in changes if change.revision == changes[-1].revision]
-        del changes[-len(pending) :]
+    unfinished = []
+    if response.fragment and changes:  # the next fragment may continue the last revision
+        last_revision = changes[-1].revision
+        unfinished = [change for change in changes if change.revision == last_revision]
+        del changes[-len(unfinished) :]
     # A response with events may lag behind the header's revision: more of them may follow.
     revision = changes[-1].revision if changes else int(response.header.revision)
-    return Batch(changes, revision), pending
+    return Batch(changes, revision), unfinished

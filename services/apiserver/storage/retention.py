@@ -4,7 +4,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Collection
 
-from .cache import Caches, Owner
+from .cache import Caches, GroupResource
 
 HISTORY_S = 300.0
 """The period for which history is kept if the store is never compacted.
@@ -20,7 +20,7 @@ async def expire_regularly(
     caches: Caches,
     period_s: float,
     forget_lists: Callable[[int], None],
-    *forget_metrics: Callable[[Collection[Owner]], None],
+    *forget_metrics: Callable[[Collection[GroupResource]], None],
 ) -> None:
     """Drop watch history and list snapshots that are older than the period, until cancelled.
 

@@ -16,7 +16,7 @@ from . import paths
 LOGGED_MAX = 100
 """Maximum number of keys logged at once, since a missing encryption key affects every Secret."""
 
-Owner = tuple[str, str]
+GroupResource = tuple[str, str]
 """The group and plural of a resource."""
 
 log = get_logger("storage")
@@ -26,10 +26,10 @@ class UnreadableObjects:
     """Unreadable objects by resource and key."""
 
     def __init__(self) -> None:
-        self.errors: Counter[Owner] = Counter()
+        self.errors: Counter[GroupResource] = Counter()
         """How often an object could not be decrypted, decoded or converted."""
-        self._by_resource: dict[Owner, dict[str, Unreadable]] = {}
-        self._unreported: dict[str, tuple[Owner, Unreadable]] = {}
+        self._by_resource: dict[GroupResource, dict[str, Unreadable]] = {}
+        self._unreported: dict[str, tuple[GroupResource, Unreadable]] = {}
 
     def __iter__(self) -> Iterator[Unreadable]:
         for by_key in self._by_resource.values():
@@ -39,19 +39,19 @@ class UnreadableObjects:
         """Return a resource's unreadable objects by key."""
         return self._by_resource.get((resource.group, resource.plural), {})
 
-    def counts(self) -> Mapping[Owner, int]:
+    def counts(self) -> Mapping[GroupResource, int]:
         """Return the number of unreadable objects of each resource that ever had one."""
-        return {owner: len(entries) for owner, entries in self._by_resource.items()}
+        return {owner: len(unreadables) for owner, unreadables in self._by_resource.items()}
 
-    def add(self, owner: Owner, entry: Unreadable) -> None:
+    def add(self, owner: GroupResource, unreadable: Unreadable) -> None:
         """Record that a key is unreadable; `report` logs it."""
-        self._by_resource.setdefault(owner, {})[entry.key] = entry
-        self._unreported[entry.key] = (owner, entry)
+        self._by_resource.setdefault(owner, {})[unreadable.key] = unreadable
+        self._unreported[unreadable.key] = (owner, unreadable)
 
-    def discard(self, owner: Owner, key: str) -> bool:
+    def discard(self, owner: GroupResource, key: str) -> bool:
         """Forget a key; return whether it was unreadable."""
-        entries = self._by_resource.get(owner)
-        if not entries or entries.pop(key, None) is None:
+        unreadables = self._by_resource.get(owner)
+        if not unreadables or unreadables.pop(key, None) is None:
             return False
         self._unreported.pop(key, None)
         return True
@@ -65,10 +65,10 @@ class UnreadableObjects:
         """Log and count the keys that were added and are still unreadable."""
         if not self._unreported:
             return
-        for number, (owner, entry) in enumerate(self._unreported.values()):
+        for number, (owner, unreadable) in enumerate(self._unreported.values()):
             self.errors[owner] += 1
             if number < LOGGED_MAX:
-                log.error("unreadable object", key=entry.key, why=entry.why)
+                log.error("unreadable object", key=unreadable.key, why=unreadable.why)
         if len(self._unreported) > LOGGED_MAX:
             log.error("more unreadable objects", count=len(self._unreported) - LOGGED_MAX)
         self._unreported.clear()
@@ -85,14 +85,14 @@ class UnreadableObjects:
             return
         if name and (namespace or not resource.namespaced):
             only = by_key.get(paths.key(resource, namespace, name))
-            entries = [] if only is None else [only]
+            unreadables = [] if only is None else [only]
         else:
             prefix = paths.collection(resource, namespace)
             suffix = f"/{name}" if name else ""
-            entries = [
-                entry
-                for key, entry in by_key.items()
+            unreadables = [
+                unreadable
+                for key, unreadable in by_key.items()
                 if key.startswith(prefix) and key.endswith(suffix)
             ]
-        if entries:
-            raise read_error(resource.group, resource.plural, entries)
+        if unreadables:
+            raise read_error(resource.group, resource.plural, unreadables)

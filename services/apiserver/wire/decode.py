@@ -38,8 +38,8 @@ QUOTED_BYTES_MAX = 30
 """Bytes of an unparsable body that are quoted in the error."""
 
 _OLD_EVICTION = ("policy/v1beta1", "Eviction")
-_NO_VERSION = "couldn't get version/kind; json parse error: "
-_META_STRUCT = (
+_NO_VERSION_PREFIX = "couldn't get version/kind; json parse error: "
+_GO_TYPE_META_STRUCT = (
     'struct { APIVersion string "json:\\"apiVersion,omitempty\\""; '
     'Kind string "json:\\"kind,omitempty\\"" }'
 )
@@ -77,7 +77,7 @@ class RequestBody:
     That function enforces the size and depth limits, and wraps the JSON in extra brackets to do so.
     """
     repeated: Sequence[StrictError] = ()
-    """The errors for repeated fields, with candidates for unknown ones; see `_strict_errors`."""
+    """Empty unless a field is repeated. Then it also has candidate errors for unknown fields."""
 
 
 @dataclass(slots=True)
@@ -110,7 +110,7 @@ def options_of(body: bytes, media_type: str, type_: Type) -> Json:
         return {}
     tree = read(body, media_type, type_, FieldValidation.IGNORE).tree
     if tree.get("kind") not in (None, "", type_.short_name):
-        _check_kind(tree, type_)  # raises the error for a wrong kind
+        _fill_in_and_check_kind(tree, type_)  # raises the error for a wrong kind
     return normalised(tree, type_, FieldValidation.IGNORE).tree
 
 
@@ -150,7 +150,7 @@ def unsupported_media_type(readable: Iterable[str]) -> UnsupportedMediaType:
 def tree_of(value: Any, type_: Type) -> Json:
     """Return a JSON value as an object of a kind. Raises BadRequest if it is another kind."""
     try:
-        return _check_kind(_as_object(value), type_)
+        return _fill_in_and_check_kind(_as_object(value), type_)
     except JsonError as error:
         raise BadRequest(str(error)) from None
 
@@ -166,13 +166,13 @@ def _protobuf_unsupported(type_: Type) -> BadRequest:
 
 def _check_custom_kind(value: Json, type_: Type) -> Json:
     """Check the apiVersion and kind of a custom resource; unlike built-ins it must set both."""
-    version = value.get("apiVersion") or ""
+    api_version = value.get("apiVersion") or ""
     kind = value.get("kind") or ""
     if not kind:
         raise JsonError(f"Object 'Kind' is missing in '{orjson.dumps(value).decode()}'")
-    if version != type_.api_version:
+    if api_version != type_.api_version:
         raise BadRequest(
-            f"the API version in the data ({version}) does not match "
+            f"the API version in the data ({api_version}) does not match "
             f"the expected API version ({type_.api_version})"
         )
     if kind != type_.short_name:
@@ -188,39 +188,37 @@ def _mismatch_message(actual: str, expected: str) -> str:
     return f'Invalid value: "{actual}": must be {expected}'
 
 
-def _check_kind(value: Json, type_: Type) -> Json:
-    """Fill in a missing apiVersion and kind, and return `value`.
-
-    Raises BadRequest if they are not those of `type_`.
-    """
-    if type_.handling is not None:  # a custom resource
+def _fill_in_and_check_kind(value: Json, type_: Type) -> Json:
+    """Return `value`, changed in place. Raises BadRequest if it is not of `type_`."""
+    is_custom_resource = type_.handling is not None
+    if is_custom_resource:
         return _check_custom_kind(value, type_)
-    expected_version = type_.api_version
+    expected_api_version = type_.api_version
     expected_kind = type_.short_name
-    version = value.get("apiVersion") or expected_version
+    api_version = value.get("apiVersion") or expected_api_version
     kind = value.get("kind") or expected_kind
-    value["apiVersion"] = version
+    value["apiVersion"] = api_version
     value["kind"] = kind
-    if (version, kind) == _OLD_EVICTION and kind == expected_kind:  # accepted for old clients
-        value["apiVersion"] = version = expected_version
-    if version == expected_version and kind == expected_kind:
+    if (api_version, kind) == _OLD_EVICTION and kind == expected_kind:  # accepted for old clients
+        value["apiVersion"] = api_version = expected_api_version
+    if api_version == expected_api_version and kind == expected_kind:
         return value
-    group, _, bare_version = version.rpartition("/")
-    subject = f'{kind} in version "{bare_version}" cannot be handled as a {expected_kind}: '
-    if scheme.load().kind(group, bare_version, kind) is None:
+    group, _, version = api_version.rpartition("/")
+    subject = f'{kind} in version "{version}" cannot be handled as a {expected_kind}: '
+    if scheme.load().kind(group, version, kind) is None:
         raise BadRequest(
-            f'{subject}no kind "{kind}" is registered for version "{version}" '
+            f'{subject}no kind "{kind}" is registered for version "{api_version}" '
             'in scheme "pkg/api/legacyscheme/scheme.go:30"'
         )
     if kind != expected_kind:
         internal_group = type_.group.partition(".")[0] or "core"
         raise BadRequest(
-            f"{subject}converting ({bare_version}.{kind}) to ({internal_group}.{expected_kind}): "
+            f"{subject}converting ({version}.{kind}) to ({internal_group}.{expected_kind}): "
             "unknown conversion"
         )
     raise BadRequest(
-        f"the API version in the data ({version}) does not match "
-        f"the expected API version ({expected_version})"
+        f"the API version in the data ({api_version}) does not match "
+        f"the expected API version ({expected_api_version})"
     )
 
 
@@ -247,13 +245,13 @@ def normalised(
         return Decoded(tree)
     new_error = make_error or partial(_cannot_handle_error, type_)
     # Unknown fields are handled as `validation` says. Any other problem is always an error.
-    errors = [problem for problem in problems if problem.code != "unknown"]
-    if errors:
-        raise new_error(errors[0].message)
+    fatal_problems = [problem for problem in problems if problem.code != "unknown"]
+    if fatal_problems:
+        raise new_error(fatal_problems[0].message)
     if validation is FieldValidation.STRICT:
         raise new_error(strict_message(problems, repeated))
     if validation is FieldValidation.WARN:
-        return Decoded(tree, _strict_errors(problems, repeated))
+        return Decoded(tree, _strict_messages(problems, repeated))
     return Decoded(tree)
 
 
@@ -266,10 +264,10 @@ def _cannot_handle_error(type_: Type, reason: str) -> BadRequest:
 
 def strict_message(problems: Iterable[Problem], repeated: Sequence[StrictError] = ()) -> str:
     """Return the message of a strict decoding error."""
-    return "strict decoding error: " + ", ".join(_strict_errors(problems, repeated))
+    return "strict decoding error: " + ", ".join(_strict_messages(problems, repeated))
 
 
-def _strict_errors(problems: Iterable[Problem], candidates: Sequence[StrictError]) -> list[str]:
+def _strict_messages(problems: Iterable[Problem], candidates: Sequence[StrictError]) -> list[str]:
     """Return the errors for unknown and duplicate fields, in the order of the source text.
 
     To convey that order, `candidates` has an "unknown field" error for every field of the text.
@@ -289,7 +287,8 @@ def read(body: bytes, media_type: str, type_: Type, validation: FieldValidation)
             case "application/yaml":
                 value, text, repeated = _read_yaml(body, validation)
             case protobuf.MEDIA_TYPE:
-                if type_.handling is not None:  # a custom resource
+                is_custom_resource = type_.handling is not None
+                if is_custom_resource:
                     raise _protobuf_unsupported(type_)
                 value = protobuf.decode(body, type_)
                 repeated = ()
@@ -312,7 +311,7 @@ def _read_json(
         value = json_bodies.load(body)
         text = json_bodies.check(value, len(body))
     except JsonError as error:
-        raise JsonError(f"{_NO_VERSION}{error}") from None
+        raise JsonError(f"{_NO_VERSION_PREFIX}{error}") from None
     if validation is FieldValidation.IGNORE:
         return value, text, ()
     return value, text, json_bodies.strict_errors(body, text)
@@ -341,18 +340,19 @@ def _as_object(value: Any) -> Json:
     if not isinstance(value, dict):
         go_type = json_bodies.go_type(value)
         raise JsonError(
-            f"{_NO_VERSION}json: cannot unmarshal {go_type} into Go value of type {_META_STRUCT}"
+            f"{_NO_VERSION_PREFIX}json: cannot unmarshal {go_type} "
+            f"into Go value of type {_GO_TYPE_META_STRUCT}"
         )
     for name in ("apiVersion", "kind"):
         actual = value.get(name)
         if actual is not None and not isinstance(actual, str):
             raise JsonError(
-                f"{_NO_VERSION}json: cannot unmarshal {json_bodies.go_type(actual)} "
+                f"{_NO_VERSION_PREFIX}json: cannot unmarshal {json_bodies.go_type(actual)} "
                 f"into Go struct field .{name} of type string"
             )
-    version = value.get("apiVersion") or ""
-    if version.count("/") > 1:
-        raise JsonError(f"unexpected GroupVersion string: {version}")
+    api_version = value.get("apiVersion") or ""
+    if api_version.count("/") > 1:
+        raise JsonError(f"unexpected GroupVersion string: {api_version}")
     return value
 
 

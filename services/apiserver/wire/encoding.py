@@ -79,7 +79,9 @@ class JsonItems:
     def __init__(self, served: ResourceType) -> None:
         resource = served.resource
         self._served = served
-        self._head = f'{{"kind":"{resource.kind}","apiVersion":"{resource.api_version}",'.encode()
+        self._type_meta_prefix = (
+            f'{{"kind":"{resource.kind}","apiVersion":"{resource.api_version}",'.encode()
+        )
 
     def of(self, entry: Entry) -> bytes:
         """Return an object's JSON without kind and apiVersion, which are always its first keys.
@@ -87,7 +89,11 @@ class JsonItems:
         Not cached.
         """
         raw = rest_json_of(entry, self._served)
-        return raw.replace(self._head, b"{", 1) if raw.startswith(self._head) else raw
+        return (
+            raw.replace(self._type_meta_prefix, b"{", 1)
+            if raw.startswith(self._type_meta_prefix)
+            else raw
+        )
 
 
 _built_in_items = cache(JsonItems)
@@ -105,20 +111,18 @@ class Protobuf:
 
     def __init__(self, served: ResourceType) -> None:
         self._served = served
-        self._name = f"{served.resource.api_version} protobuf"
+        self._cache_key = f"{served.resource.api_version} protobuf"
 
     def message(self, entry: Entry) -> bytes:
         """Return an object's bare protobuf message."""
-        return entry.form(self._name, self._encode)
+        return entry.form(self._cache_key, self._encode)
 
     def of(self, entry: Entry) -> bytes:
         """Return an object encoded as a list item."""
         return wire.list_item(self.message(entry))
 
     def body(self, entry: Entry) -> bytes:
-        """Return the response body for one object: its message, wrapped with its kind and
-        version.
-        """
+        """Return one object's response body: its message, wrapped with its kind and version."""
         resource = self._served.resource
         return wire.wrap(resource.api_version, resource.kind, self.message(entry))
 

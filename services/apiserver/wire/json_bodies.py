@@ -90,41 +90,41 @@ class StrictError(NamedTuple):
     """False for an error that applies only if the schema turns out to lack the field."""
 
 
-def strict_errors(text: bytes, written: bytes) -> list[StrictError]:
+def strict_errors(text: bytes, reencoded: bytes) -> list[StrictError]:
     """Return all errors that strict field validation might report for a text, in source order.
 
     Kubernetes reports duplicate and unknown fields mixed, in the order of the text. The schema is
     not known here, so every field is listed as unknown, and the repeated ones also as duplicates.
     The caller picks the errors that apply. A text without duplicates gives [].
 
-    `written` is the same body after parsing and re-encoding by `check`, which drops duplicates.
+    `reencoded` is the same body after parsing and re-encoding by `check`, which drops duplicates.
     Raises JsonError if the text exceeds a limit once the duplicates are counted.
     """
     # Each field has a colon, so equal counts mean that no field was dropped. That does not hold if
     # the text may have an escaped colon (\u003a), which re-encoding turns into a plain one.
-    if text.count(b":") == written.count(b":") and b"\\u003" not in text:
+    if text.count(b":") == reencoded.count(b":") and b"\\u003" not in text:
         return []
-    fields = _Fields()
+    collector = _StrictErrorCollector()
     try:
-        fields.visit(json.loads(text, object_pairs_hook=_Pairs), "")
+        collector.visit(json.loads(text, object_pairs_hook=_Pairs), path="")
     except RecursionError:
         raise JsonError("exceeded max depth") from None
-    if not fields.duplicates:
+    if not collector.duplicate_count:
         return []
-    return [StrictError(message, is_certain) for message, is_certain in fields.errors.items()]
+    return [StrictError(message, is_certain) for message, is_certain in collector.errors.items()]
 
 
 class _Pairs(list[tuple[str, Any]]):
     """A JSON object as key-value pairs, including duplicates."""
 
 
-class _Fields:
+class _StrictErrorCollector:
     """Collects the possible strict errors of a text, within the limits above."""
 
     def __init__(self) -> None:
         self.errors: dict[str, bool] = {}
         """For each message, in source order, whether the error is certain."""
-        self.duplicates = 0
+        self.duplicate_count = 0
         self._value_count = 0
 
     def visit(self, value: Any, path: str) -> None:
@@ -135,25 +135,27 @@ class _Fields:
         if self._value_count > NODES_MAX:
             raise JsonError(f"more than {NODES_MAX} values")
         if not isinstance(value, _Pairs):
-            for index, inner in enumerate(value):
-                if inner and isinstance(inner, list):
-                    self.visit(inner, f"{path}[{index}]"[:PATH_CHARS_MAX])
+            for index, child in enumerate(value):
+                if child and isinstance(child, list):
+                    self.visit(child, f"{path}[{index}]"[:PATH_CHARS_MAX])
             return
         seen: set[str] = set()
-        for key, inner in value:
+        for key, child in value:
             field_path = (f"{path}.{key}" if path else key)[:PATH_CHARS_MAX]
             if key not in seen:
                 seen.add(key)
                 if len(self.errors) < ORDERED_FIELDS_MAX:
                     self.errors[f'unknown field "{field_path}"'] = False
-            elif self.duplicates < DUPLICATES_MAX:
-                self.duplicates += 1
+            elif self.duplicate_count < DUPLICATES_MAX:
+                self.duplicate_count += 1
                 self.errors[f'duplicate field "{field_path}"'] = True
-            self.visit(inner, field_path)
+            self.visit(child, field_path)
 
 
 _SPACE: Final = re.compile(rb"[ \t\r\n]*")
-_STRING: Final = re.compile(rb'(?:[^"\\\x00-\x1f]+|\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4})){1,256}')
+_STRING_CONTENT: Final = re.compile(
+    rb'(?:[^"\\\x00-\x1f]+|\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4})){1,256}'
+)
 """Matches valid content of a JSON string: runs of ordinary characters, and escape sequences.
 
 One match covers at most 256 of them, since `re` keeps state for each repetition.
@@ -179,8 +181,8 @@ def syntax_error(text: bytes) -> str | None:
 def _scan(text: bytes) -> bool:
     """Check a text's syntax; return False if SCAN_STEPS_MAX was not enough. Raises _SyntaxError.
 
-    Each step consumes one token. `state` tells what comes next: a "value", a "key" or a "colon", or
-    what comes "after" a value. A "first key" or "first item" may also be the closing bracket.
+    Each step consumes one token. `state` is "after value", or else names the token that must come
+    next. A "first key" or "first item" may also be the closing bracket.
     """
     offset = 0
     open_brackets = list[bytes]()
@@ -188,7 +190,7 @@ def _scan(text: bytes) -> bool:
     for _ in range(SCAN_STEPS_MAX):
         offset = _skip_space(text, offset)
         char = text[offset : offset + 1]
-        if state == "after":
+        if state == "after value":
             if not open_brackets:
                 if char:
                     raise _unexpected(text, offset, "after top-level value")
@@ -199,8 +201,8 @@ def _scan(text: bytes) -> bool:
             elif char == (b"}" if in_object else b"]"):
                 open_brackets.pop()
             else:
-                last = "object key:value pair" if in_object else "array element"
-                raise _unexpected(text, offset, f"after {last}")
+                preceding = "object key:value pair" if in_object else "array element"
+                raise _unexpected(text, offset, f"after {preceding}")
             offset += 1
         elif state == "colon":
             if char != b":":
@@ -209,7 +211,7 @@ def _scan(text: bytes) -> bool:
             offset += 1
         elif (state == "first key" and char == b"}") or (state == "first item" and char == b"]"):
             open_brackets.pop()
-            state = "after"
+            state = "after value"
             offset += 1
         elif state in ("key", "first key"):
             if char != b'"':
@@ -221,7 +223,7 @@ def _scan(text: bytes) -> bool:
             state = "first key" if char == b"{" else "first item"
             offset += 1
         else:
-            state = "after"
+            state = "after value"
             offset = _skip_scalar(text, offset)
     return False
 
@@ -244,7 +246,7 @@ def _skip_scalar(text: bytes, offset: int) -> int:
         raise _unexpected(text, offset, "looking for beginning of value")
     for index in range(1, len(literal)):
         if text[offset + index : offset + index + 1] != literal[index : index + 1]:
-            where = f"in literal {literal.decode()} (expecting {_quoted(literal[index])})"
+            where = f"in literal {literal.decode()} (expecting {_go_quoted(literal[index])})"
             raise _unexpected(text, offset + index, where)
     return offset + len(literal)
 
@@ -252,7 +254,7 @@ def _skip_scalar(text: bytes, offset: int) -> int:
 def _skip_string(text: bytes, offset: int) -> int:
     """Return the position after the string whose opening quote is at `offset`."""
     offset += 1
-    while match := _STRING.match(text, offset):
+    while match := _STRING_CONTENT.match(text, offset):
         offset = match.end()
     char = text[offset : offset + 1]
     if char == b'"':
@@ -293,7 +295,7 @@ def _skip_digits(text: bytes, offset: int, where: str) -> int:
 def _unexpected(text: bytes, offset: int, where: str) -> _SyntaxError:
     if offset >= len(text):
         return _SyntaxError(_UNEXPECTED_END)
-    return _SyntaxError(f"invalid character {_quoted(text[offset])} {where}")
+    return _SyntaxError(f"invalid character {_go_quoted(text[offset])} {where}")
 
 
 _ESCAPES: Final = {
@@ -309,7 +311,7 @@ _ESCAPES: Final = {
 }
 
 
-def _quoted(byte: int) -> str:
+def _go_quoted(byte: int) -> str:
     """Return a byte as Go quotes a character."""
     char = chr(byte)
     if char in _ESCAPES:

@@ -22,8 +22,8 @@ TABLE = "Table"
 PARTIAL = "PartialObjectMetadata"
 PARTIAL_LIST = "PartialObjectMetadataList"
 AGGREGATED = "APIGroupDiscoveryList"
-_META = "meta.k8s.io"
-_DISCOVERY = "apidiscovery.k8s.io"
+_META_GROUP = "meta.k8s.io"
+_DISCOVERY_GROUP = "apidiscovery.k8s.io"
 
 MEDIA_TYPES = (JSON_TYPE, YAML_TYPE, PROTOBUF_TYPE)
 """Media types of responses, the default first."""
@@ -31,11 +31,10 @@ MEDIA_TYPES = (JSON_TYPE, YAML_TYPE, PROTOBUF_TYPE)
 STREAM_TYPES = (JSON_TYPE, PROTOBUF_TYPE)
 """Media types of watches; YAML has no event framing."""
 
-_TEXT_ONLY = (TABLE, AGGREGATED)
-"""The conversions that are not available as protobuf."""
-_VERSIONS = {AGGREGATED: (_DISCOVERY, ("v2", "v2beta1"))}
+_CONVERSIONS_WITHOUT_PROTOBUF = (TABLE, AGGREGATED)
+_VERSIONS = {AGGREGATED: (_DISCOVERY_GROUP, ("v2", "v2beta1"))}
 """The API group and versions of a conversion. Those not listed have _META_VERSIONS."""
-_META_VERSIONS = (_META, ("v1", "v1beta1"))
+_META_VERSIONS = (_META_GROUP, ("v1", "v1beta1"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,7 +105,9 @@ def _requested_form(
     convert = parameters.get("as", "")
     if not convert:
         return Form(media_type, is_pretty=is_pretty)
-    if convert not in conversions or (media_type == PROTOBUF_TYPE and convert in _TEXT_ONLY):
+    if convert not in conversions:
+        return None
+    if media_type == PROTOBUF_TYPE and convert in _CONVERSIONS_WITHOUT_PROTOBUF:
         return None
     group, versions = _VERSIONS.get(convert, _META_VERSIONS)
     version = parameters.get("v", "")
@@ -139,14 +140,14 @@ def accepted(accept: str) -> Iterator[tuple[str, Mapping[str, str]]]:
 @memoized
 def accepts_gzip(accept_encoding: str) -> bool:
     """Return whether an `Accept-Encoding` header allows gzip; `gzip;q=0` does not."""
-    wildcard = False
+    accepts_any = False
     for part in accept_encoding.lower().split(","):
         coding, *parameters = [token.strip() for token in part.split(";")]
         if coding in ("gzip", "x-gzip"):
             return _quality(parameters) > 0
         if coding == "*":
-            wildcard = _quality(parameters) > 0
-    return wildcard
+            accepts_any = _quality(parameters) > 0
+    return accepts_any
 
 
 def _quality(parameters: list[str]) -> float:

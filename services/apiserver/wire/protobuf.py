@@ -23,7 +23,7 @@ _MAP_VALUE = 2
 MAGIC = wire.PREFIX
 """The prefix of every body in this encoding."""
 
-_Fields = dict[int, tuple[bool, Type | None, bool]]
+_FieldTable = dict[int, tuple[bool, Type | None, bool]]
 """By field number: whether it counts as a value, its message type, and whether it is a map."""
 _UNKNOWN_FIELD = (False, None, False)
 
@@ -40,7 +40,7 @@ def decode(body: bytes, type_: Type) -> Json:
     if envelope.kind:
         tree["kind"] = envelope.kind
     if envelope.kind in ("", type_.short_name):
-        _check_values(type_, envelope.raw)
+        _check_value_count(type_, envelope.raw)
         wire.decode_into(tree, type_, envelope.raw)
     return tree
 
@@ -56,12 +56,12 @@ def decode_any(body: bytes, *, is_response: bool = False) -> Json:
     type_ = _type_of(envelope.api_version, envelope.kind)
     if type_ is not None:
         if not is_response:
-            _check_values(type_, envelope.raw)
+            _check_value_count(type_, envelope.raw)
         wire.decode_into(tree, type_, envelope.raw)
     return tree
 
 
-def _check_values(type_: Type, raw: bytes) -> None:
+def _check_value_count(type_: Type, raw: bytes) -> None:
     """Raise WireError for a message with more than `NODES_MAX` values, without building them.
 
     Only objects and the items of lists and maps are counted, so a message never has more values
@@ -74,8 +74,8 @@ def _check_values(type_: Type, raw: bytes) -> None:
     count = 0
     offset = 0
     end = len(raw)
-    fields = _fields(type_)
-    enclosing: list[tuple[int, _Fields]] = []
+    fields = _field_table(type_)
+    enclosing: list[tuple[int, _FieldTable]] = []
     try:
         while offset < end or enclosing:
             if offset >= end:
@@ -96,17 +96,21 @@ def _check_values(type_: Type, raw: bytes) -> None:
             end = offset + size
             # A map's entry was counted above, so the message that is its value does not count
             # again.
-            fields = {_MAP_VALUE: (False, message_type, False)} if is_map else _fields(message_type)
+            fields = (
+                {_MAP_VALUE: (False, message_type, False)} if is_map else _field_table(message_type)
+            )
     except IndexError:
         raise WireError("unexpected EOF") from None
 
 
 @cache
-def _fields(type_: Type) -> _Fields:
-    return {field.number: (_is_value(field), field.type, field.map) for field in type_.own_fields}
+def _field_table(type_: Type) -> _FieldTable:
+    return {
+        field.number: (_counts_as_value(field), field.type, field.map) for field in type_.own_fields
+    }
 
 
-def _is_value(field: Field) -> bool:
+def _counts_as_value(field: Field) -> bool:
     """Return whether each occurrence of a field counts toward `NODES_MAX`."""
     # A message is not a JSON object if it is inlined, or has a special form such as a timestamp.
     is_object = field.type is not None and not (field.inline or field.type.json)

@@ -61,14 +61,14 @@ def start_webhook_events(base: Foundation, bootstrap: Bootstrap) -> Record:
     if not base.config.addons:  # a bare server, as for envtest, writes only what Kubernetes does
         return lambda outcome: None
     events = WebhookEvents(bootstrap, base.clock)
-    _supervise(base, "webhook-events", events.run)
+    _start_supervised(base, "webhook-events", events.run)
     return events.record
 
 
 def start_crd_controller(base: Foundation, registry: Registry) -> Definitions:
     """Start the controller that establishes, serves and finalizes CRDs."""
     controller = Definitions(base.served, registry, base.caches, base.clock)
-    _supervise(base, "definitions", controller.run)
+    _start_supervised(base, "definitions", controller.run)
     return controller
 
 
@@ -82,22 +82,24 @@ async def create_system_objects(base: Foundation, bootstrap: Bootstrap) -> None:
     service_allocator = base.transactor.allocation  # assigns ClusterIPs and NodePorts
     repair = Repair(base.etcd, caches, service_allocator, bootstrap, base.clock)
 
-    async def create() -> None:
+    async def create_objects_and_controllers() -> None:
         with skip_on_error("default ServiceCIDR"):
             await ensure_default_cidr(served, registry, caches, base.clock, config.service_cidrs)
         await repair.reconcile()
         async with TaskGroup() as creating:
             creating.create_task(roles.create_missing())
             creating.create_task(bootstrap.run())
-        _supervise(base, "service-repair", repair.run)
-        _supervise(base, "default-roles", roles.reconcile)
-        _supervise(base, "essentials", SystemObjects(served, caches, bootstrap).run)
+        _start_supervised(base, "service-repair", repair.run)
+        _start_supervised(base, "default-roles", roles.reconcile)
+        _start_supervised(base, "essentials", SystemObjects(served, caches, bootstrap).run)
 
     if config.compacts:
-        # If the store is full, this compacts it and calls `create` again.
-        await retry_after_compaction(base.etcd, base.reader.forget, create)
+        # If the store is full, this compacts it and tries again.
+        await retry_after_compaction(
+            base.etcd, base.reader.expire_snapshots, create_objects_and_controllers
+        )
     else:
-        await create()
+        await create_objects_and_controllers()
 
 
 def start_cluster_trust(base: Foundation) -> None:
@@ -113,14 +115,16 @@ def start_cluster_trust(base: Foundation) -> None:
         tls=base.tls,
         options=base.config,
     )
-    _supervise(base, "cluster-trust", trust.run)
+    _start_supervised(base, "cluster-trust", trust.run)
 
 
 def start_aggregator(base: Foundation, registry: Registry, servers: Servers) -> None:
     """Start the controllers of APIServices."""
-    local = LocalServices(base.served, registry, base.transactor, base.caches, base.clock, base.ids)
+    local_services = LocalServices(
+        base.served, registry, base.transactor, base.caches, base.clock, base.ids
+    )
     parts = Parts(
-        local=local,
+        local=local_services,
         resources=base.served,
         registry=registry,
         caches=base.caches,
@@ -131,20 +135,22 @@ def start_aggregator(base: Foundation, registry: Registry, servers: Servers) -> 
         documents=servers.documents,
         outages=servers.metrics.outages,
     )
-    _supervise(base, "aggregator", partial(aggregator.run, parts))
+    _start_supervised(base, "aggregator", partial(aggregator.run, parts))
 
 
 def start_expiry(base: Foundation, recorder: Recorder) -> None:
     """Expire the caches' history periodically, and compact the store unless that is disabled."""
     interval_s = base.config.compaction_interval_s
-    forget_lists = base.reader.forget  # expires the paginated lists older than a revision
+    expire_snapshots = base.reader.expire_snapshots
     # Each of these functions drops its owner's metrics about resources whose CRDs were deleted.
     forget_metrics = (base.watches.forget, recorder.forget, base.etcd.timings.forget)
-    expiry = expire_regularly(base.caches, interval_s or HISTORY_S, forget_lists, *forget_metrics)
+    expiry = expire_regularly(
+        base.caches, interval_s or HISTORY_S, expire_snapshots, *forget_metrics
+    )
     base.tasks.create_task(expiry, name="retention")
     if base.config.compacts:
         compaction = compact_regularly(
-            base.etcd, interval_s, forget_lists, written_bytes=lambda: base.caches.changed_bytes
+            base.etcd, interval_s, expire_snapshots, written_bytes=lambda: base.caches.changed_bytes
         )
         base.tasks.create_task(compaction, name="compaction")
 
@@ -169,10 +175,10 @@ def advertise(base: Foundation, bootstrap: Bootstrap) -> Withdraw | None:
         return None
     endpoint = (config.advertise_address, config.advertise_port)
     reconciler = LeaseReconciler(base.etcd, bootstrap, endpoint, config.components)
-    _supervise(base, "endpoints", reconciler.run)
+    _start_supervised(base, "endpoints", reconciler.run)
     return reconciler.withdraw
 
 
-def _supervise(base: Foundation, name: str, run: Callable[[], Awaitable[None]]) -> None:
+def _start_supervised(base: Foundation, name: str, run: Callable[[], Awaitable[None]]) -> None:
     """Start a background task that is restarted if it fails."""
     base.tasks.create_task(restart_on_error(name, run), name=name)

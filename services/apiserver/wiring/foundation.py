@@ -73,12 +73,12 @@ async def connect(
     config: Config,
     tasks: asyncio.TaskGroup,
     closing: AsyncExitStack,
-    join: Callable[[Caches], Worker],
+    join_workers: Callable[[Caches], Worker],
 ) -> Foundation:
     """Wait for the store, and load its objects. Raises ValueError for an unusable key or file.
 
-    Several API server processes, the *workers*, may share a port. `join` connects this process to
-    the others.
+    Several API server processes, the *workers*, may share a port. `join_workers` connects
+    this process to the others.
     """
     with checking("--service-account-key", str(config.service_account_key)):
         Signer(config.service_account_key).check()
@@ -95,12 +95,16 @@ async def connect(
     grpc_implementation = pair_for(is_third_party=config.external_etcd)
     timings = Timings(layout.owner)
     etcd = Etcd(
-        config.etcd_servers, etcd_tls, pair=grpc_implementation, timings=timings, vault=encryption
+        config.etcd_servers,
+        etcd_tls,
+        pair=grpc_implementation,
+        timings=timings,
+        encryption=encryption,
     )
     tasks.create_task(etcd.run_batches(), name="store-batches")
     caches = Caches(etcd, layout, partial(_selectable_fields_of, served))
     closing.push_async_callback(etcd.close)
-    worker = join(caches)
+    worker = join_workers(caches)
     await _fill_caches(caches, tasks)
 
     reader = Reader(etcd, caches)
@@ -161,8 +165,7 @@ async def _fill_caches(caches: Caches, tasks: asyncio.TaskGroup) -> None:
         caches.retry_decryption,
     ):
         tasks.create_task(run(), name=f"cache-{run.__name__}")
-    # Wait until the caches have caught up with the revision that the store had at `reload`.
-    await caches.require_revision(caches.newest, timeout_s=None)
+    await caches.require_revision(caches.revision_at_load, timeout_s=None)
 
 
 def _build_allocation(config: Config, caches: Caches, clock: Clock, ids: Ids) -> Allocation:

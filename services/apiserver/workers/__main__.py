@@ -60,9 +60,9 @@ async def _start(
     """Start the API server, which calls `join` to link its watch caches to the other workers."""
 
     def join(caches: Caches) -> CoordinatedWorker:
-        # A question for all workers goes through the first worker, which waits up to ANSWER_S for
-        # the others. So this worker waits twice as long.
-        ask_all = partial(sockets.ask, control, timeout_s=2 * sockets.ANSWER_S)
+        # A question for all workers goes through the first worker, which waits for the others. So
+        # this worker waits twice as long.
+        ask_all = partial(sockets.ask, control, timeout_s=2 * sockets.ANSWER_TIMEOUT_S)
         worker = CoordinatedWorker(caches, number, ask_all)
         tasks.create_task(_answer(control, worker), name="answers")
         return worker
@@ -73,7 +73,7 @@ async def _start(
 async def _answer(control: socket.socket, worker: CoordinatedWorker) -> None:
     """Answer the first worker's questions, and stop this process when that one exits."""
     # Messages other than questions go to `note`, which ignores them.
-    await sockets.listen(control, worker.answer, note=lambda _: None)
+    await sockets.listen(control, worker.answer, on_state=lambda _: None)
     raise crashes.Fatal("the first worker has exited")
 
 

@@ -57,17 +57,15 @@ class _Load:
     """The number of connections that a worker has open."""
 
     def __init__(self) -> None:
-        self.closed = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
+        self.closed_eventfd = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
         """An eventfd that counts the connections that have ended since it was last read."""
-        self.opened = 0
-        """The connections given to the worker, minus the closed ones read from the eventfd so
-        far.
-        """
+        self.open_count = 0
+        """Still includes the closed connections that have not been read from the eventfd."""
 
     def open_connections(self) -> int:
         with suppress(BlockingIOError):  # none has been closed
-            self.opened -= os.eventfd_read(self.closed)
-        return self.opened
+            self.open_count -= os.eventfd_read(self.closed_eventfd)
+        return self.open_count
 
 
 @dataclass(slots=True)
@@ -93,10 +91,10 @@ class _Child:
             self.health.has_served = True
             self.has_started.set()
 
-    def signal(self, *numbers: int) -> None:
+    def send_signals(self, *signals: int) -> None:
         with suppress(ProcessLookupError):  # it has already exited
-            for number in numbers:
-                self.process.send_signal(number)
+            for signal_number in signals:
+                self.process.send_signal(signal_number)
 
     async def kill_if_hung(self) -> None:
         while not self.health.is_hung:
@@ -105,39 +103,40 @@ class _Child:
             # The states of its threads matter only if heartbeats are missing.
             self.health.check(thread_states(self.process.pid) if is_late else set())
         log.error("killing a worker that hangs", pid=self.process.pid)
-        self.signal(signal.SIGKILL)
+        self.send_signals(signal.SIGKILL)
 
 
 class FirstWorker(CoordinatedWorker):
     """Worker 1, which runs workers 2 to N as child processes."""
 
     def __init__(self, config: Config, caches: Caches, tasks: asyncio.TaskGroup) -> None:
-        super().__init__(caches, 1, self._gather_answers)
+        own_number = 1
+        super().__init__(caches, own_number, self._gather_answers)
         if config.grpc_listen.startswith("unix:"):  # only this worker serves a Unix socket
             config = replace(config, grpc_listen=config.listen)
         self._config = config
         self._load = _Load()
         self._children: dict[int, _Child] = {}
-        self._have_started = {number: asyncio.Event() for number in range(2, config.workers + 1)}
+        self._started_events = {number: asyncio.Event() for number in range(2, config.workers + 1)}
         self._stopping = asyncio.Event()
         self._restart_loops = [
             tasks.create_task(self._keep_running(number), name=f"worker-{number}")
-            for number in self._have_started
+            for number in self._started_events
         ]
         listener.distributor.set(self._distribute)  # listeners call it for each new connection
 
     async def others_started(self) -> None:
-        for has_started in self._have_started.values():
+        for has_started in self._started_events.values():
             await has_started.wait()
 
     async def stop_others(self) -> None:
         self._stopping.set()
         for child in self._children.values():
             # SIGCONT lets a stopped process handle the SIGTERM.
-            child.signal(signal.SIGTERM, signal.SIGCONT)
+            child.send_signals(signal.SIGTERM, signal.SIGCONT)
         await asyncio.wait(self._restart_loops)
 
-    def _serving(self) -> list[_Child]:
+    def _serving_children(self) -> list[_Child]:
         serving = (child for child in self._children.values() if child.state == activation.SERVING)
         return [child for child in serving if not child.health.is_unresponsive]
 
@@ -146,7 +145,9 @@ class FirstWorker(CoordinatedWorker):
 
         Return the socket to serve if that is this worker, and otherwise None.
         """
-        child = min(self._serving(), key=lambda child: child.load.open_connections(), default=None)
+        child = min(
+            self._serving_children(), key=lambda child: child.load.open_connections(), default=None
+        )
         if child is not None and child.load.open_connections() <= self._load.open_connections():
             try:
                 # The byte has no meaning; it only carries the descriptor.
@@ -154,17 +155,18 @@ class FirstWorker(CoordinatedWorker):
             except OSError as error:  # it has just died, or its backlog is full
                 log.debug("a worker refused a connection", why=str(error))
             else:
-                child.load.opened += 1
+                child.load.open_count += 1
                 connection.close()
                 return None
-        self._load.opened += 1
-        return CountedConnection(connection.detach(), self._load.closed)
+        self._load.open_count += 1
+        return CountedConnection(connection.detach(), self._load.closed_eventfd)
 
     async def _gather_answers(self, question: bytes) -> bytes:
         """Ask all serving workers, this one included, and concatenate their answers."""
         async with TaskGroup() as tasks:
             others = [
-                tasks.create_task(sockets.ask(child.control, question)) for child in self._serving()
+                tasks.create_task(sockets.ask(child.control, question))
+                for child in self._serving_children()
             ]
             own = await self.answer(question)
         return own + b"".join(task.result() for task in others)
@@ -175,16 +177,19 @@ class FirstWorker(CoordinatedWorker):
         A worker that fails in the API server's own startup stops the API server.
         """
         health = Supervised()
-        has_started = self._have_started[number]
+        has_started = self._started_events[number]
         while not self._stopping.is_set():
             health.started_s = time.monotonic()
-            code = await self._run(number, health)
-            health.back_off(time.monotonic(), was_killed=code == -signal.SIGKILL)
+            exit_code = await self._run_once(number, health)
+            health.back_off(time.monotonic(), was_killed=exit_code == -signal.SIGKILL)
             if self._stopping.is_set():
                 return
-            if code > 0 and not has_started.is_set():
+            has_failed = exit_code > 0  # a negative code is the signal that killed it
+            if has_failed and not has_started.is_set():
                 raise crashes.Fatal(f"worker {number} could not start; its error is in the log")
-            log.info("worker exited", worker=number, code=code, delay_s=round(health.delay_s, 1))
+            log.info(
+                "worker exited", worker=number, code=exit_code, delay_s=round(health.delay_s, 1)
+            )
             with suppress(TimeoutError):
                 async with asyncio.timeout(health.delay_s):
                     await self._stopping.wait()
@@ -192,7 +197,7 @@ class FirstWorker(CoordinatedWorker):
                 has_started.set()  # the API server serves without it
                 return
 
-    async def _run(self, number: int, health: Supervised) -> int:
+    async def _run_once(self, number: int, health: Supervised) -> int:
         """Run a worker once; return its exit code."""
         with ExitStack() as closing:
             try:
@@ -200,30 +205,30 @@ class FirstWorker(CoordinatedWorker):
             except OSError as error:  # out of memory, processes or descriptors
                 log.error("cannot start a worker", worker=number, why=str(error))
                 return 1
-            closing.callback(child.signal, signal.SIGKILL)
+            closing.callback(child.send_signals, signal.SIGKILL)
             closing.callback(self._children.pop, number)
             return await self._supervise(child)
 
     async def _supervise(self, child: _Child) -> int:
         """Serve a worker until it exits; return its exit code."""
         if self._stopping.is_set():  # `stop_others` ran while this worker was being spawned
-            child.signal(signal.SIGTERM)
+            child.send_signals(signal.SIGTERM)
         async with TaskGroup() as tasks:
             tasks.create_task(_copy_lines(child.process.stdout, sys.stdout))
             tasks.create_task(_copy_lines(child.process.stderr, sys.stderr))
             checking = tasks.create_task(child.kill_if_hung())
             # Answer the worker's questions and record its states, until it closes the socket.
             await sockets.listen(child.control, self._gather_answers, child.record_state)
-            code = await child.process.wait()
+            exit_code = await child.process.wait()
             checking.cancel()
-        return code
+        return exit_code
 
     async def _spawn(self, number: int, health: Supervised, closing: ExitStack) -> _Child:
         """Start a worker's process. `closing` closes our ends of its sockets."""
         config = self._config
         load = _Load()
         pipe = asyncio.subprocess.PIPE
-        closing.callback(os.close, load.closed)
+        closing.callback(os.close, load.closed_eventfd)
         with ExitStack() as child_ends:
             our_sockets = {}
             child_descriptors = {}
@@ -235,7 +240,7 @@ class FirstWorker(CoordinatedWorker):
                 *own_process.command(__package__),
                 str(number),
                 code_version.running(),
-                pass_fds=(load.closed, *child_descriptors.values()),
+                pass_fds=(load.closed_eventfd, *child_descriptors.values()),
                 stdin=pipe,
                 stdout=pipe,
                 stderr=pipe,
@@ -246,7 +251,7 @@ class FirstWorker(CoordinatedWorker):
             number=number,
             config=config,
             control=child_control,
-            closed=load.closed,
+            closed=load.closed_eventfd,
             inboxes=child_descriptors,
             crash_links=crashes.links,
         )
@@ -258,7 +263,7 @@ class FirstWorker(CoordinatedWorker):
             control=control,
             inboxes=our_sockets,
             load=load,
-            has_started=self._have_started[number],
+            has_started=self._started_events[number],
             health=health,
         )
 
@@ -268,8 +273,10 @@ async def _copy_lines(source: asyncio.StreamReader | None, target: TextIO) -> No
 
     This also leaves only one process that writes and rotates the log.
     """
+    if source is None:
+        return
     pending = bytearray()
-    while source is not None and (chunk := await source.read(CHUNK_BYTES)):
+    while chunk := await source.read(CHUNK_BYTES):
         lines, newline, rest = chunk.rpartition(b"\n")
         if newline:
             with suppress(OSError):  # a full disk must not crash a service, and cannot be logged

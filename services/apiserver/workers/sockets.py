@@ -21,7 +21,7 @@ from pybernetes.tasks import TaskGroup
 
 from ..storage.coordination import Answer
 
-ANSWER_S: Final = 4.0
+ANSWER_TIMEOUT_S: Final = 4.0
 """How long a worker may take to answer; longer than a cache waits for a revision."""
 MESSAGE_BYTES_MAX: Final = 256
 CHUNK_BYTES: Final = 1 << 16
@@ -42,14 +42,14 @@ class CountedConnection(socket.socket):
         self._closed_eventfd = closed_eventfd
 
     def close(self) -> None:
-        self._count()
+        self._count_as_closed()
         super().close()
 
     def detach(self) -> int:  # uvloop detaches the descriptor, and then closes it
-        self._count()
+        self._count_as_closed()
         return super().detach()
 
-    def _count(self) -> None:
+    def _count_as_closed(self) -> None:
         if self.fileno() >= 0:  # -1 once it is closed or detached, so it counts only once
             os.eventfd_write(self._closed_eventfd, 1)
 
@@ -85,7 +85,9 @@ def notify(control: socket.socket, state: str) -> None:
         control.send(state.encode())
 
 
-async def ask(control: socket.socket, question: bytes, timeout_s: float = ANSWER_S) -> bytes:
+async def ask(
+    control: socket.socket, question: bytes, timeout_s: float = ANSWER_TIMEOUT_S
+) -> bytes:
     """Return the answer of the worker at the other end; empty if it has died or hangs."""
     loop = asyncio.get_running_loop()
     chunks = []
@@ -104,11 +106,11 @@ async def ask(control: socket.socket, question: bytes, timeout_s: float = ANSWER
     return answer[:-1] if is_complete else b""
 
 
-async def listen(control: socket.socket, answer: Answer, note: Callable[[str], None]) -> None:
+async def listen(control: socket.socket, answer: Answer, on_state: Callable[[str], None]) -> None:
     """Serve a control socket until the other end is closed.
 
     A message that carries a descriptor is a question, and `await answer(question)` gives the reply.
-    Any other message is a worker's state, and is passed to `note`.
+    Any other message is a worker's state, and is passed to `on_state`.
     """
     loop = asyncio.get_running_loop()
     is_readable = asyncio.Event()
@@ -130,7 +132,7 @@ async def listen(control: socket.socket, answer: Answer, note: Callable[[str], N
                     os.set_inheritable(descriptors[0], False)
                     replies.create_task(_reply(descriptors[0], answer, message), name="answer")
                 else:
-                    note(message.decode())
+                    on_state(message.decode())
         finally:
             loop.remove_reader(control.fileno())
 

@@ -52,7 +52,7 @@ class Evictions:
         caches: Caches,
         clock: Clock,
     ) -> None:
-        self._pdbs = resources.find("policy", "v1", "poddisruptionbudgets")
+        self._pdb_type = resources.find("policy", "v1", "poddisruptionbudgets")
         self._registry = registry
         self._reader = reader
         self._caches = caches
@@ -60,7 +60,7 @@ class Evictions:
 
     async def evict(
         self,
-        pods: ResourceType,
+        pod_type: ResourceType,
         namespace: str,
         name: str,
         eviction: Json,
@@ -79,7 +79,7 @@ class Evictions:
         tries_left = 1 if disruption.pins_version(options) else disruption.TRIES_MAX
         while True:
             tries_left -= 1
-            pod: Json = orjson.loads(await self._reader.get(pods, namespace, name))
+            pod: Json = orjson.loads(await self._reader.get(pod_type, namespace, name))
             if not disruption.can_ignore_pdb(pod):
                 break
             should_pin = disruption.may_become_ready(pod) and not disruption.pins_version(options)
@@ -87,7 +87,9 @@ class Evictions:
                 disruption.with_version_precondition(options, pod) if should_pin else options
             )
             try:
-                return await self._delete(pods, namespace, name, delete_options, dry_run=dry_run)
+                return await self._mark_and_delete(
+                    pod_type, namespace, name, delete_options, dry_run=dry_run
+                )
             except Conflict:
                 if not tries_left:
                     raise
@@ -96,49 +98,53 @@ class Evictions:
         pdb = self._pdb_of(pod, namespace)
         if pdb is not None and disruption.allows_unhealthy(pdb, pod):
             if disruption.pins_version(options):
-                return await self._delete(pods, namespace, name, options, dry_run=dry_run)
+                return await self._mark_and_delete(
+                    pod_type, namespace, name, options, dry_run=dry_run
+                )
             try:
                 delete_options = disruption.with_version_precondition(options, pod)
-                return await self._delete(pods, namespace, name, delete_options, dry_run=dry_run)
+                return await self._mark_and_delete(
+                    pod_type, namespace, name, delete_options, dry_run=dry_run
+                )
             except Conflict:  # the pod may have become ready
                 raise disruption.stale_status_error(trees.name_of(pdb)) from None
 
         # Any other pod uses up one of the disruptions that its PDB allows.
         if pdb is not None:
             await self._registry.modify(
-                self._pdbs,
+                self._pdb_type,
                 namespace,
                 trees.name_of(pdb),
                 lambda stored: disruption.spend(
-                    stored, name, self._clock.now(), self._pdbs.resource
+                    stored, name, self._clock.now(), self._pdb_type.resource
                 ),
                 dry_run=dry_run,
             )
         with nullcontext() if pdb is None else partly_done():
-            return await self._delete(pods, namespace, name, options, dry_run=dry_run)
+            return await self._mark_and_delete(pod_type, namespace, name, options, dry_run=dry_run)
 
-    async def _delete(
-        self, pods: ResourceType, namespace: str, name: str, options: Json, *, dry_run: bool
+    async def _mark_and_delete(
+        self, pod_type: ResourceType, namespace: str, name: str, options: Json, *, dry_run: bool
     ) -> Written:
         """Set the pod's DisruptionTarget condition, then delete it. Raises Conflict on a change."""
         if not dry_run:
             marked = await self._registry.modify(
-                pods,
+                pod_type,
                 namespace,
                 name,
                 lambda pod: disruption.with_disruption_target(
-                    pod, options, pods.resource, self._clock.now()
+                    pod, options, pod_type.resource, self._clock.now()
                 ),
             )
             if disruption.pins_version(options):  # the condition has changed the resourceVersion
                 options = disruption.with_version_precondition(options, orjson.loads(marked.raw))
         with partly_done():
-            await self._registry.delete(pods, namespace, name, options, dry_run=dry_run)
+            await self._registry.delete(pod_type, namespace, name, options, dry_run=dry_run)
         return Written(orjson.dumps(CREATED_STATUS), is_new=True)
 
     def _pdb_of(self, pod: Json, namespace: str) -> Json | None:
         """Return the PDB that covers a pod. Raises Internal if there are several."""
-        resource = self._pdbs.resource
+        resource = self._pdb_type.resource
         prefix = paths.collection(resource, namespace)
         pdbs = []
         for entry in self._caches.of(resource).select(prefix, Selection(namespace)):

@@ -52,17 +52,15 @@ class Ownership:
         # The server can emulate an older Kubernetes release, which tracks slightly different
         # fields. `release.without(KEY)` lists the differences. Each is an endpoint and a field's
         # path, such as "servicecidrs/status spec".
-        self._owned = frozenset(release.without("owned"))
-        """The fields that get an owner only in the emulated release."""
-        self._unowned = [entry.split() for entry in release.without("unowned")]
-        """The fields that lack an owner only in the emulated release."""
+        self._owned_only_in_release = frozenset(release.without("owned"))
+        self._unowned_only_in_release = [entry.split() for entry in release.without("unowned")]
 
-    def after_create(self, served: ResourceType, new: Json, manager: str) -> list[Json]:
+    def after_create(self, served: ResourceType, new: Json, manager_name: str) -> list[Json]:
         """Return the managedFields of a new object, before the server adds its own fields.
 
         Entries sent with the object are kept only for fields that this request does not set.
         """
-        writer = Manager(manager, UPDATE, served.resource.api_version)
+        writer = Manager(manager_name, UPDATE, served.resource.api_version)
         ignored = self._ignored_fields(served, subresource="")
         try:
             managers = managed.created(served.type, new, writer, self._now(), ignored)
@@ -74,23 +72,23 @@ class Ownership:
         return entries.write(managers)
 
     def after_update(
-        self, served: ResourceType, old: Json, new: Json, manager: str, subresource: str
+        self, served: ResourceType, old: Json, new: Json, manager_name: str, subresource: str
     ) -> list[Json]:
         """Return the managedFields after an update, which may replace them.
 
         Sending one empty entry resets managedFields; the next apply restarts tracking.
         """
-        stored = _managed_fields_of(old)
-        supplied = _managed_fields_of(new)
-        managers = entries.read(stored, is_stored=True)
+        stored_entries = _managed_fields_of(old)
+        sent_entries = _managed_fields_of(new)
+        managers = entries.read(stored_entries, is_stored=True)
         # A patched object still has the stored entries, so only different ones are the client's.
-        if not subresource and supplied is not None and supplied != stored:
-            if supplied == [{}]:
+        if not subresource and sent_entries is not None and sent_entries != stored_entries:
+            if sent_entries == [{}]:
                 return []
-            managers = entries.read(supplied) or managers
+            managers = entries.read(sent_entries) or managers
         if not managers:
             return []  # the object's fields are not tracked, and an update does not start that
-        writer = Manager(manager, UPDATE, served.resource.api_version, subresource)
+        writer = Manager(manager_name, UPDATE, served.resource.api_version, subresource)
         try:
             managers = managed.updated(
                 served.type,
@@ -111,7 +109,7 @@ class Ownership:
         served: ResourceType,
         live: Json,
         config: Json,
-        manager: str,
+        manager_name: str,
         subresource: str,
         *,
         force: bool,
@@ -122,7 +120,7 @@ class Ownership:
         which lists the fields of other managers. If a list cannot be merged, raises Unexplained,
         an API error without a `reason`.
         """
-        writer = Manager(manager, APPLY, served.resource.api_version, subresource)
+        writer = Manager(manager_name, APPLY, served.resource.api_version, subresource)
         ignored = self._ignored_fields(served, subresource)
         managers = entries.read(_managed_fields_of(live), is_stored=True)
 
@@ -144,34 +142,42 @@ class Ownership:
                 # The object's fields are not tracked yet, so a placeholder manager gets them all.
                 placeholder = replace(writer, name=managed.BEFORE_APPLY, operation=UPDATE)
                 # Kubernetes also tracks the nulls in its JSON, which our stored objects omit.
-                stored = with_nulls(served.type, live, is_stored=True)
-                managers = managed.created(served.type, stored, placeholder, self._now(), ignored)
+                live_with_nulls = with_nulls(served.type, live, is_stored=True)
+                managers = managed.created(
+                    served.type, live_with_nulls, placeholder, self._now(), ignored
+                )
             try:
                 tree, new_managers = merge(force=force)
             except Conflicts as conflicts:
-                remaining = conflicts.found
-                # kubectl may take over, without force, the fields that its client-side apply has
-                # set.
-                if manager == client_side.MANAGER:
-                    remaining = client_side.remaining_conflicts(served.type, live, remaining)
-                if remaining:
-                    raise _conflict_error(remaining) from None
+                unresolved = conflicts.found
+                # kubectl needs no force to take over the fields of its own client-side apply.
+                if manager_name == client_side.MANAGER:
+                    unresolved = client_side.remaining_conflicts(served.type, live, unresolved)
+                if unresolved:
+                    raise _conflict_error(unresolved) from None
                 tree, new_managers = merge(force=True)
         except ValueError as error:
             raise Unexplained(f"failed to merge config: {error}") from None
-        if manager == client_side.MANAGER:
+        if manager_name == client_side.MANAGER:
             tree = client_side.with_last_applied(tree, config)
         return tree, entries.write(new_managers)
 
     def _ignored_fields(self, served: ResourceType, subresource: str) -> Fields:
         """Return the fields that a write to this resource or subresource cannot change."""
         paths = strategies.of(served).unowned(subresource)
-        if self._owned:  # an older release is emulated
+        emulates_older_release = bool(self._owned_only_in_release)
+        if emulates_older_release:
             is_built_in = served.type.handling is None  # only custom resources have `handling`
             plural = served.resource.plural if is_built_in else "customresources"
             endpoint = f"{plural}/{subresource}".rstrip("/")
-            paths = [path for path in paths if f"{endpoint} {path}" not in self._owned]
-            paths += [path for place, path in self._unowned if place == endpoint]
+            paths = [
+                path for path in paths if f"{endpoint} {path}" not in self._owned_only_in_release
+            ]
+            paths += [
+                path
+                for entry_endpoint, path in self._unowned_only_in_release
+                if entry_endpoint == endpoint
+            ]
         return _field_set(tuple(paths))
 
     def _now(self) -> str:
@@ -179,26 +185,26 @@ class Ownership:
 
 
 def set_unstored_managers(
-    resource: Resource, obj: Json, manager: str, now: datetime, subresource: str = ""
+    resource: Resource, obj: Json, manager_name: str, now: datetime, subresource: str = ""
 ) -> None:
     """Set the managedFields of an object that is never stored, such as a TokenReview."""
     type_ = scheme.load().kind(resource.group, resource.version, resource.kind)
     assert type_ is not None
-    writer = Manager(manager, UPDATE, resource.api_version, subresource)
+    writer = Manager(manager_name, UPDATE, resource.api_version, subresource)
     with suppress(ValueError):
-        managers = managed.created(type_, obj, writer, timestamps.format(now), {})
+        managers = managed.created(type_, obj, writer, timestamps.format(now), ignored={})
         set_managed_fields(obj, entries.write(managers))
 
 
-def check_manager(manager: str, options: Resource = _PATCH_OPTIONS) -> None:
+def check_manager(manager_name: str, options: Resource = _PATCH_OPTIONS) -> None:
     """Raise Invalid for an invalid field manager name."""
     causes = []
-    if len(manager.encode()) > NAME_CHARS_MAX:
+    if len(manager_name.encode()) > NAME_CHARS_MAX:
         causes.append(checks.too_long("fieldManager", NAME_CHARS_MAX))
-    for index, character in enumerate(manager):
+    for index, character in enumerate(manager_name):
         if not character.isprintable():
             detail = f"invalid character U+{ord(character):04X} (at position {index})"
-            causes.append(checks.invalid("fieldManager", manager, detail))
+            causes.append(checks.invalid("fieldManager", manager_name, detail))
             break
     if causes:
         raise errors.invalid(options, "", causes)
@@ -220,14 +226,14 @@ def set_managed_fields(new: Json, managed_fields: list[Json], old: Json | None =
     """Set an object's managedFields, keeping the old ones if only timestamps would change."""
     metadata = trees.ensure(new, "metadata")
     if old is not None:
-        stored = _managed_fields_of(old)
+        stored_entries = _managed_fields_of(old)
         only_times_differ = (
-            stored
+            stored_entries
             and equal(managed.without_managers(new), managed.without_managers(old))
-            and _without_times(stored) == _without_times(managed_fields)
+            and _without_times(stored_entries) == _without_times(managed_fields)
         )
         if only_times_differ:
-            managed_fields = stored
+            managed_fields = stored_entries
     if managed_fields:
         metadata["managedFields"] = managed_fields
     else:

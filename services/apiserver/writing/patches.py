@@ -29,8 +29,6 @@ from ..wire.decode import Decoded, FieldValidation, normalised, tree_of
 from ..wire.json_bodies import JsonError, StrictError
 
 _MANAGED_FIELDS: Final = "metadata.managedFields"
-_EMPTY_LIST_FIELD: Final = b":[]"
-"""How a field with an empty list looks in JSON, which is faster to search than the tree."""
 _GO_OBJECT_TYPE: Final = "map[string]interface {}"
 _STRING_MEMBERS: Final = ("op", "path", "from")
 """The members of a JSON Patch operation that must be strings."""
@@ -45,12 +43,14 @@ class PatchType(Enum):
     APPLY = "application/apply-patch+yaml"
 
 
-def patch_type(media_type: str, *, is_strategic: bool = True) -> PatchType:
+def patch_type(media_type: str, *, supports_strategic: bool = True) -> PatchType:
     """Return the type of a patch. Raises UnsupportedMediaType.
 
-    `is_strategic`: strategic merge patch is supported, as for every built-in kind.
+    Every built-in kind supports strategic merge patches, and no custom resource does.
     """
-    supported = [type_ for type_ in PatchType if is_strategic or type_ is not PatchType.STRATEGIC]
+    supported = [
+        type_ for type_ in PatchType if supports_strategic or type_ is not PatchType.STRATEGIC
+    ]
     for type_ in supported:
         if type_.value == media_type:
             return type_
@@ -72,10 +72,10 @@ class PatchRequest:
 class Patch:
     """A patch that can be applied to an object of a type."""
 
-    def __init__(self, request: PatchRequest, type_: Type) -> None:
+    def __init__(self, request: PatchRequest, schema: Type) -> None:
         """Raises BadRequest if the body is malformed."""
-        self._type = request.type
-        self._schema = type_
+        self._patch_type = request.type
+        self._schema = schema
         self._changes, self._strict_errors = _parse_patch(request)
 
     def apply_to(
@@ -86,7 +86,7 @@ class Patch:
         `strategy` has the rules that are specific to the resource, and `manager` is the request's
         field manager. Raises BadRequest or Invalid.
         """
-        is_strategic = self._type is PatchType.STRATEGIC
+        is_strategic = self._patch_type is PatchType.STRATEGIC
         merged = self._merge_into(old)
         managed_fields = trees.at(old, _MANAGED_FIELDS)
 
@@ -107,7 +107,7 @@ class Patch:
         keeps_managed_fields = (
             managed_fields and trees.at(merged, _MANAGED_FIELDS) is managed_fields
         )
-        patched = _copy(without_managers(merged) if keeps_managed_fields else merged)
+        patched = _deep_copy(without_managers(merged) if keeps_managed_fields else merged)
         is_custom_resource = self._schema.handling is not None
         if is_custom_resource:
             _check_custom_version(patched, self._schema)
@@ -138,13 +138,10 @@ class Patch:
         """Return the patched tree, which shares its unchanged parts with `tree`."""
         # Kubernetes patches the object as Go encodes it, where some unset fields and empty lists
         # are null. A JSON patch can refer to those nulls. A merge needs them only in place of an
-        # empty list, which would otherwise look as if the client had sent it. `schema/managed.py`
-        # makes a similar search, but later, and also in the patched object.
-        if self._type is PatchType.JSON or _EMPTY_LIST_FIELD in orjson.dumps(
-            without_managers(tree)
-        ):
+        # empty list, which would otherwise look as if the client had sent it.
+        if self._patch_type is PatchType.JSON or _has_empty_list(tree):
             tree = with_nulls(self._schema, tree, is_stored=True)
-        match self._type:
+        match self._patch_type:
             case PatchType.JSON:
                 return machinery_patch.apply_json_patch(tree, self._changes)
             case PatchType.MERGE:
@@ -160,6 +157,11 @@ class Patch:
                     raise Unexplained(str(error)) from None
             case PatchType.APPLY:
                 raise AssertionError("server-side apply is not handled as a plain patch")
+
+
+def _has_empty_list(tree: Json) -> bool:
+    """Return whether a field is an empty list. The JSON is faster to search than the tree."""
+    return b":[]" in orjson.dumps(without_managers(tree))
 
 
 def _check_custom_version(patched: Json, type_: Type) -> None:
@@ -188,7 +190,7 @@ def unchanged_members(new: Any, old: Json) -> list[str]:
     return unchanged
 
 
-def _copy(patched: Any) -> Json:
+def _deep_copy(patched: Any) -> Json:
     """Return a deep copy. Raises BadRequest if the tree is too deep."""
     try:
         encoded = json_bodies.check(patched, size=0)  # size 0 skips the limit on the value count
@@ -213,11 +215,11 @@ def _parse_patch(request: PatchRequest) -> tuple[Any, list[StrictError]]:
         candidates = json_bodies.strict_errors(request.body, encoded)
     except JsonError as error:
         raise BadRequest(f"{prefix}{error}") from None
-    expected = list if is_json_patch else dict
+    expected_class = list if is_json_patch else dict
     go_type = "[]handlers.jsonPatchOp" if is_json_patch else _GO_OBJECT_TYPE
     if changes is None:
-        changes = expected()
-    if not isinstance(changes, expected):
+        changes = expected_class()
+    if not isinstance(changes, expected_class):
         actual = json_bodies.go_type(changes)
         raise BadRequest(f"{prefix}json: cannot unmarshal {actual} into Go value of type {go_type}")
     # The other candidates are errors only if the schema turns out to lack the field.

@@ -4,9 +4,7 @@ Nothing here awaits or writes, so the registry can repeat it after a conflict. T
 order in `core/resource.py`. Each resource's own rules are in its *strategy*, and *emulation* adapts
 fields and errors to the Kubernetes release that the server emulates.
 
-`served` is the resource with its schema, which is `served.type`. The validators get two things from
-here: `structural` has the schema's errors, and `revise` turns the latest release's errors into
-those of the emulated release.
+`served` is the resource with its schema, which is `served.type`.
 
 `Emulation.drop` removes the fields of later releases, both before and after the strategy runs. An
 update skips the first drop if a change to such fields must still raise the object's generation
@@ -151,19 +149,26 @@ class Preparer:
 
         # Many objects share a spec, such as the pods of a workload, and it is validated only once.
         spec_key = self._valid_specs.key(strategy, new)
-        is_validated = spec_key in self._valid_specs
-        structural = _schema_errors(served, new, is_validated=is_validated)
-        revise = partial(self._emulation.causes, served, new, None, "")  # no old, no subresource
+        is_spec_validated = spec_key in self._valid_specs
+        schema_errors = _schema_errors(served, new, metadata_only=is_spec_validated)
+        old = None
+        subresource = ""
+        emulate_errors = partial(self._emulation.causes, served, new, old, subresource)
         try:
             check_create(
-                new, resource, strategy, structural, is_validated=is_validated, revise=revise
+                new,
+                resource,
+                strategy,
+                schema_errors,
+                is_validated=is_spec_validated,
+                revise=emulate_errors,
             )
         except errors.Invalid:
             # Kubernetes allocates a Service's IPs and ports before it validates. To report the same
             # errors, an invalid Service is validated again with them.
-            allocated = self._allocate(resource, None, new, options.dry_run)
+            allocated = self._allocate(resource, old, new, options.dry_run)
             if allocated is not new:
-                check_create(allocated, resource, strategy, revise=revise)
+                check_create(allocated, resource, strategy, revise=emulate_errors)
             raise
         self._valid_specs.add(spec_key)
 
@@ -220,17 +225,17 @@ class Preparer:
 
         keeps_spec = strategy.validates_spec_only and new.get("spec") == old.get("spec")
         spec_key = None if keeps_spec else self._valid_specs.key(strategy, new)
-        is_validated = keeps_spec or spec_key in self._valid_specs
+        is_spec_validated = keeps_spec or spec_key in self._valid_specs
         try:
-            has_no_tolerated_errors = check_update(
+            is_fully_valid = check_update(
                 new,
                 comparable_old,
                 resource,
                 strategy,
-                structural=_schema_errors(served, new, is_validated=is_validated),
+                structural=_schema_errors(served, new, metadata_only=is_spec_validated),
                 changed=validate_update(served.type, new, comparable_old),  # immutable fields
                 subresource=subresource,
-                is_validated=is_validated,
+                is_validated=is_spec_validated,
                 revise=partial(self._emulation.causes, served, new, comparable_old, subresource),
             )
         except errors.Invalid:
@@ -238,13 +243,13 @@ class Preparer:
             self._allocate(resource, old, new, options.dry_run)
             raise
         # An update may keep errors that the old object has, but such a spec is not cached as valid.
-        if has_no_tolerated_errors and subresource != "status":
+        if is_fully_valid and subresource != "status":
             self._valid_specs.add(spec_key)
         set_managed_fields(new, managed_fields, comparable_old)
         strategy.after_update(served.type, new, old, writer)
         if deletion.is_removable(new, strategy):  # terminating, and nothing holds it back any more
             return Remove(new)
-        return Leave() if _is_same(new, old) else Store(new)
+        return Leave() if _is_same_json(new, old) else Store(new)
 
     def _create_on_update(
         self,
@@ -277,7 +282,7 @@ class Preparer:
         return self._release.warnings(texts) if texts else texts
 
 
-def _is_same(new: Json, old: Json) -> bool:
+def _is_same_json(new: Json, old: Json) -> bool:
     """Return whether two objects are the same JSON, in which `true` is not `1`."""
     if new != old:
         return False
@@ -294,9 +299,9 @@ def _fill_empty_status(served: ResourceType, new: Json) -> None:
         normalise(status, new["status"])
 
 
-def _schema_errors(served: ResourceType, obj: Json, *, is_validated: bool) -> Iterator[Cause]:
-    """Lazily yield an object's schema errors; only those of its metadata if `is_validated`."""
-    if not is_validated:
+def _schema_errors(served: ResourceType, obj: Json, *, metadata_only: bool) -> Iterator[Cause]:
+    """Lazily yield an object's schema errors."""
+    if not metadata_only:
         yield from validate(served.type, obj)
         return
     metadata = served.type.fields["metadata"].type

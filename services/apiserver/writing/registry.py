@@ -52,7 +52,7 @@ from .reviewing import Review
 from .transact import Decision, Leave, Outcome, Store, Transactor
 from .updating import Change, Update
 
-GENERATED_TRIES = 8
+GENERATE_NAME_TRIES = 8
 """Attempts to generate a unique name, as in Kubernetes."""
 
 APPLY_TRIES = 5
@@ -134,8 +134,8 @@ class Registry:
             await stages.admit(attributes)
         request_warnings += object_warnings.of_request(resource, new)
 
-        for attempt in range(GENERATED_TRIES if generates_name else 1):
-            if attempt:
+        for attempt in range(GENERATE_NAME_TRIES if generates_name else 1):
+            if attempt > 0:
                 trees.ensure(new, "metadata").pop("name")  # it is taken, so generate another
             await run_decision(
                 partial(
@@ -150,11 +150,11 @@ class Registry:
                     if not generates_name:
                         raise
                     continue
-            raw = await _served_json(outcome, served)
+            raw_json = await _served_json(outcome, served)
             if options.dry_run and sent_version and sent_version.isdecimal():
                 # As in Kubernetes, a dry run echoes the resourceVersion that it was sent.
-                raw = with_version(raw, int(sent_version))
-            return Written(raw, is_new=True, warnings=warnings)
+                raw_json = with_version(raw_json, int(sent_version))
+            return Written(raw_json, is_new=True, warnings=warnings)
         error = errors.already_exists(resource, trees.name_of(new))
         error.message += "; the server was not able to generate a unique name for the object"
         raise error
@@ -230,7 +230,7 @@ class Registry:
         def replacement(_current: Json) -> Decoded:
             nonlocal is_tree_used
             if reread is None:
-                return Decoded(_copy(tree))
+                return Decoded(_deep_copy(tree))
             if is_tree_used:
                 return Decoded(reread())
             is_tree_used = True
@@ -282,7 +282,7 @@ class Registry:
             managed_fields[:] = new_managed_fields
             unchanged = unchanged_members(tree, live)
             decoded = normalised(
-                _copy(tree),
+                _deep_copy(tree),
                 written_as.type,
                 FieldValidation.IGNORE,
                 make_error=partial(schema_mismatch_error, config),
@@ -320,7 +320,7 @@ class Registry:
         served: ResourceType,
         namespace: str,
         name: str,
-        change: Callable[[Json], Json],
+        transform: Callable[[Json], Json],
         *,
         dry_run: bool = False,
     ) -> Written:
@@ -331,7 +331,7 @@ class Registry:
             if old is None:
                 raise errors.not_found(resource, name)
             current = versions.from_storage(old, served)
-            new = change(current)
+            new = transform(current)
             return Leave() if equal(new, current) else Store(versions.to_storage(new, served))
 
         outcome = await self._transactor.write(
@@ -361,11 +361,11 @@ class Registry:
             dry_run=dry_run,
         )
         review = Review(self._admission, attributes, served)
-        write = partial(self._transactor.write, versions.stored_as(served), namespace, name)
+        write_object = partial(self._transactor.write, versions.stored_as(served), namespace, name)
         decide = delete_decision(served, name, delete_options, review, self._clock)
         warnings = deletion.warnings(delete_options, resource)
         with warn_on_error(warnings):
-            outcome = await write(decide, dry_run=dry_run, review=review.validation)
+            outcome = await write_object(decide, dry_run=dry_run, review=review.validation)
         is_removed = outcome.is_removed
         strategy = strategies.of(served)
         # A pod is always marked as terminating first. If neither a grace period nor a finalizer
@@ -377,7 +377,7 @@ class Registry:
                 # The node agent may remove the pod first. `partly_done` rewords a no-quorum
                 # error, which would otherwise claim that nothing was changed.
                 with partly_done(), suppress(NotFound):
-                    outcome = await write(removal_decision(resource, outcome.raw))
+                    outcome = await write_object(removal_decision(resource, outcome.raw))
         if is_removed and not deletion.returns_deleted_object(resource):
             status = deletion.success(resource, orjson.loads(outcome.raw))
             return Written(orjson.dumps(status), warnings=warnings)
@@ -471,13 +471,15 @@ def create_attributes(
     )
 
 
-def store_if_absent(resource: Resource, name: str, new: Store) -> Callable[[Json | None], Decision]:
-    """Return a function that decides on `new`, or raises AlreadyExists if the object exists."""
+def store_if_absent(
+    resource: Resource, name: str, decision: Store
+) -> Callable[[Json | None], Decision]:
+    """Return a function that gives `decision`, or raises AlreadyExists if the object exists."""
 
     def decide(old: Json | None) -> Decision:
         if old is not None:
             raise errors.already_exists(resource, name)
-        return new
+        return decision
 
     return decide
 
@@ -487,5 +489,5 @@ async def _served_json(outcome: Outcome, served: ResourceType) -> bytes:
     return await run_decision(partial(versions.written, outcome.raw, served))
 
 
-def _copy(tree: Json) -> Json:
+def _deep_copy(tree: Json) -> Json:
     return cast(Json, orjson.loads(orjson.dumps(tree)))

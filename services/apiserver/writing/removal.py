@@ -49,8 +49,7 @@ def delete_decision(
         if old is None:
             raise errors.not_found(resource, name)
         review.record(old=versions.from_storage(old, served), new=None)  # for validating admission
-        # `deletion` has Kubernetes' rules. Its result types are translated into those of
-        # `transact`.
+        # `deletion` has Kubernetes' rules. Translate its result into a decision of `transact`.
         match deletion.decide(old, options, strategy, resource, clock.now()):
             case deletion.Remove(final_state):
                 return Remove(final_state)
@@ -107,24 +106,26 @@ class UnsafeDeletions:
             )
             await self._authorize(user, access)
         key = paths.key(versions.stored_as(served), namespace, name)
-        item = await self._etcd.get(key)
-        if item is None:
+        record = await self._etcd.get(key)
+        if record is None:
             raise errors.not_found(resource, name)
         await self._caches.catch_up()  # a custom resource's readability depends on its current CRD
-        if await self._is_readable(served, item):
+        if await self._is_readable(served, record):
             raise deletion.not_unreadable()
         status = deletion.success(resource, {"metadata": {"name": name}})
         if dry_run:
             return status
-        response = await self._etcd.commit(Transaction(guards={key: item.revision}, deletes=[key]))
+        response = await self._etcd.commit(
+            Transaction(guards={key: record.revision}, deletes=[key])
+        )
         if not isinstance(response, Committed):
             raise errors.conflict(resource, name, "the object was modified during its deletion")
         log.warning("unreadable object deleted", key=key, user=user.name if user else "")
         return status
 
-    async def _is_readable(self, served: ResourceType, item: KeyValue) -> bool:
+    async def _is_readable(self, served: ResourceType, record: KeyValue) -> bool:
         try:
-            entry = self._caches.entry_of(item, versions.stored_as(served))
+            entry = self._caches.entry_of(record, versions.stored_as(served))
             # Convert it only to see whether that fails. `run_decision` calls a conversion webhook
             # if one is needed.
             await run_decision(partial(versions.json_of, entry, served))

@@ -48,9 +48,9 @@ class Review:
         self._stages = chain.of(attributes.verb, resource, attributes.subresource)
         self._create_stages = chain.of("create", resource) if may_create else _NO_PLUGINS
         self.has_mutation = bool(self._stages.mutating or self._create_stages.mutating)
-        self._admitted: Json | None = None
+        self._mutated_object: Json | None = None
         """The result of mutating admission, until the decision takes it."""
-        self._decided: Attributes | None = None
+        self._decided_attributes: Attributes | None = None
         """The attributes of the last decision, for validating admission."""
 
     def mutation(
@@ -61,7 +61,7 @@ class Review:
             return None
 
         async def mutate(stored: Json | None) -> None:
-            self._admitted = None
+            self._mutated_object = None
             old = None
             if stored is not None:
                 # Plugins must see the old object in the request's API version.
@@ -77,15 +77,15 @@ class Review:
                 await stages.admit(dataclasses.replace(attributes, old=old, new=new))
                 if not is_scale:  # what the plugins added needs defaults too
                     strategies.of(self._served).default_update(new, old or {})
-                self._admitted = new
+                self._mutated_object = new
 
         return mutate
 
     def take_desired(self, old: Json | None, requested_object: RequestedObject) -> Json:
         """Return the desired object, after mutating admission."""
-        admitted = self._admitted
-        self._admitted = None
-        return requested_object(old) if admitted is None else admitted
+        mutated_object = self._mutated_object
+        self._mutated_object = None
+        return requested_object(old) if mutated_object is None else mutated_object
 
     @property
     def validation(self) -> Callable[[], Awaitable[None]] | None:
@@ -96,16 +96,16 @@ class Review:
         """Record the decision for validation; `new` is None for a delete."""
         if self._stages or self._create_stages:
             _, attributes = self._stages_for(old)
-            self._decided = dataclasses.replace(attributes, old=old, new=new)
+            self._decided_attributes = dataclasses.replace(attributes, old=old, new=new)
 
     async def _validate(self) -> None:
-        if self._decided is None:
+        if self._decided_attributes is None:
             return
         self._attributes.charge.end()  # an earlier attempt may still hold the quota lock
-        stages, _ = self._stages_for(self._decided.old)
-        if self._decided.verb == "delete":  # mutating plugins may reject a delete too
-            await stages.admit(self._decided)
-        await stages.validate(self._decided)
+        stages, _ = self._stages_for(self._decided_attributes.old)
+        if self._decided_attributes.verb == "delete":  # mutating plugins may reject a delete too
+            await stages.admit(self._decided_attributes)
+        await stages.validate(self._decided_attributes)
 
     def _stages_for(self, old: Json | None) -> tuple[Stages, Attributes]:
         """Return the plugins and attributes: those of a create if no object is stored."""

@@ -44,15 +44,21 @@ class TemplateCache:
             return None
         if body.repeated:  # the JSON may have duplicate fields, which only the full path reports
             return None
-        text = object_templates.without_name(body.text, trees.name_of(body.tree))
+        nameless_json = object_templates.without_name(body.text, trees.name_of(body.tree))
         # `is_repeated` records the body, and says whether an earlier request had the same one.
-        if text is None or not self._templates.is_repeated(text):
+        if nameless_json is None or not self._templates.is_repeated(nameless_json):
             return None
         attributes = create_attributes(body.tree, resource, namespace, options)
         admission_key = self._admission.of("create", resource).cache_key(attributes)
         if admission_key is None:  # some admission plugin must see every request
             return None
-        return (resource, namespace, options.manager, options.validation, admission_key), text
+        return (
+            resource,
+            namespace,
+            options.manager,
+            options.validation,
+            admission_key,
+        ), nameless_json
 
     async def create(
         self,
@@ -69,7 +75,8 @@ class TemplateCache:
         template = self._templates.get(key)
         if template is None:
             return None
-        given_name = name = trees.name_of(body.tree)
+        given_name = trees.name_of(body.tree)
+        name = given_name
         if not given_name:
             prefix = trees.text(body.tree, "metadata.generateName")
             name = names.generated(prefix, self._ids.suffix(names.GENERATED_SUFFIX_LENGTH))
@@ -77,8 +84,8 @@ class TemplateCache:
             if name_errors:
                 return None
         resource = served.resource
-        time = timestamps.format(self._clock.now())
-        encoded = template.instantiate(name, self._ids.uid(), time)
+        now_text = timestamps.format(self._clock.now())
+        encoded = template.instantiate(name, self._ids.uid(), now_text)
         # `Store` is the decision to store an object. Given the encoded value, it needs only
         # the metadata in `tree`.
         store = Store(tree={"metadata": {"name": name}}, value=encoded)
@@ -101,8 +108,8 @@ class TemplateCache:
 
     def forget(self, body: RequestBody) -> None:
         """Forget an invalid object, so that the next identical request is audited the same way."""
-        if text := object_templates.without_name(body.text, trees.name_of(body.tree)):
-            self._templates.forget(text)
+        if nameless_json := object_templates.without_name(body.text, trees.name_of(body.tree)):
+            self._templates.forget(nameless_json)
 
     def keep(self, key: object_templates.Key, written: Written) -> None:
         """Store a created object as a template."""

@@ -40,7 +40,7 @@ from .charge import Charge
 from .decision_runner import run_decision
 from .namespaces import NAMESPACES, check_open, is_certainly_active
 
-RETRY_S = 34.0
+RETRY_TIMEOUT_S = 34.0
 """How long a write is retried on conflicts. Source: requestTimeoutUpperBound."""
 _ENDPOINTS = Resource("", "v1", "Endpoints", "endpoints", namespaced=True)
 
@@ -82,7 +82,7 @@ class Outcome:
 
 
 @dataclass(slots=True)
-class _Observed:
+class _ObservedState:
     """The state that a write has observed so far."""
 
     resource: Resource
@@ -94,9 +94,8 @@ class _Observed:
     """The object; None if it does not exist."""
     namespace_entry: Entry | None = None
     """The object's namespace, if it has one."""
-    is_live: bool = False
-    """Whether the state was read from the store, not only from the cache."""
-    taken: set[str] = field(default_factory=set)
+    is_from_store: bool = False
+    taken_claims: set[str] = field(default_factory=set)
     """The store keys of cluster IPs and node ports that other Services turned out to hold."""
 
     def revisions(self) -> tuple[int, int]:
@@ -141,28 +140,30 @@ class Transactor:
         state = self._read_cache(resource, namespace, name)
         if dry_run:
             await self._refresh_from_store(state)
-        now = asyncio.get_running_loop().time
-        deadline_s = now() + RETRY_S
-        while now() < deadline_s:
+        now_s = asyncio.get_running_loop().time
+        deadline_s = now_s() + RETRY_TIMEOUT_S
+        while now_s() < deadline_s:
             try:
                 decision = await _make_decision(decide, prepare, state.entry)
                 if review is not None:
                     await review()
-                unchanged = state.entry if isinstance(decision, Leave) else None
+                unchanged_entry = state.entry if isinstance(decision, Leave) else None
                 # Even an unchanged object is rewritten if its encryption key is outdated.
-                if unchanged is not None and await self._etcd.is_stale(state.key):
-                    decision = Store(unchanged.tree())
+                if unchanged_entry is not None and await self._etcd.is_stale(state.key):
+                    decision = Store(unchanged_entry.tree())
                 transaction = self._build_transaction(state, decision, dry_run)
                 if charge is not None:
                     _add_charge(transaction, charge)
             except ApiError as error:
-                if await self._refresh_from_store(state):
-                    continue  # the error came from a stale cache
+                was_cache_stale = await self._refresh_from_store(state)
+                if was_cache_stale:
+                    continue
                 if isinstance(error, AlreadyExists) and state.namespace_key:
                     _check_namespace(state, name)  # as in Kubernetes, this error comes first
                 raise
             if isinstance(decision, Leave):
-                if await self._refresh_from_store(state):
+                was_cache_stale = await self._refresh_from_store(state)
+                if was_cache_stale:
                     continue
                 assert state.entry is not None
                 return Outcome(state.entry.raw)
@@ -175,14 +176,14 @@ class Transactor:
                 self._leases.forget()  # the next attempt gets a new lease
                 continue
             if revision := _committed_revision(state, transaction, reply):
-                self._caches.lag.record_write(revision, now_s=now())
+                self._caches.lag.record_write(revision, now_s=now_s())
                 if charge is not None:
                     charge.report_commit(revision)
                 # If the object configures the API server, wait until all its processes have it.
                 await self._worker.committed(resource.group, revision)
                 return _outcome(state, decision, transaction, revision)
             assert isinstance(reply, Refused)
-            self._observe_failure(state, reply)
+            self._observe_refusal(state, reply)
             if charge is not None:
                 charge.report_refusal(reply.current)
         raise errors.conflict(resource, name, "too many concurrent writes to the object")
@@ -211,59 +212,65 @@ class Transactor:
         """
         if _needs_allocation(resource):
             new = orjson.loads(orjson.dumps(new))
-            self.allocation.allocate(old, new, *self._claims(), dry_run=dry_run)
+            self.allocation.allocate(old, new, *self._cached_claims(), dry_run=dry_run)
         return new
 
-    def _claims(self) -> tuple[Container[str], ...]:
+    def _cached_claims(self) -> tuple[Container[str], ...]:
         """Return the store keys of the allocated node ports and cluster IPs, as cached."""
         return self._caches.claims, self._caches.of(IP_ADDRESSES)
 
     async def _read_from_store(self, resource: Resource, key: str) -> Entry | None:
         """Read an object from the store, bypassing the cache."""
-        return self._entry(resource, await self._etcd.get(key))
+        return self._entry_of(resource, await self._etcd.get(key))
 
-    def _read_cache(self, resource: Resource, namespace: str, name: str) -> _Observed:
+    def _read_cache(self, resource: Resource, namespace: str, name: str) -> _ObservedState:
         namespace_key = paths.key(NAMESPACES, "", namespace) if namespace else ""
-        state = _Observed(resource, namespace, paths.key(resource, namespace, name), namespace_key)
+        state = _ObservedState(
+            resource,
+            namespace,
+            key=paths.key(resource, namespace, name),
+            namespace_key=namespace_key,
+        )
         state.entry = self._caches.of(resource).get(state.key)
         if state.namespace_key:
             state.namespace_entry = self._caches.of(NAMESPACES).get(state.namespace_key)
         return state
 
-    async def _refresh_from_store(self, state: _Observed) -> bool:
+    async def _refresh_from_store(self, state: _ObservedState) -> bool:
         """Re-read from the store, at most once per write; return whether anything changed."""
-        if state.is_live:
+        if state.is_from_store:
             return False
-        before = state.revisions()
-        has_advanced = False
+        old_revisions = state.revisions()
+        have_caches_advanced = False
         if _needs_allocation(state.resource):  # a ClusterIP or NodePort may have been released
-            before_sync = self._caches.revision
-            has_advanced = await self._caches.catch_up() != before_sync
+            old_cache_revision = self._caches.revision
+            have_caches_advanced = await self._caches.catch_up() != old_cache_revision
         state.entry = await self._read_from_store(state.resource, state.key)
         if state.namespace_key:
             state.namespace_entry = await self._read_from_store(NAMESPACES, state.namespace_key)
-        state.is_live = True
-        return has_advanced or state.revisions() != before
+        state.is_from_store = True
+        return have_caches_advanced or state.revisions() != old_revisions
 
-    def _observe_failure(self, state: _Observed, response: Refused) -> None:
+    def _observe_refusal(self, state: _ObservedState, refusal: Refused) -> None:
         """Update the observed state from a failed transaction."""
-        for key, item in response.current.items():
+        for key, record in refusal.current.items():
             if key == state.key:
-                state.entry = self._entry(state.resource, item)
+                state.entry = self._entry_of(state.resource, record)
             elif key == state.namespace_key:
-                state.namespace_entry = self._entry(NAMESPACES, item)
-            elif item is not None:
-                state.taken.add(key)
+                state.namespace_entry = self._entry_of(NAMESPACES, record)
+            elif record is not None:
+                state.taken_claims.add(key)
 
     def _build_transaction(
-        self, state: _Observed, decision: Decision, dry_run: bool
+        self, state: _ObservedState, decision: Decision, dry_run: bool
     ) -> Transaction:
         """Build the transaction for a decision, guarded by the revisions that it was based on."""
         transaction = Transaction(guards={state.key: state.entry.revision if state.entry else 0})
         if isinstance(decision, Leave):
             return transaction
         new = decision.tree if isinstance(decision, Store) else None
-        if state.entry is None and state.namespace_key:
+        is_create = state.entry is None
+        if is_create and state.namespace_key:
             # A create is also guarded by its namespace, which must not start terminating meanwhile.
             _check_namespace(state, trees.name_of(new))
             assert state.namespace_entry is not None
@@ -273,7 +280,7 @@ class Transactor:
             # Allocate on a copy: the result may turn out to be taken, and the decision is reused.
             new = None if new is None else orjson.loads(orjson.dumps(new))
             self.allocation.extend(
-                transaction, old, new, *self._claims(), state.taken, dry_run=dry_run
+                transaction, old, new, *self._cached_claims(), state.taken_claims, dry_run=dry_run
             )
             if new is None:
                 self._add_endpoints_deletion(transaction, state.namespace, trees.name_of(old))
@@ -292,12 +299,12 @@ class Transactor:
         if not has_finalizers:
             transaction.deletes.append(key)
 
-    def _entry(self, resource: Resource, item: KeyValue | None) -> Entry | None:
+    def _entry_of(self, resource: Resource, record: KeyValue | None) -> Entry | None:
         """Convert a stored value to a cache entry. Raises StorageReadError."""
-        return None if item is None else self._caches.entry_of(item, resource)
+        return None if record is None else self._caches.entry_of(record, resource)
 
 
-def _check_namespace(state: _Observed, name: str) -> None:
+def _check_namespace(state: _ObservedState, name: str) -> None:
     """Raise NotFound or Forbidden unless the namespace accepts new objects."""
     entry = state.namespace_entry
     if entry is None or not is_certainly_active(entry.raw):
@@ -306,9 +313,9 @@ def _check_namespace(state: _Observed, name: str) -> None:
 
 def _add_charge(transaction: Transaction, charge: Charge) -> None:
     """Add the quota updates to the transaction, guarded by their revisions."""
-    for key, item in charge.updates.items():
-        transaction.guards[key] = item.revision
-        transaction.puts[key] = item.value
+    for key, record in charge.updates.items():
+        transaction.guards[key] = record.revision
+        transaction.puts[key] = record.value
 
 
 def _needs_allocation(resource: Resource) -> bool:
@@ -317,7 +324,7 @@ def _needs_allocation(resource: Resource) -> bool:
 
 
 def _committed_revision(
-    state: _Observed, transaction: Transaction, reply: Committed | Refused
+    state: _ObservedState, transaction: Transaction, reply: Committed | Refused
 ) -> int:
     """Return the revision at which the transaction committed; 0 if it did not. Raises Timeout.
 
@@ -329,13 +336,15 @@ def _committed_revision(
     return _earlier_commit_revision(state, transaction, reply) if reply.is_doubtful else 0
 
 
-def _earlier_commit_revision(state: _Observed, transaction: Transaction, response: Refused) -> int:
+def _earlier_commit_revision(
+    state: _ObservedState, transaction: Transaction, refusal: Refused
+) -> int:
     """Return the revision at which an earlier attempt created the object; 0 if none did.
 
     The object may have changed since. Raises Timeout for an update: it is unknown whether the
     earlier attempt committed, and repeating it might apply it twice.
     """
-    record = response.current.get(state.key)
+    record = refusal.current.get(state.key)
     if state.entry is not None:
         if record is not None and record.revision == state.entry.revision:
             return 0  # the object is unchanged, so another guard has failed
@@ -370,7 +379,7 @@ async def _make_decision(decide: Decide, prepare: Prepare | None, entry: Entry |
 
 
 def _outcome(
-    state: _Observed, decision: Decision, transaction: Transaction, revision: int
+    state: _ObservedState, decision: Decision, transaction: Transaction, revision: int
 ) -> Outcome:
     """Return the outcome at a revision; 0 is a dry run, which keeps the resourceVersion."""
     if isinstance(decision, Remove):

@@ -114,18 +114,18 @@ class Update:
             )
         return new
 
-    def decide(self, old: Json | None) -> Decision:
+    def decide(self, stored_old: Json | None) -> Decision:
         """Decide what to do with the stored object. Input and result are in the storage version."""
         served = self._served
-        version = trees.text(old, "metadata.resourceVersion")
-        if version in self._awaiting_conversion:  # see the end of this method
-            return Store(versions.to_storage(self._awaiting_conversion[version], served))
-        current = None if old is None else versions.from_storage(old, served)
+        old_version = trees.text(stored_old, "metadata.resourceVersion")
+        if old_version in self._awaiting_conversion:  # an earlier call needed a conversion webhook
+            return Store(versions.to_storage(self._awaiting_conversion[old_version], served))
+        current = None if stored_old is None else versions.from_storage(stored_old, served)
         # This takes the result of mutating admission if that has run, and otherwise calls
         # `requested_object`.
         desired = self._review.take_desired(current, self.requested_object)
         decision = self._decide_in_served_version(current, desired)
-        if isinstance(decision, Leave) and current and versions.needs_migration(old, served):
+        if isinstance(decision, Leave) and current and versions.needs_migration(stored_old, served):
             decision = Store(current)  # rewrite it in the CRD's current storage version
 
         if isinstance(decision, Store):
@@ -150,10 +150,10 @@ class Update:
 
         # If `to_storage` needs a conversion webhook, it raises MissingInput, and this method is
         # called again after the webhook has responded. That call must convert the same object.
-        self._awaiting_conversion[version] = new
-        stored = versions.to_storage(new, served)
-        del self._awaiting_conversion[version]
-        return Store(stored)
+        self._awaiting_conversion[old_version] = new
+        stored_new = versions.to_storage(new, served)
+        del self._awaiting_conversion[old_version]
+        return Store(stored_new)
 
     def _decide_in_served_version(self, old: Json | None, new: Json) -> Decision:
         """Check the preconditions, validate and decide, all in the client's API version."""

@@ -46,7 +46,7 @@ _CONTEXT_BYTES = 24 << 10
 _CONTEXT_BYTES_PER_CHAR = 4
 """The estimated memory of a TLS context: a fixed part, plus this per character of its CAs."""
 JSON_TYPE = "application/json"
-AGENT = "kube-apiserver-admission"
+USER_AGENT = "kube-apiserver-admission"
 _UNREACHABLE_PREFIX = "error trying to reach service: "
 """Kubernetes' prefix for a failed proxy request, which the error of a webhook call lacks."""
 _REFUSAL_PHRASES = ("Connect call failed", "Connection refused", diagnosed_messages.NO_POD_ADDRESS)
@@ -54,9 +54,9 @@ _REFUSAL_PHRASES = ("Connect call failed", "Connection refused", diagnosed_messa
 
 The text must be searched because an error that a node agent relays has no errno.
 """
-_EXPIRED = (9, 10)
+_EXPIRED_VERIFY_CODES = (9, 10)
 """OpenSSL verify codes: the certificate is not yet valid, or has expired."""
-_HOSTNAME_MISMATCH = (62, 64)
+_HOSTNAME_MISMATCH_VERIFY_CODES = (62, 64)
 """OpenSSL verify codes: the certificate is for another host name, or another IP address."""
 
 
@@ -82,15 +82,15 @@ class Calls:
         identity: Identity | None,
     ) -> Json:
         """Post JSON to a webhook and return its JSON response. Raises ApiError."""
-        location = _location(client_config)
+        location = _parse_location(client_config)
         payload = body if isinstance(body, bytes) else orjson.dumps(body)
-        fields = [
+        headers = [
             ("Accept", f"{JSON_TYPE}, */*"),
             ("Content-Type", JSON_TYPE),
             ("Content-Length", str(len(payload))),
         ]
         # The target is the URL's path, with the timeout as a query parameter.
-        call = Call("POST", location.target(math.ceil(timeout_s)), fields, payload)
+        call = Call("POST", location.target(math.ceil(timeout_s)), headers, payload)
         response = await self._send(
             location, client_config, call, timeout_s, identity or Identity()
         )
@@ -101,7 +101,9 @@ class Calls:
     ) -> WebhookResponse:
         """GET a path and return the response, whatever its status. Raises Unavailable."""
         call = Call("GET", target, [("Accept", accept)])
-        return await self._send(_location(client_config), client_config, call, timeout_s, identity)
+        return await self._send(
+            _parse_location(client_config), client_config, call, timeout_s, identity
+        )
 
     async def close(self) -> None:
         await self._connections.close()
@@ -115,9 +117,9 @@ class Calls:
         identity: Identity,
     ) -> WebhookResponse:
         """Send a request and return the response. Raises Unavailable with the reason."""
-        fields = [
+        headers = [
             ("Host", location.authority),
-            ("User-Agent", AGENT),
+            ("User-Agent", USER_AGENT),
             *call.fields,
             *identity.headers,
         ]
@@ -128,14 +130,14 @@ class Calls:
                     location, client_config.get("caBundle") or "", identity
                 )
                 address = f"{connection_key.upstream.host}:{connection_key.upstream.port}"
-                return await self._connections.send(connection_key, replace(call, fields=fields))
+                return await self._connections.send(connection_key, replace(call, fields=headers))
         except (OSError, Disconnected, ApiError) as error:
             url = f"{location.scheme}://{location.authority}{call.target}"
             text = f'{call.method.title()} "{url}": {reason(error, address)}'
             raise Unavailable(text) from None
 
     def _connection_key(
-        self, location: WebhookEndpoint, bundle: str, identity: Identity
+        self, location: WebhookEndpoint, ca_bundle: str, identity: Identity
     ) -> ConnectionKey:
         """Resolve a webhook's backend and TLS settings. Raises ApiError, OSError."""
         upstream = Upstream(location.scheme, location.host, location.port)
@@ -147,8 +149,8 @@ class Calls:
             else:
                 upstream = self._ready_endpoint(service, location)
                 is_external = False
-        tls = _tls(identity, bundle) if location.scheme == HTTPS else None
-        return ConnectionKey(upstream, is_external, location.host, tls)
+        tls = _tls_context(identity, ca_bundle) if location.scheme == HTTPS else None
+        return ConnectionKey(upstream, is_external=is_external, server_name=location.host, tls=tls)
 
     def _service(self, location: WebhookEndpoint) -> Json:
         key = paths.key(SERVICES, location.namespace, location.service)
@@ -169,14 +171,14 @@ class Calls:
         return self._rng.choice(ready)
 
 
-def _location(client_config: Json) -> WebhookEndpoint:
+def _parse_location(client_config: Json) -> WebhookEndpoint:
     try:
         return endpoint_of(client_config)
     except ValueError as error:
         raise Unavailable(str(error)) from None
 
 
-_contexts: BoundedCache[tuple[Identity, str], PeerTls] = BoundedCache(CONTEXTS_BYTES_MAX)
+_tls_contexts: BoundedCache[tuple[Identity, str], PeerTls] = BoundedCache(CONTEXTS_BYTES_MAX)
 """The TLS contexts by identity and CA bundle.
 
 Connections are pooled by context, so evicting a context causes new handshakes. That is why the
@@ -184,15 +186,15 @@ contexts do not share a cache with other values.
 """
 
 
-def _tls(identity: Identity, bundle: str) -> PeerTls:
-    if (tls := _contexts.get((identity, bundle))) is not None:
+def _tls_context(identity: Identity, ca_bundle: str) -> PeerTls:
+    if (tls := _tls_contexts.get((identity, ca_bundle))) is not None:
         return tls
     try:
-        tls = identity.tls(base64.b64decode(bundle))
+        tls = identity.tls(base64.b64decode(ca_bundle))
     except ssl.SSLError as error:
         raise Unavailable(str(error)) from None
-    size = _CONTEXT_BYTES + _CONTEXT_BYTES_PER_CHAR * len(bundle)
-    return _contexts.put((identity, bundle), tls, size)
+    size = _CONTEXT_BYTES + _CONTEXT_BYTES_PER_CHAR * len(ca_bundle)
+    return _tls_contexts.put((identity, ca_bundle), tls, size)
 
 
 @memoized
@@ -226,11 +228,11 @@ def reason(error: Exception, address: str) -> str:
 
 
 def _verify_message(error: ssl.SSLCertVerificationError) -> str:
-    if error.verify_code in _EXPIRED:
+    if error.verify_code in _EXPIRED_VERIFY_CODES:
         return "certificate has expired or is not yet valid"
-    if error.verify_code in _HOSTNAME_MISMATCH:
-        _, _, names = error.verify_message.partition("not valid for ")
-        name = names.strip("'.")
+    if error.verify_code in _HOSTNAME_MISMATCH_VERIFY_CODES:
+        _, _, quoted_name = error.verify_message.partition("not valid for ")
+        name = quoted_name.strip("'.")
         return f"certificate is not valid for {name}"
     if error.verify_code == WRONG_USAGE:
         return "certificate specifies an incompatible key usage"

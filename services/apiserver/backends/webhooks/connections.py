@@ -82,11 +82,12 @@ class PooledConnection:
         self.has_response = False
         """Whether the server began to respond to the last request."""
         self._pipe = pipe
-        self._stack = stack
+        self._exit_stack = stack
 
     async def send(self, call: Call) -> WebhookResponse:
         """Send a request and return the response. Raises Unavailable, Disconnected."""
-        self.is_reusable = self.has_response = False
+        self.is_reusable = False
+        self.has_response = False
         exchange = Exchange(self._pipe, call.method)
         try:
             await exchange.send_request(call.target, call.fields, call.body)
@@ -106,7 +107,7 @@ class PooledConnection:
         return WebhookResponse(head.status, content_type, b"".join(chunks))
 
     async def close(self) -> None:
-        await self._stack.aclose()
+        await self._exit_stack.aclose()
 
 
 class Connections:
@@ -121,12 +122,13 @@ class Connections:
     async def send(self, destination: ConnectionKey, call: Call) -> WebhookResponse:
         """Send a request on an idle or new connection. Raises OSError, Disconnected, ApiError."""
         while True:
-            connection = self._take(destination) or await self._connect(destination)
+            connection = self._take_idle(destination) or await self._connect(destination)
             try:
                 return await connection.send(call)
             except (Disconnected, Unavailable):
-                # Retry only if the server seems to have closed the connection while it was idle.
-                if connection.has_response or not connection.was_pooled:
+                # A server may close an idle connection at any time. Only that is worth a retry.
+                was_closed_while_idle = connection.was_pooled and not connection.has_response
+                if not was_closed_while_idle:
                     raise
             finally:
                 await self._release(connection)
@@ -137,11 +139,11 @@ class Connections:
             _, connection = self._idle.popitem()
             await connection.close()
 
-    def _take(self, destination: ConnectionKey) -> PooledConnection | None:
+    def _take_idle(self, destination: ConnectionKey) -> PooledConnection | None:
         """Return the most recently used idle connection to a destination."""
-        for key in reversed(self._idle):
-            if self._idle[key].destination == destination:
-                return self._idle.pop(key)
+        for connection_id in reversed(self._idle):
+            if self._idle[connection_id].destination == destination:
+                return self._idle.pop(connection_id)
         return None
 
     async def _connect(self, destination: ConnectionKey) -> PooledConnection:
@@ -155,7 +157,8 @@ class Connections:
 
         stack = AsyncExitStack()
         opening = dial() if tls is None else connect_tls(dial, tls, destination.server_name)
-        return PooledConnection(destination, await stack.enter_async_context(opening), stack)
+        pipe = await stack.enter_async_context(opening)
+        return PooledConnection(destination, pipe, stack)
 
     async def _release(self, connection: PooledConnection) -> None:
         """Pool or close a connection, and close idle ones that are too old or too many."""

@@ -53,7 +53,7 @@ CheckInputs = tuple[object, ...]
 
 
 @dataclass(slots=True)
-class _State:
+class _CheckState:
     """The check state of one extension API server."""
 
     inputs: CheckInputs
@@ -67,34 +67,35 @@ class ExtensionServers:
 
     def __init__(self, parts: Parts) -> None:
         self._registry = parts.registry
-        self._caches = caches = parts.caches
+        self._caches = parts.caches
         self._webhooks = parts.webhooks
         self._clock = parts.clock
         self._rng = parts.rng
         self._tls = parts.tls
-        self._outages = parts.outages
+        self._outage_counts = parts.outages
         """How often each APIService has become unavailable, by its name and the reason."""
         self._update_discovery = parts.documents.describe
         # The API server calls this to include the extension servers in its own OpenAPI v2 document.
         parts.documents.swaggers = self.swaggers
         resource_path = (API_SERVICES.group, API_SERVICES.version, API_SERVICES.plural)
         self._apiservice_resource = parts.resources.find(*resource_path)
-        self._states: dict[str, _State] = {}
+        self._check_states: dict[str, _CheckState] = {}
         self._discoveries: dict[str, GroupVersionDiscovery] = {}
         self._swaggers: dict[str, tuple[float, Json]] = {}
         """The fetch time and content of each server's /openapi/v2, which few clients ask for."""
         self._wake = asyncio.Event()
         self._wake.set()
-        caches.of(API_SERVICES).listen(self._wake.set)
+        self._caches.of(API_SERVICES).listen(self._wake.set)
         for resource in (SERVICES, SLICES):
-            caches.of(resource).listen(self._on_service_change)
+            self._caches.of(resource).listen(self._on_service_change)
 
     async def run(self) -> None:
         """Check the servers that are due, until cancelled."""
         while True:
             now_s = self._clock.monotonic_s()
             wait_s = min(
-                (state.due_s - now_s for state in self._states.values()), default=CHECK_INTERVAL_S
+                (state.due_s - now_s for state in self._check_states.values()),
+                default=CHECK_INTERVAL_S,
             )
             try:
                 async with asyncio.timeout(max(wait_s, DEBOUNCE_S)):
@@ -117,7 +118,7 @@ class ExtensionServers:
             fetched_s, document = self._swaggers.get(name, (-SWAGGER_TTL_S, {}))
             if now_s - fetched_s >= SWAGGER_TTL_S:
                 spec = trees.members(entry.tree(), "spec")
-                document = await self._get_optional(spec, "/openapi/v2", descriptions.SWAGGER)
+                document = await self._get_json_or_empty(spec, "/openapi/v2", descriptions.SWAGGER)
                 self._swaggers[name] = now_s, document
             if document:
                 documents[discovery.root] = document
@@ -125,35 +126,38 @@ class ExtensionServers:
 
     def _on_service_change(self) -> None:
         """Wake the loop after a Service changed, since it may back an APIService."""
-        if self._states:
+        if self._check_states:
             self._wake.set()
 
     async def _check_due(self) -> None:
         """Forget the deleted APIServices, and check those that have changed or are due."""
         entries = self._caches.of(API_SERVICES).select(paths.prefix(API_SERVICES), Selection())
-        remote = {}
+        remote_apiservices = {}
         for entry in entries:
-            tree = entry.tree()
-            if trees.at(tree, "spec.service") is not None:
-                remote[entry.name] = tree
-        for name in [name for name in self._states if name not in remote]:
-            del self._states[name]
+            apiservice = entry.tree()
+            if trees.at(apiservice, "spec.service") is not None:
+                remote_apiservices[entry.name] = apiservice
+        for name in [name for name in self._check_states if name not in remote_apiservices]:
+            del self._check_states[name]
             self._discoveries.pop(name, None)
             self._swaggers.pop(name, None)
             self._update_discovery(name, None)
-        for name, reason in list(self._outages):
-            if name not in remote:
-                del self._outages[name, reason]
+        for name, reason in list(self._outage_counts):
+            if name not in remote_apiservices:
+                del self._outage_counts[name, reason]
         now_s = self._clock.monotonic_s()
         async with TaskGroup() as tasks:
-            for name, tree in remote.items():
-                inputs = self._inputs(tree)
-                state = self._states.get(name)
+            for name, apiservice in remote_apiservices.items():
+                inputs = self._check_inputs(apiservice)
+                state = self._check_states.get(name)
                 is_due = state is None or state.inputs != inputs or state.due_s <= now_s
-                if is_due or self._is_overwritten(tree):
+                if is_due or self._has_wrong_condition(apiservice):
+                    # The backoff starts over when the inputs change.
                     failures = state.failures if state is not None and state.inputs == inputs else 0
-                    self._states[name] = _State(inputs, now_s + CHECK_INTERVAL_S, failures)
-                    tasks.create_task(self._check(name, tree), name=f"check-{name}")
+                    self._check_states[name] = _CheckState(
+                        inputs, due_s=now_s + CHECK_INTERVAL_S, failures=failures
+                    )
+                    tasks.create_task(self._check(name, apiservice), name=f"check-{name}")
 
     def _service_and_slices(self, apiservice: Json) -> tuple[Json | None, list[Json]]:
         """Return the service and its EndpointSlices."""
@@ -166,7 +170,7 @@ class ExtensionServers:
         slices = self._caches.of(SLICES).select(prefix, selection)
         return None if service is None else service.tree(), [entry.tree() for entry in slices]
 
-    def _is_overwritten(self, apiservice: Json) -> bool:
+    def _has_wrong_condition(self, apiservice: Json) -> bool:
         """Return whether the stored condition is missing, or contradicts the Service's state.
 
         Someone else may have overwritten it, so the server must be checked again.
@@ -178,7 +182,7 @@ class ExtensionServers:
         # `with_condition` returns None if the APIService already has this condition.
         return conditions.with_condition(apiservice, failure, self._clock.now()) is not None
 
-    def _inputs(self, apiservice: Json) -> CheckInputs:
+    def _check_inputs(self, apiservice: Json) -> CheckInputs:
         service, slices = self._service_and_slices(apiservice)
         versions = [trees.text(tree, "metadata.resourceVersion") for tree in slices]
         resource_version = trees.text(service, "metadata.resourceVersion")
@@ -191,25 +195,29 @@ class ExtensionServers:
         """
         spec = trees.members(apiservice, "spec")
         condition = conditions.check_service(spec["service"], *self._service_and_slices(apiservice))
-        before = self._discoveries.get(name)
+        old_discovery = self._discoveries.get(name)
         discovery = GroupVersionDiscovery(
             group=spec.get("group") or "",
             version=spec["version"],
             group_priority=spec["groupPriorityMinimum"],
             version_priority=spec["versionPriority"],
         )
-        if before is not None:  # if the check fails, the old discovery stays, marked as stale
-            discovery = replace(discovery, resources=before.resources, openapi=before.openapi)
+        if (
+            old_discovery is not None
+        ):  # if the check fails, the old discovery stays, marked as stale
+            discovery = replace(
+                discovery, resources=old_discovery.resources, openapi=old_discovery.openapi
+            )
         if condition is None:  # the Service and its endpoints are in order, so ask the server
             try:
                 discovery = await self._discover(spec, discovery)
                 condition = conditions.PASSED
             except ApiError as error:
                 condition = conditions.discovery_failed(error.message)
-        if discovery != before:
+        if discovery != old_discovery:
             self._discoveries[name] = discovery
             self._update_discovery(name, discovery)
-        state = self._states.get(name)
+        state = self._check_states.get(name)
         if state is not None and condition.status != "True":
             state.failures += 1
             wait_s = delay_s(
@@ -222,23 +230,27 @@ class ExtensionServers:
         self, spec: Json, discovery: GroupVersionDiscovery
     ) -> GroupVersionDiscovery:
         """Fetch a server's discovery information for one version. Raises ApiError."""
-        listing = await self._get(spec, f"/{discovery.root}", JSON_TYPE)
-        groups = await self._get_optional(
+        resource_list = await self._get(spec, f"/{discovery.root}", JSON_TYPE)
+        group_list = await self._get_json_or_empty(
             spec, "/apis", descriptions.GROUP_LIST, descriptions.ACCEPT
         )
-        index = await self._get_optional(spec, "/openapi/v3", descriptions.OPENAPI_INDEX)
-        discovery = replace(discovery, openapi=descriptions.schema_of(index, discovery.root))
+        openapi_index = await self._get_json_or_empty(
+            spec, "/openapi/v3", descriptions.OPENAPI_INDEX
+        )
+        discovery = replace(
+            discovery, openapi=descriptions.schema_of(openapi_index, discovery.root)
+        )
         try:
-            if groups.get("kind") == descriptions.AGGREGATED:
-                resources = descriptions.of_version(groups, discovery.group, discovery.version)
+            if group_list.get("kind") == descriptions.AGGREGATED:
+                resources = descriptions.of_version(group_list, discovery.group, discovery.version)
             else:
-                resources = descriptions.of_list(orjson.loads(listing))
+                resources = descriptions.of_list(orjson.loads(resource_list))
         except ValueError as error:  # the server is available, but its discovery is stale
             log.warning("invalid discovery document", path=discovery.root, why=str(error))
             return discovery
         return replace(discovery, resources=resources, is_current=True)
 
-    async def _get_optional(
+    async def _get_json_or_empty(
         self, spec: Json, path: str, shape: object, accept: str = JSON_TYPE
     ) -> Json:
         """Fetch a JSON document; return {} if the server has none, or an invalid one.
@@ -291,7 +303,7 @@ class ExtensionServers:
             log.info("cannot update the APIService condition", name=name, why=error.message)
         else:
             if was_available and condition.status != "True":
-                self._outages[name, condition.reason] += 1
+                self._outage_counts[name, condition.reason] += 1
             log.info(
                 "APIService availability changed",
                 name=name,

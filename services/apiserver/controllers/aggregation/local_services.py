@@ -51,7 +51,9 @@ class LocalServices:
         self._caches = caches
         self._clock = clock
         self._ids = ids
-        self._served = resources.find(API_SERVICES.group, API_SERVICES.version, API_SERVICES.plural)
+        self._apiservice_type = resources.find(
+            API_SERVICES.group, API_SERVICES.version, API_SERVICES.plural
+        )
         self.has_remote = asyncio.Event()
         """Set once an APIService points to an extension API server."""
         self._wake = asyncio.Event()
@@ -78,13 +80,13 @@ class LocalServices:
         for tree in changes.status_updates:
             name = trees.name_of(tree)
             await self._registry.update(
-                self._served, "", name, tree, Options(), subresource="status"
+                self._apiservice_type, "", name, tree, Options(), subresource="status"
             )
         for name in changes.obsolete:
-            await self._registry.delete_if_exists(self._served, "", name, {})
+            await self._registry.delete_if_exists(self._apiservice_type, "", name, {})
 
     def _stored_form(self, desired: Json) -> Json:
         """Complete a new APIService as a create would, since the transactor stores it as it is."""
-        tree = complete_object(self._served, desired)
+        tree = complete_object(self._apiservice_type, desired)
         meta.prepare_metadata_for_create(tree, API_SERVICES, "", self._clock.now(), self._ids)
         return tree

@@ -4,9 +4,9 @@
 other methods add to it as the request proceeds, and do nothing if there is none. The event is
 written to the backends at each stage: RequestReceived, ResponseStarted and ResponseComplete.
 
-The policy gives each event a level, and the levels are ordered: from `REQUEST` on, the request body
-is logged, and at `RESPONSE` the response body too. In the parameters, `access` holds the request's
-authorization attributes (verb, resource, name), and `version` is the resource's API version.
+The policy gives each event a level, and the levels are ordered: from `REQUEST_LEVEL` on, the
+request body is logged, and at `RESPONSE_LEVEL` the response body too. An `Access` holds the
+request's authorization attributes (verb, resource, name).
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/filters/{audit,authn_audit}.go.
 """
@@ -24,7 +24,9 @@ from pybernetes.schema import wire
 
 from ...auth.authn import User
 from ...auth.authz import Authorizers, denial_error
-from ...core.audit.event import REQUEST, RESPONSE, Event, RequestInfo
+from ...core.audit.event import REQUEST as REQUEST_LEVEL
+from ...core.audit.event import RESPONSE as RESPONSE_LEVEL
+from ...core.audit.event import Event, RequestInfo
 from ...core.audit.policy import COMPLETE, RECEIVED, STARTED, Policy
 from ...core.auth.grants import Access
 from ...core.request_notes import RequestNotes
@@ -54,17 +56,17 @@ class Auditor:
         self._backends = backends
         self._clock = clock
 
-    def begin(self, request: Request, user: User, access: Access, version: str) -> None:
+    def begin(self, request: Request, user: User, access: Access, api_version: str) -> None:
         """Start auditing an HTTP request, if the policy selects it."""
-        event = self.begin_event(_request_info(request), user, access, version)
+        event = self.begin_event(_request_info(request), user, access, api_version)
         if event is not None and request.method in _WRITE_METHODS:
             request.read = _recording_reader(request, event)
 
     def begin_event(
-        self, info: RequestInfo, user: User, access: Access, version: str
+        self, info: RequestInfo, user: User, access: Access, api_version: str
     ) -> Event | None:
         """Start and return a request's audit event; None if the policy does not select it."""
-        event = self._event(info, user, access, version)
+        event = self._new_event(info, user, access, api_version)
         if event is not None:
             CURRENT.set(event)
             self._write(event, RECEIVED)
@@ -90,14 +92,14 @@ class Auditor:
         objectRef. A patch is the exception: it is decoded only if it is logged.
         """
         event = CURRENT.get()
-        if event is not None and body and (not is_patch or event.level >= REQUEST):
+        if event is not None and body and (not is_patch or event.level >= REQUEST_LEVEL):
             event.record_request(decode_body(body, media_type=""))
 
     def record_rpc_response(self, code: int, body: bytes) -> None:
         """Record the response to a gRPC call."""
         event = CURRENT.get()
         if event is not None:
-            records_body = body and event.level >= RESPONSE
+            records_body = body and event.level >= RESPONSE_LEVEL
             decoded = decode_body(body, media_type="", is_response=True) if records_body else None
             event.record_response(code, decoded)
 
@@ -109,17 +111,19 @@ class Auditor:
             event.annotations.setdefault(f"{AUTHORIZATION}/decision", decision)
             event.annotations.setdefault(f"{AUTHORIZATION}/reason", reason)
 
-    def record_unauthenticated_http(self, request: Request, access: Access, version: str) -> None:
+    def record_unauthenticated_http(
+        self, request: Request, access: Access, api_version: str
+    ) -> None:
         """Record an HTTP request that failed authentication."""
         self.record_unauthenticated(
-            _request_info(request), access, version, _failure_message(request)
+            _request_info(request), access, api_version, _authentication_failure_message(request)
         )
 
     def record_unauthenticated(
-        self, info: RequestInfo, access: Access, version: str, reason: str
+        self, info: RequestInfo, access: Access, api_version: str, reason: str
     ) -> None:
         """Record a request that failed authentication."""
-        event = self._event(info, None, access, version)
+        event = self._new_event(info, None, access, api_version)
         if event is not None:
             event.record_response(401, message=reason)
             self._write(event, STARTED)
@@ -133,7 +137,7 @@ class Auditor:
             event.annotations.update(notes.annotations)
         if isinstance(response, Response):
             # The body of an error is a Status, which is recorded at every level.
-            records_body = event.level >= RESPONSE or response.status >= 400
+            records_body = event.level >= RESPONSE_LEVEL or response.status >= 400
             event.record_response(
                 response.status, _decode_response(response) if records_body else None
             )
@@ -157,13 +161,13 @@ class Auditor:
         if event is not None:
             self._write(event, STARTED)
 
-    def _event(
-        self, info: RequestInfo, user: User | None, access: Access, version: str
+    def _new_event(
+        self, info: RequestInfo, user: User | None, access: Access, api_version: str
     ) -> Event | None:
         detail = self._policy.detail(user or _EMPTY_USER, access)
         if not detail.level:  # the audit level "None"
             return None
-        return Event(detail, info, user, access, version, self._clock.now())
+        return Event(detail, info, user, access, api_version, self._clock.now())
 
     def _write(self, event: Event, stage: str) -> None:
         entry = event.at(stage, self._clock.now())
@@ -174,7 +178,7 @@ class Auditor:
 
 def _request_info(request: Request) -> RequestInfo:
     agent = request.header("user-agent")
-    return RequestInfo(request.target, request.audit_id, agent, _sources(request))
+    return RequestInfo(request.target, request.audit_id, agent, _source_ips(request))
 
 
 def _recording_reader(request: Request, event: Event) -> Callable[[], Awaitable[bytes]]:
@@ -184,7 +188,7 @@ def _recording_reader(request: Request, event: Event) -> Callable[[], Awaitable[
     async def read_and_record() -> bytes:
         body = await read()
         # `Auditor.record_rpc_body` explains why patches differ.
-        if body and (request.method != "PATCH" or event.level >= REQUEST):
+        if body and (request.method != "PATCH" or event.level >= REQUEST_LEVEL):
             event.record_request(decode_body(body, body_type(request.header("content-type"))))
         return body
 
@@ -209,7 +213,7 @@ def decode_body(body: bytes, media_type: str, *, is_response: bool = False) -> A
         return None
 
 
-def _sources(request: Request) -> tuple[str, ...]:
+def _source_ips(request: Request) -> tuple[str, ...]:
     """Return the source IPs: those from proxy headers, then the peer's address."""
     forwarded = [ip.strip() for ip in request.header("x-forwarded-for").split(",")]
     real_ip = request.header("x-real-ip").strip()
@@ -222,9 +226,9 @@ def _sources(request: Request) -> tuple[str, ...]:
     return tuple(source_ips)
 
 
-def _failure_message(request: Request) -> str:
-    kind, _, token = request.header("authorization").strip().partition(" ")
-    attempted = [kind.lower()] if token and kind.lower() in ("basic", "bearer") else []
+def _authentication_failure_message(request: Request) -> str:
+    scheme, _, token = request.header("authorization").strip().partition(" ")
+    attempted = [scheme.lower()] if token and scheme.lower() in ("basic", "bearer") else []
     if request.peer.certificate or request.peer.refused:
         attempted.append("x509")
     if not attempted:

@@ -57,7 +57,7 @@ class LogFile:
         self._compresses = compresses
         self._file: IO[bytes] = sys.stdout.buffer if path == "-" else self._open()
         self._rotates = path != "-" and bytes_max > 0
-        self._deadline_s: float | None = None
+        self._lock_deadline_s: float | None = None
         """When to stop waiting for the lock. Only getting the lock resets it, so we wait once."""
 
     def write(self, events: Sequence[Json]) -> None:
@@ -77,8 +77,8 @@ class LogFile:
 
     def _open(self) -> IO[bytes]:
         self._path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-        file = os.open(self._path, os.O_CREAT | os.O_APPEND | os.O_WRONLY, 0o600)
-        return os.fdopen(file, "ab")
+        descriptor = os.open(self._path, os.O_CREAT | os.O_APPEND | os.O_WRONLY, 0o600)
+        return os.fdopen(descriptor, "ab")
 
     def _append(self, data: bytes) -> None:
         self._file.write(data)
@@ -90,7 +90,7 @@ class LogFile:
         After a rotation, by this worker or another, the loop opens the new file and tries again.
         """
         while True:
-            is_locked = self._lock()
+            is_locked = self._try_lock()
             try:
                 if self._is_current():
                     size = os.fstat(self._file.fileno()).st_size
@@ -108,19 +108,19 @@ class LogFile:
             self._file = self._open()
             rotated.close()
 
-    def _lock(self) -> bool:
+    def _try_lock(self) -> bool:
         """Lock the file; return False if it has been rotated, or if the lock's holder hangs."""
         while True:
             try:
                 fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
-                if not self._deadline_s:
-                    self._deadline_s = time.monotonic() + LOCK_WAIT_S
-                if time.monotonic() > self._deadline_s or not self._is_current():
+                if not self._lock_deadline_s:
+                    self._lock_deadline_s = time.monotonic() + LOCK_WAIT_S
+                if time.monotonic() > self._lock_deadline_s or not self._is_current():
                     return False
                 time.sleep(LOCK_POLL_S)  # flock has no timeout
             else:
-                self._deadline_s = None
+                self._lock_deadline_s = None
                 return True
 
     def _is_current(self) -> bool:
@@ -133,15 +133,15 @@ class LogFile:
     def _rotate(self) -> None:
         now = self._clock.now()
         stamp = f"{now.strftime(STAMP)}.{now.microsecond // 1000:03}"
-        old = self._path.with_name(f"{self._path.stem}-{stamp}{self._path.suffix}")
-        self._path.rename(old)
+        backup = self._path.with_name(f"{self._path.stem}-{stamp}{self._path.suffix}")
+        self._path.rename(backup)
         if self._compresses:
-            with old.open("rb") as uncompressed, gzip.open(f"{old}.gz", "wb") as packed:
-                shutil.copyfileobj(uncompressed, packed)
-            old.unlink()
-        self._drop_old(now)
+            with backup.open("rb") as uncompressed, gzip.open(f"{backup}.gz", "wb") as compressed:
+                shutil.copyfileobj(uncompressed, compressed)
+            backup.unlink()
+        self._delete_old_backups(now)
 
-    def _drop_old(self, now: datetime) -> None:
+    def _delete_old_backups(self, now: datetime) -> None:
         """Remove rotated files that exceed the age or count limit."""
         backups = []
         for file in self._path.parent.glob(f"{self._path.stem}-*"):

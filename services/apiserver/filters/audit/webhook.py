@@ -36,29 +36,29 @@ class Webhook:
         self._url = url
         self._buffer_max = buffer_max
         self._batch_max = batch_max
-        self._wait_s = wait_s
+        self._batch_wait_s = wait_s
         self._backoff_s = backoff_s
-        self._events: deque[Json] = deque()
+        self._buffer: deque[Json] = deque()
         self._has_full_batch = asyncio.Event()
 
     def write(self, events: Sequence[Json]) -> None:
         """Buffer events. Those that do not fit are dropped, with an error logged."""
         lost = 0
         for event in events:
-            if len(self._events) < self._buffer_max:
-                self._events.append(event)
+            if len(self._buffer) < self._buffer_max:
+                self._buffer.append(event)
             else:
                 lost += 1
         if lost:
             log.error("audit events lost", events=lost, why="audit buffer queue blocked")
-        if len(self._events) >= self._batch_max:
+        if len(self._buffer) >= self._batch_max:
             self._has_full_batch.set()
 
     async def run(self) -> None:
         """Send a batch when it is full or the maximum wait has passed, until cancelled."""
         while True:
             try:
-                async with asyncio.timeout(self._wait_s):
+                async with asyncio.timeout(self._batch_wait_s):
                     await self._has_full_batch.wait()
             except TimeoutError:
                 pass  # send the partial batch
@@ -71,11 +71,11 @@ class Webhook:
         await self._remote.close()
 
     async def _send_all(self) -> None:
-        while self._events:
-            count = min(self._batch_max, len(self._events))
-            await self._send([self._events.popleft() for _ in range(count)])
+        while self._buffer:
+            count = min(self._batch_max, len(self._buffer))
+            await self._send_batch([self._buffer.popleft() for _ in range(count)])
 
-    async def _send(self, events: list[Json]) -> None:
+    async def _send_batch(self, events: list[Json]) -> None:
         body = {
             "kind": "EventList",
             "apiVersion": "audit.k8s.io/v1",
@@ -85,15 +85,15 @@ class Webhook:
                 for event in events
             ],
         }
-        wait_s = self._backoff_s
+        backoff_s = self._backoff_s
         for retries_left in reversed(range(TRIES)):
             try:
                 await self._remote.post(self._url, body)
                 return
             except RemoteError as error:
-                is_refused = 400 <= error.status < 500 and error.status != 429
-                if is_refused or not retries_left:
+                is_permanent = 400 <= error.status < 500 and error.status != 429
+                if is_permanent or not retries_left:
                     log.error("audit events lost", events=len(events), why=str(error))
                     return
-            await asyncio.sleep(wait_s)
-            wait_s *= BACKOFF_FACTOR
+            await asyncio.sleep(backoff_s)
+            backoff_s *= BACKOFF_FACTOR

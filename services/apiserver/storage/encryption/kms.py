@@ -7,7 +7,7 @@ source"), the random `info` from which its own key was derived, and the cipherte
 Only `prepare_writing` and `prepare_reading` call the plugin. `seal` and `open` then do no I/O.
 Their `path` is the object's storage key, which is authenticated along with the value.
 
-Source: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/value/encrypt/envelope/kmsv2, and
+SeedKey: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/value/encrypt/envelope/kmsv2, and
 encrypt/aes/aes_extended_nonce.go.
 """
 
@@ -45,8 +45,11 @@ RETRY_S: Final = 2.0
 
 _UNREACHABLE: Final = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
 
-Source = tuple[int, bytes, str, tuple[tuple[str, bytes], ...]]
+SeedKey = tuple[int, bytes, str, tuple[tuple[str, bytes], ...]]
 """The cache key of an encrypted seed: its type, ciphertext, key ID and annotations."""
+
+_WHOLE_PLUGIN: Final = None
+"""Stands in for a `SeedKey` when a failure is not specific to one seed."""
 
 log = get_logger("kms")
 
@@ -56,7 +59,7 @@ class _CurrentSeed:
     """The seed that new objects are encrypted with."""
 
     seed: bytes
-    head: pb.EncryptedObject
+    envelope: pb.EncryptedObject
     """The EncryptedObject fields other than the data."""
 
 
@@ -70,21 +73,18 @@ class Kms:
         self._ids = ids
         self._channel = dial(f"unix:{urlsplit(provider.endpoint).path}", None)
         self._stub = pb_grpc.KeyManagementServiceStub(self._channel)
-        self._seeds: dict[Source, bytes] = {}
+        self._seeds: dict[SeedKey, bytes] = {}
         """The decrypted seeds."""
-        self._current: _CurrentSeed | None = None
-        self._healthy_s = float("-inf")
-        """When the plugin last reported that it is healthy."""
-        self._failures: dict[Source | None, tuple[float, str]] = {}
-        """The time and reason of the last failure of each seed, and under None, of the whole
-        plugin.
-        """
+        self._current_seed: _CurrentSeed | None = None
+        self._last_healthy_s = float("-inf")
+        self._failures: dict[SeedKey | None, tuple[float, str]] = {}
+        """The time and reason of the last failure of each seed, and of `_WHOLE_PLUGIN`."""
         self._lock = asyncio.Lock()
 
     @property
     def key_id(self) -> str:
         """The ID of the key that new objects are encrypted with."""
-        return self._current.head.key_id if self._current else ""
+        return self._current_seed.envelope.key_id if self._current_seed else ""
 
     async def close(self) -> None:
         await self._channel.close()
@@ -96,20 +96,21 @@ class Kms:
         if self._status_age_s() < age_max_s:
             return
         async with self._lock:
-            if self._status_age_s() >= STATUS_INTERVAL_S and not self._recent_failure(None):
-                await self._refresh()
+            is_status_due = self._status_age_s() >= STATUS_INTERVAL_S
+            if is_status_due and not self._recent_failure(_WHOLE_PLUGIN):
+                await self._refresh_status()
         if self._status_age_s() >= SEED_VALID_S:
-            # The status can only be this old if `_refresh` has failed, which recorded the reason.
-            _, reason = self._failures[None]
+            # The status can only be this old if a refresh has failed, which recorded the reason.
+            _, reason = self._failures[_WHOLE_PLUGIN]
             raise self._error(reason)
 
     async def prepare_reading(self, data: bytes) -> None:
         """Ensure that an object's seed is decrypted. Raises Internal, ValueError."""
         encrypted = _parse(data)
-        source = _source(encrypted)
-        if source in self._seeds:
+        seed_key = _seed_key(encrypted)
+        if seed_key in self._seeds:
             return
-        if reason := self._recent_failure(source) or self._recent_failure(None):
+        if reason := self._recent_failure(seed_key) or self._recent_failure(_WHOLE_PLUGIN):
             raise self._error(reason)
         request = pb.DecryptRequest(
             ciphertext=encrypted.encrypted_dek_source,
@@ -121,50 +122,53 @@ class Kms:
             reply = await self._stub.Decrypt(request, timeout=self._timeout_s)
         except grpc.aio.AioRpcError as error:
             reason = f"failed to decrypt DEK, error: {error.details() or error.code().name}"
-            self._record_failure(None if error.code() in _UNREACHABLE else source, reason)
+            is_unreachable = error.code() in _UNREACHABLE
+            self._record_failure(_WHOLE_PLUGIN if is_unreachable else seed_key, reason)
             raise self._error(reason) from None
-        self._seeds[source] = reply.plaintext
+        self._seeds[seed_key] = reply.plaintext
 
-    async def _refresh(self) -> None:
+    async def _refresh_status(self) -> None:
         """Fetch the plugin's status, and generate a new seed if its key ID changed."""
         try:
             status = await self._stub.Status(pb.StatusRequest(), timeout=self._timeout_s)
             if status.healthz != "ok":
-                self._record_failure(None, f"got unexpected healthz status: {status.healthz}")
+                self._record_failure(
+                    _WHOLE_PLUGIN, f"got unexpected healthz status: {status.healthz}"
+                )
                 return
-            if self._current is None or self._current.head.key_id != status.key_id:
-                self._current = await self._new_seed()
+            if self._current_seed is None or self._current_seed.envelope.key_id != status.key_id:
+                self._current_seed = await self._new_seed()
         except grpc.aio.AioRpcError as error:
-            self._record_failure(None, error.details() or error.code().name)
+            self._record_failure(_WHOLE_PLUGIN, error.details() or error.code().name)
         else:
-            self._healthy_s = self._clock.monotonic_s()
+            self._last_healthy_s = self._clock.monotonic_s()
 
     def _status_age_s(self) -> float:
-        return self._clock.monotonic_s() - self._healthy_s
+        return self._clock.monotonic_s() - self._last_healthy_s
 
-    def _record_failure(self, source: Source | None, why: str) -> None:
-        self._failures[source] = (self._clock.monotonic_s(), why)
+    def _record_failure(self, seed_key: SeedKey | None, why: str) -> None:
+        self._failures[seed_key] = (self._clock.monotonic_s(), why)
         log.warning("KMS plugin failed", provider=self._name, why=why)
 
-    def _recent_failure(self, source: Source | None) -> str:
-        """Return why a seed, or the plugin (None), failed within RETRY_S; "" if it did not."""
-        at_s, reason = self._failures.get(source, (float("-inf"), ""))
-        return reason if self._clock.monotonic_s() - at_s < RETRY_S else ""
+    def _recent_failure(self, seed_key: SeedKey | None) -> str:
+        """Return why a seed, or `_WHOLE_PLUGIN`, failed within RETRY_S; "" if it did not."""
+        failed_at_s, reason = self._failures.get(seed_key, (float("-inf"), ""))
+        return reason if self._clock.monotonic_s() - failed_at_s < RETRY_S else ""
 
     def seal(self, value: bytes, path: str) -> bytes:
         """Encrypt a value. Call `prepare_writing` first."""
-        assert self._current is not None
+        assert self._current_seed is not None
         info = os.urandom(INFO_BYTES)
         sealed = pb.EncryptedObject()
-        sealed.CopyFrom(self._current.head)
-        cipher = AesGcm(_derive_key(self._current.seed, info))
+        sealed.CopyFrom(self._current_seed.envelope)
+        cipher = AesGcm(_derive_key(self._current_seed.seed, info))
         sealed.encrypted_data = info + cipher.seal(value, path)
         return sealed.SerializeToString()
 
     def open(self, data: bytes, path: str) -> bytes:
         """Decrypt a value. Call `prepare_reading` first. Raises ValueError."""
         encrypted = _parse(data)
-        seed = self._seeds[_source(encrypted)]
+        seed = self._seeds[_seed_key(encrypted)]
         ciphertext = encrypted.encrypted_data
         # With this type, the DEK source is not a seed, but the AES key itself.
         if encrypted.encrypted_dek_source_type == pb.AES_GCM_KEY:
@@ -181,14 +185,14 @@ class Kms:
         seed = os.urandom(SEED_BYTES)
         request = pb.EncryptRequest(plaintext=seed, uid=self._ids.uid())
         reply = await self._stub.Encrypt(request, timeout=self._timeout_s)
-        head = pb.EncryptedObject(
+        envelope = pb.EncryptedObject(
             key_id=reply.key_id,
             encrypted_dek_source=reply.ciphertext,
             annotations=reply.annotations,
             encrypted_dek_source_type=pb.HKDF_SHA256_XNONCE_AES_GCM_SEED,
         )
-        self._seeds[_source(head)] = seed
-        return _CurrentSeed(seed, head)
+        self._seeds[_seed_key(envelope)] = seed
+        return _CurrentSeed(seed, envelope)
 
     def _error(self, why: str) -> Internal:
         return Internal(f"Internal error occurred: KMS provider {self._name}: {why}")
@@ -201,7 +205,7 @@ def _parse(data: bytes) -> pb.EncryptedObject:
         raise ValueError(f"not an encrypted object: {error}") from None
 
 
-def _source(encrypted: pb.EncryptedObject) -> Source:
+def _seed_key(encrypted: pb.EncryptedObject) -> SeedKey:
     annotations = tuple(sorted(encrypted.annotations.items()))
     kind = int(encrypted.encrypted_dek_source_type)
     return kind, encrypted.encrypted_dek_source, encrypted.key_id, annotations

@@ -19,7 +19,7 @@ from ...core.encryption_settings import Encrypted, Provider
 from .ciphers import ENCRYPTED_PREFIX, Cipher, Identity, cipher_of
 from .kms import Kms
 
-Owner = tuple[str, str]
+GroupResource = tuple[str, str]
 """The group and the plural of a resource."""
 
 
@@ -31,7 +31,7 @@ class _PrefixedCipher:
     cipher: Cipher
 
 
-_PLAIN: Final = (_PrefixedCipher(b"", Identity()),)
+_PLAINTEXT_CIPHERS: Final = (_PrefixedCipher(b"", Identity()),)
 
 
 class Transformer:
@@ -40,7 +40,7 @@ class Transformer:
     def __init__(
         self,
         settings: Sequence[Encrypted],
-        owner_of: Callable[[str], Owner | None],
+        owner_of: Callable[[str], GroupResource | None],
         clock: Clock,
         ids: Ids,
     ) -> None:
@@ -48,45 +48,45 @@ class Transformer:
         self._owner_of = owner_of
         self._clock = clock
         self._ids = ids
-        self._plugins: dict[Provider, Kms] = {}
+        self._kms_plugins: dict[Provider, Kms] = {}
         self._stored_with: dict[str, bytes] = {}
         """By path, the prefix and KMS key ID that `open` last found on an encrypted object."""
         self.use(settings)
 
     def use(self, settings: Sequence[Encrypted]) -> None:
         """Apply a new configuration: a list of rules, each with resources and their providers."""
-        self._settings = [
+        self._rules = [
             (rule, tuple(self._prefixed_cipher(provider) for provider in rule.providers))
             for rule in settings
         ]
-        self._ciphers: dict[Owner, Sequence[_PrefixedCipher]] = {}
+        self._ciphers_by_resource: dict[GroupResource, Sequence[_PrefixedCipher]] = {}
         """The results of `_ciphers_of`, cached by resource."""
 
     async def close(self) -> None:
         """Close the connections to KMS plugins."""
-        for plugin in self._plugins.values():
+        for plugin in self._kms_plugins.values():
             await plugin.close()
 
     async def seal(self, puts: Mapping[str, bytes]) -> dict[str, bytes]:
         """Encrypt the values of a transaction. Raises Internal."""
         sealed_values = {}
         for path, value in puts.items():
-            provider = self._ciphers_of(path)[0]
-            if isinstance(provider.cipher, Kms):
-                await provider.cipher.prepare_writing()
-            if provider.prefix:
-                sealed_values[path] = provider.prefix + provider.cipher.seal(value, path)
+            writer = self._ciphers_of(path)[0]
+            if isinstance(writer.cipher, Kms):
+                await writer.cipher.prepare_writing()
+            if writer.prefix:
+                sealed_values[path] = writer.prefix + writer.cipher.seal(value, path)
             else:
                 sealed_values[path] = value
         return sealed_values
 
     async def is_stale(self, path: str) -> bool:
         """Return whether an object is stored with an outdated provider or key. Raises Internal."""
-        provider = self._ciphers_of(path)[0]
-        expected = provider.prefix
-        if isinstance(provider.cipher, Kms):
-            await provider.cipher.prepare_writing()  # refreshes `key_id` from the KMS plugin
-            expected += provider.cipher.key_id.encode()
+        writer = self._ciphers_of(path)[0]
+        expected = writer.prefix
+        if isinstance(writer.cipher, Kms):
+            await writer.cipher.prepare_writing()  # refreshes `key_id` from the KMS plugin
+            expected += writer.cipher.key_id.encode()
         return self._stored_with.get(path, b"") != expected
 
     def forget(self, path: str) -> None:
@@ -96,18 +96,20 @@ class Transformer:
     async def open(self, path: str, data: bytes) -> tuple[bytes, str]:
         """Return the plaintext and "", or the stored data and why it cannot be decrypted."""
         reason = ""
-        for provider in self._ciphers_of(path):
-            if not data.startswith(provider.prefix):
+        for candidate in self._ciphers_of(path):
+            if not data.startswith(candidate.prefix):
                 continue
-            rest = data[len(provider.prefix) :]
-            stored_with = provider.prefix
+            payload = data[len(candidate.prefix) :]
+            stored_with = candidate.prefix
             try:
-                if isinstance(provider.cipher, Kms):
-                    await provider.cipher.prepare_reading(rest)
-                    stored_with += provider.cipher.key_of(rest).encode()
-                value = provider.cipher.open(rest, path)
+                if isinstance(candidate.cipher, Kms):
+                    await candidate.cipher.prepare_reading(payload)
+                    stored_with += candidate.cipher.key_of(payload).encode()
+                value = candidate.cipher.open(payload, path)
             except (ValueError, Internal) as error:
-                if provider.prefix and not reason:  # the identity provider's error explains nothing
+                if (
+                    candidate.prefix and not reason
+                ):  # the identity provider's error explains nothing
                     reason = str(error)
                 continue
             if stored_with:
@@ -115,32 +117,32 @@ class Transformer:
             else:
                 self.forget(path)
             return value, ""
-        return data, f"unable to decrypt: {reason or _no_provider(data)}"
+        return data, f"unable to decrypt: {reason or _no_provider_message(data)}"
 
     def _ciphers_of(self, path: str) -> Sequence[_PrefixedCipher]:
         """Return the ciphers for a key's resource; the first is used for writing."""
         owner = self._owner_of(path)
         if owner is None:
-            return _PLAIN
-        owner_ciphers = self._ciphers.get(owner)
+            return _PLAINTEXT_CIPHERS
+        owner_ciphers = self._ciphers_by_resource.get(owner)
         if owner_ciphers is None:
-            matching = (ciphers for rule, ciphers in self._settings if rule.cover(*owner))
-            owner_ciphers = self._ciphers[owner] = next(matching, _PLAIN)
+            matching = (ciphers for rule, ciphers in self._rules if rule.cover(*owner))
+            owner_ciphers = self._ciphers_by_resource[owner] = next(matching, _PLAINTEXT_CIPHERS)
         return owner_ciphers
 
     def _prefixed_cipher(self, provider: Provider) -> _PrefixedCipher:
         if provider.kind == "identity":
-            return _PLAIN[0]
+            return _PLAINTEXT_CIPHERS[0]
         if provider.kind != "kms":
             prefix = f"k8s:enc:{provider.kind}:v1:{provider.name}:"
             return _PrefixedCipher(prefix.encode(), cipher_of(provider))
-        plugin = self._plugins.get(provider)
+        plugin = self._kms_plugins.get(provider)
         if plugin is None:
-            plugin = self._plugins[provider] = Kms(provider, self._clock, self._ids)
+            plugin = self._kms_plugins[provider] = Kms(provider, self._clock, self._ids)
         return _PrefixedCipher(f"k8s:enc:kms:v2:{provider.name}:".encode(), plugin)
 
 
-def _no_provider(data: bytes) -> str:
+def _no_provider_message(data: bytes) -> str:
     """Return the message for a value whose prefix matches no configured provider."""
     if not data.startswith(ENCRYPTED_PREFIX):
         return "the value is not encrypted, and the identity provider is not configured"

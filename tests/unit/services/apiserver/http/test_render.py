@@ -79,16 +79,16 @@ async def test_an_object_is_encoded_once_for_gets_lists_and_watches(
     monkeypatch.setattr(wire, "encode", counted)
     one = entry("a", k="v")
     form_renderer = renderer(PROTOBUF)
-    assert decode_protobuf(form_renderer.entry(one).body)["data"] == {"k": "v"}
+    assert decode_protobuf(form_renderer.render_entry(one).body)["data"] == {"k": "v"}
     for _ in range(2):
-        response = await form_renderer.many(Listed(tuple(cut([one])), 9))
+        response = await form_renderer.render_list(Listed(tuple(cut([one])), 9))
         assert decode_protobuf(response.body)["items"][0]["data"] == {"k": "v"}
         assert b"k8s\0" in form_renderer.event(Delivery("ADDED", one))
     assert len(encoded) == 1
 
 
 async def test_list_of_many_segments_knows_its_size_in_advance() -> None:
-    response = await renderer(PROTOBUF).many(listed(300))
+    response = await renderer(PROTOBUF).render_list(listed(300))
     assert not isinstance(response.body, bytes)
     full_body = response.body.whole()
     assert len(full_body) == response.body.size
@@ -98,7 +98,7 @@ async def test_list_of_many_segments_knows_its_size_in_advance() -> None:
 
 
 async def test_an_empty_list_has_no_items() -> None:
-    response = await renderer(PROTOBUF).many(Listed((), 9))
+    response = await renderer(PROTOBUF).render_list(Listed((), 9))
     assert decode_protobuf(response.body) == {
         "kind": "ConfigMapList",
         "metadata": {"resourceVersion": "9"},
@@ -136,10 +136,10 @@ async def test_partial_object_metadata_has_only_metadata(media_type: str) -> Non
         tree: Json = orjson.loads(body)
         return tree
 
-    one = read(renderer(Form(media_type, PARTIAL, "v1")).one(entry("a", k="v").raw).body)
+    one = read(renderer(Form(media_type, PARTIAL, "v1")).render_object(entry("a", k="v").raw).body)
     assert one["kind"] == PARTIAL
     assert set(one) <= {"kind", "apiVersion", "metadata"}
-    response = await renderer(Form(media_type, PARTIAL_LIST, "v1")).many(listed(2))
+    response = await renderer(Form(media_type, PARTIAL_LIST, "v1")).render_list(listed(2))
     tree = read(response.body)
     assert tree["kind"] == PARTIAL_LIST
     assert [item["metadata"]["name"] for item in tree["items"]] == ["m-000", "m-001"]
@@ -147,10 +147,10 @@ async def test_partial_object_metadata_has_only_metadata(media_type: str) -> Non
 
 async def test_table_rows_follow_include_object() -> None:
     for include, kind in (("", PARTIAL), ("Metadata", PARTIAL), ("Object", "ConfigMap")):
-        response = await renderer(Form(convert=TABLE, version="v1"), include).many(listed(1))
+        response = await renderer(Form(convert=TABLE, version="v1"), include).render_list(listed(1))
         assert isinstance(response.body, bytes)
         assert orjson.loads(response.body)["rows"][0]["object"]["kind"] == kind
-    response = await renderer(Form(convert=TABLE, version="v1"), "None").many(listed(1))
+    response = await renderer(Form(convert=TABLE, version="v1"), "None").render_list(listed(1))
     assert isinstance(response.body, bytes)
     assert "object" not in orjson.loads(response.body)["rows"][0]
 
@@ -176,16 +176,16 @@ async def test_yaml_response_equals_the_json_tree() -> None:
         "blank": " \n \n",
     }
     one = entry("a", **texts)
-    response = renderer(form).one(one.raw)
+    response = renderer(form).render_object(one.raw)
     assert isinstance(response.body, bytes)
     assert yaml.safe_load(response.body)["data"] == texts
-    many = await renderer(form).many(Listed(tuple(cut([one, entry("b")])), 9))
+    many = await renderer(form).render_list(Listed(tuple(cut([one, entry("b")])), 9))
     assert isinstance(many.body, bytes)
     tree = yaml.safe_load(many.body)
     typed = [{"kind": "ConfigMap", "apiVersion": "v1"} | item for item in tree["items"]]
     assert typed == [one.tree(), entry("b").tree()]
     assert (tree["kind"], tree["metadata"]) == ("ConfigMapList", {"resourceVersion": "9"})
-    empty = await renderer(form).many(Listed((), 9))
+    empty = await renderer(form).render_list(Listed((), 9))
     assert isinstance(empty.body, bytes)
     assert yaml.safe_load(empty.body)["items"] == []
 
@@ -193,7 +193,7 @@ async def test_yaml_response_equals_the_json_tree() -> None:
 async def test_a_long_table_has_its_columns_once_and_every_row() -> None:
     form = Form(convert=TABLE, version="v1")
     for count in (0, 300):
-        response = await renderer(form).many(listed(count))
+        response = await renderer(form).render_list(listed(count))
         assert isinstance(response.body, bytes)
         tree = orjson.loads(response.body)
         assert [column["name"] for column in tree["columnDefinitions"]][:1] == ["Name"]
@@ -217,7 +217,7 @@ def test_error_response_uses_the_negotiated_format() -> None:
 
 
 async def test_list_items_have_no_kind_and_api_version() -> None:
-    response = await renderer().many(listed(2))
+    response = await renderer().render_list(listed(2))
     assert isinstance(response.body, ListBody)
     body = response.body.whole()
     assert [list(item) for item in orjson.loads(body)["items"]] == [["metadata", "data"]] * 2
@@ -237,7 +237,7 @@ async def test_a_table_of_flow_schemas_is_sorted_by_precedence() -> None:
     ]
     schemas = served("flowschemas", "flowcontrol.apiserver.k8s.io")
     tables = Renderer(schemas, Form(JSON.media_type, "Table", "v1"), "", lambda: datetime.now(UTC))
-    response = await tables.many(Listed(tuple(cut(entries)), 1))
+    response = await tables.render_list(Listed(tuple(cut(entries)), 1))
     assert isinstance(response.body, bytes)
     assert [row["cells"][2] for row in orjson.loads(response.body)["rows"]] == [1, 900, 1000]
 

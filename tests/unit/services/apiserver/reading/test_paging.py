@@ -16,8 +16,8 @@ from pybernetes.services.apiserver.core.watching.segments import Segments
 from pybernetes.services.apiserver.core.watching.selection import Selection
 from pybernetes.services.apiserver.reading.paging import (
     NEWEST,
+    OBJECTS_PER_YIELD,
     SNAPSHOTS_MAX,
-    TURN_OBJECTS,
     Snapshots,
     Token,
     expired_token_error,
@@ -69,7 +69,7 @@ async def test_remaining_item_count_is_omitted_with_a_selector() -> None:
 
 
 async def test_other_tasks_run_while_a_selector_examines_many_objects() -> None:
-    objects = Segments([entry(number) for number in range(3 * TURN_OBJECTS)])
+    objects = Segments([entry(number) for number in range(3 * OBJECTS_PER_YIELD)])
     selection = Selection(by_labels=labels.parse("!app"))
     listing = asyncio.create_task(read_page(objects.snapshot(), PREFIX, selection, 0))
     removed = 0
@@ -78,7 +78,7 @@ async def test_other_tasks_run_while_a_selector_examines_many_objects() -> None:
         objects.remove(entry(999 - removed).key)
         removed += 1
     assert removed > 3
-    assert len(listing.result().items) == 3 * TURN_OBJECTS
+    assert len(listing.result().items) == 3 * OBJECTS_PER_YIELD
 
 
 def test_least_recently_used_snapshots_are_evicted() -> None:

@@ -13,7 +13,7 @@ from ..core.webhooks.reviews import Kind
 from ..core.writing import versions
 
 
-class Views:
+class VersionConverter:
     """Looks up and converts between the served kinds and versions."""
 
     def __init__(self, resources: ServedResources) -> None:
