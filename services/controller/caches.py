@@ -37,7 +37,6 @@ from .core.networking import endpointslice
 from .core.ownership import controller_of
 from .core.pods import is_terminal
 from .core.storage import consumers
-from .discovery import GroupResource
 
 NODE_LEASES = "kube-node-lease"
 
@@ -55,8 +54,8 @@ class Caches:
     def __init__(self, informers: Informers) -> None:
         self._informers = informers
         self._by_kind: dict[type[Kind], Informer[Any]] = {}
-        self._unfiltered: dict[GroupResource, Informer[Any]] = {}
-        self.drop_handlers: list[Callable[[GroupResource], None]] = []
+        self._unfiltered: dict[tuple[str, str], Informer[Any]] = {}
+        self.drop_handlers: list[Callable[[tuple[str, str]], None]] = []
         """Called with the group and plural of each informer that is dropped."""
         self.pods = self.of(Pod)
         self.replicasets = self.of(ReplicaSet)
@@ -111,7 +110,7 @@ class Caches:
         """Return the informer for a kind, if there is one."""
         return self._by_kind.get(kind)
 
-    def unfiltered(self) -> dict[GroupResource, Informer[Kind]]:
+    def unfiltered(self) -> dict[tuple[str, str], Informer[Kind]]:
         """Return the unfiltered informers, by (group, plural)."""
         return dict(self._unfiltered)
 
