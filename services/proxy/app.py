@@ -205,7 +205,14 @@ def _create_routing(
         progress=progress,
         syncs=syncs,
     )
-    return _Routing(follower, listeners, zone, http_routes, networks, port_rules)
+    return _Routing(
+        follower=follower,
+        listeners=listeners,
+        zone=zone,
+        http_routes=http_routes,
+        networks=networks,
+        port_rules=port_rules,
+    )
 
 
 def _start_firewall(proxy: Proxy, routing: _Routing, firewall: Firewall) -> None:
@@ -236,14 +243,15 @@ def _create_engine(
     if rootless is None:
         pods = IPv4Network(config.cluster_cidr)
 
-        def is_host(address: str) -> bool:  # a node's source address is preserved, like a pod's
+        def is_host(address: str) -> bool:
+            # A node's IP lies in the pod network, and is preserved as a source like a pod's.
             return IPv4Address(address) not in pods and is_local_address(address)
 
-        clients = ClientAddresses(pods, is_host) if has_host_bridge(config) else None
-        host_network = Network(clients, bound)
+        client_addresses = ClientAddresses(pods, is_host) if has_host_bridge(config) else None
+        host_network = Network(client_addresses, bound)
         # Some clusters replace the ports that they cannot bind with higher ones.
-        if ports := high_ports.of(config.rootless_network):
-            host_network = HighPorts(ports, IPv4Network(config.service_cidr), bound)
+        if port_mapping := high_ports.of(config.rootless_network):
+            host_network = HighPorts(port_mapping, IPv4Network(config.service_cidr), bound)
         # Cluster IPs outside 127.0.0.0/8 are made local by a route ("AnyIP"). An eBPF program then
         # *steers* their connections to the listeners, which thus occupy none of the host's ports.
         if anyip.is_needed(config.service_cidr):
@@ -262,10 +270,7 @@ def _create_engine(
 
 
 async def _configure_host(proxy: Proxy) -> None:
-    """Set up the kernel's routes to other machines and for cluster IPs.
-
-    Without the permission for the latter, log an error and continue.
-    """
+    """Set up the kernel's routes to other machines and for cluster IPs."""
     config = proxy.config
     if anyip.is_needed(config.service_cidr):
         remote_machines = Machines(

@@ -118,8 +118,8 @@ def cluster_networks(config: Config) -> Networks:
     services = ipaddress.IPv4Network(config.service_cidr)
     pods = ipaddress.IPv4Network(config.cluster_cidr)
     load_balancers = ipaddress.IPv4Network(config.load_balancer_cidr or services)
-    # The load balancers' range is only named if it is outside the Service CIDR.
-    return Networks(services, pods, None if load_balancers.subnet_of(services) else load_balancers)
+    separate_range = None if load_balancers.subnet_of(services) else load_balancers
+    return Networks(services=services, pods=pods, load_balancers=separate_range)
 
 
 def reserved_fronts(config: Config) -> list[Front]:
@@ -153,8 +153,9 @@ def serves_ingress(config: Config) -> bool:
 def protected_networks(config: Config) -> list[ipaddress.IPv4Network]:
     """Return the networks that need firewall rules; the kernel itself protects 127/8."""
     networks = map(ipaddress.IPv4Network, (config.cluster_cidr, config.service_cidr))
-    is_on_host = config.local_bridge and not config.rootless_network
-    return [network for network in networks if is_on_host and not network.is_loopback]
+    if not config.local_bridge or config.rootless_network:
+        return []
+    return [network for network in networks if not network.is_loopback]
 
 
 def with_rootless_network(config: Config) -> tuple[Config, RootlessNetwork | None]:

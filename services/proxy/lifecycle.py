@@ -26,7 +26,7 @@ from .routes.wiring import Proxy
 from .sync.follower import Follower
 
 RPC_GRACE_S: Final = 1.0
-RESPONSES_S: Final = 2.0
+UDP_GRACE_S: Final = 2.0
 """How long UDP responses are still forwarded after a handover."""
 SETTLE_S: Final = 30.0
 """The timeout for Ingresses and Gateways to claim an inherited socket."""
@@ -39,9 +39,8 @@ log = get_logger("app")
 class Lifecycle:
     """Starts and stops the parts that have listening sockets.
 
-    `follower` watches Services and applies them to `listeners`. `routes` serves Ingresses and
-    Gateways; it is not `listeners.routes`, the routing table of the Services. `proxy.engine` relays
-    connections. `proxy.writers` runs the tasks that a freeze must stop.
+    `follower` watches Services and applies them to `listeners`. `http_routes` serves Ingresses and
+    Gateways. `proxy.engine` relays connections. `proxy.writers` runs the tasks that a freeze stops.
     """
 
     def __init__(
@@ -49,7 +48,7 @@ class Lifecycle:
         proxy: Proxy,
         follower: Follower,
         listeners: Listeners,
-        routes: Trigger,
+        http_routes: Trigger,
         dns: DnsServer | None,
         rpc: RpcServer,
         status: StatusServer,
@@ -57,7 +56,7 @@ class Lifecycle:
         self._proxy = proxy
         self._follower = follower
         self._listeners = listeners
-        self._routes = routes
+        self._http_routes = http_routes
         self._dns = dns
         self._rpc = rpc
         self._status = status
@@ -69,18 +68,16 @@ class Lifecycle:
         if self._dns is not None:
             self._proxy.tasks.create_task(self._dns.run(), name="dns")
 
-    async def run(self, predecessor: handover.Predecessor | None, opened: asyncio.Event) -> None:
-        """Watch the API server until a successor takes over; then drain and exit.
-
-        The proxy reports ready only after `opened` is set, which says that the host's firewall has
-        been opened.
-        """
+    async def run(
+        self, predecessor: handover.Predecessor | None, firewall_opened: asyncio.Event
+    ) -> None:
+        """Watch the API server until a successor takes over; then drain and exit."""
         if predecessor is None:
-            self._follow()
+            self._start_following()
         else:
             await self._take_over(predecessor)
         with handover.listening(self._proxy.config.handover_socket) as listener:
-            self._proxy.writers.start(self._report_ready(opened), "announce")
+            self._proxy.writers.start(self._report_ready(firewall_opened), "announce")
             if listener is None:
                 return  # no handover is possible; the tasks that were started keep serving
             bound = self._proxy.engine.network.bound  # the sockets that a successor inherits
@@ -93,15 +90,15 @@ class Lifecycle:
         if not self._is_frozen:
             await self._status.drain(RPC_GRACE_S)
         if not self._is_replaced:
-            await self._routes.drain_with(self._proxy.engine.drain())
+            await self._http_routes.drain_with(self._proxy.engine.drain())
 
-    def _follow(self) -> None:
+    def _start_following(self) -> None:
         """Start to apply the API server's Services, Ingresses and Gateways."""
         self._proxy.writers.start(self._follower.run(), "follower")
-        self._routes.start(self._listeners.routes)
+        self._http_routes.start(self._listeners.routes)
 
-    async def _report_ready(self, opened: asyncio.Event) -> None:
-        await opened.wait()
+    async def _report_ready(self, firewall_opened: asyncio.Event) -> None:
+        await firewall_opened.wait()
         await self._follower.synced.wait()
         self._rpc.set_serving(True)
         log.info("synced", listeners=len(self._listeners.routes))
@@ -112,13 +109,13 @@ class Lifecycle:
         If it dies before that, serve the saved routing table at once.
         """
         proxy = self._proxy
-        # `lasts_until` returns False if the old proxy exits before our caches have synced.
-        if await predecessor.lasts_until(lambda: proxy.informers.wait_synced(None)):
-            self._follow()
+        synced_in_time = await predecessor.lasts_until(lambda: proxy.informers.wait_synced(None))
+        if synced_in_time:
+            self._start_following()
             await self._follower.synced.wait()
         else:
             self._follower.restore()
-            self._follow()
+            self._start_following()
         self.serve_dns()
         # Let the old proxy go once we have claimed all its sockets. If some stay unclaimed, first
         # wait until all our caches have completed their initial lists.
@@ -130,7 +127,7 @@ class Lifecycle:
         self._is_frozen = True
         self._proxy.writers.stop()
         self._listeners.freeze()
-        self._routes.freeze()
+        self._http_routes.freeze()
         await self._status.drain(0)
 
     async def _retire(self) -> None:
@@ -143,5 +140,5 @@ class Lifecycle:
             self._dns.stop_receiving()
         with suppress(TimeoutError):
             async with asyncio.timeout(drain_s), TaskGroup() as tasks:
-                tasks.create_task(self._listeners.drain_datagrams(RESPONSES_S))
-                await self._routes.drain_with(engine.drain(), keeps_idle=True)
+                tasks.create_task(self._listeners.drain_datagrams(UDP_GRACE_S))
+                await self._http_routes.drain_with(engine.drain(), keeps_idle=True)

@@ -102,6 +102,6 @@ def _create_signing_request(user: str) -> tuple[Json, bytes]:
         "signerName": signers.PROXY_SIGNER,
         "usages": list(signers.PROXY_USAGES),
     }
-    tree = {"metadata": {"name": f"proxy-csr-{secrets.token_hex(10)}"}, "spec": spec}
+    signing_request = {"metadata": {"name": f"proxy-csr-{secrets.token_hex(10)}"}, "spec": spec}
     no_encryption = serialization.NoEncryption()
-    return tree, key.private_bytes(pem, serialization.PrivateFormat.PKCS8, no_encryption)
+    return signing_request, key.private_bytes(pem, serialization.PrivateFormat.PKCS8, no_encryption)

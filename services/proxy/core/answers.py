@@ -16,7 +16,7 @@ ALIASES_MAX = 8
 RESPONSES_MAX = 20_000
 """Maximum number of cached responses, about 5 MiB; the same as in CoreDNS."""
 
-OWN_NETWORKS = (bytes([0]), bytes([127]))
+SELF_ONLY_PREFIXES = (bytes([0]), bytes([127]))
 """The first bytes of 0.0.0.0/8 and 127.0.0.0/8, at which a pod would only reach itself."""
 
 
@@ -57,7 +57,8 @@ def decide(zone: Zone, message: bytes, *, by_tcp: bool, rotation: int) -> Verdic
         query = wire.parse_query(message, by_tcp=by_tcp)
     except wire.Malformed:
         return wire.build_error(message, wire.FORMAT_ERROR)
-    if code := _error_code(zone, query):
+    code = _error_code(zone, query)
+    if code != wire.NO_ERROR:
         return wire.build_answer(query, code)
     verdict, rotates = _resolve(zone, query, rotation)
     if by_tcp or rotates or not isinstance(verdict, bytes):
@@ -92,11 +93,11 @@ def chase_response(chase: Chase, response: bytes) -> bytes:
 
 
 def _is_usable_address(record: wire.Record) -> bool:
-    return record.rtype == wire.A and not record.data.startswith(OWN_NETWORKS)
+    return record.rtype == wire.A and not record.data.startswith(SELF_ONLY_PREFIXES)
 
 
 def _error_code(zone: Zone, query: Query) -> int:
-    """Return the response code for a query that cannot be answered, or else NO_ERROR (0)."""
+    """Return the response code for a query that cannot be answered, or else NO_ERROR."""
     if query.edns_version:
         return wire.BAD_VERSION
     if query.flags & wire.OPCODE:  # a standard query has the opcode 0
@@ -158,7 +159,8 @@ def _resolve(zone: Zone, query: Query, rotation: int) -> tuple[Verdict, bool]:
             return _negative_response(zone, query, wire.NO_ERROR, cname_records), False
         (alias,) = record_sets[wire.CNAME].records
         cname_records.append(owner + alias)
-        name = owner = alias[wire.RECORD_HEAD.size :]  # a CNAME's data is the next name
+        name = alias[wire.RECORD_HEAD.size :]  # a CNAME's data is the next name
+        owner = name
     return wire.build_answer(query, wire.SERVER_FAILURE), False
 
 

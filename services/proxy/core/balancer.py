@@ -49,9 +49,8 @@ class Balancer:
         self._load = load
         self._outliers = outliers
         self._rng = rng
-        # By client IP: its backend, and when that affinity expires. The least recently used is
-        # first.
-        self._clients: dict[str, tuple[Backend, float]] = {}
+        # By client IP, least recently used first: the backend, and when the affinity expires.
+        self._affinities: dict[str, tuple[Backend, float]] = {}
         self.swap(route)
 
     def swap(self, route: Route) -> None:
@@ -65,7 +64,7 @@ class Balancer:
         self._front = route.front
         self._affinity_s = route.affinity_s
         if not route.affinity_s:
-            self._clients.clear()
+            self._affinities.clear()
 
     def has(self, backend: Backend) -> bool:
         """Return whether a backend is still in the route."""
@@ -84,12 +83,12 @@ class Balancer:
             return None
         if not self._affinity_s:
             return self._less_loaded(candidates)
-        selected, expires_s = self._clients.pop(client_ip, (None, 0.0))
+        selected, expires_s = self._affinities.pop(client_ip, (None, 0.0))
         if selected is None or now_s >= expires_s or selected not in candidates:
             selected = self._less_loaded(candidates)
-        self._clients[client_ip] = (selected, now_s + self._affinity_s)
-        if len(self._clients) > CLIENTS_MAX:
-            del self._clients[next(iter(self._clients))]
+        self._affinities[client_ip] = (selected, now_s + self._affinity_s)
+        if len(self._affinities) > CLIENTS_MAX:
+            del self._affinities[next(iter(self._affinities))]
         return selected
 
     def _candidates(

@@ -57,7 +57,7 @@ class Compiler:
         `claims` are the host ports of pods on this machine, and `machine` its own addresses, on
         which node ports and host ports listen too.
         """
-        if nodes != self._nodes.by_name or machine != self._nodes.machine:
+        if nodes != self._nodes.by_name or machine != self._nodes.machine_ips:
             self._nodes = Nodes(nodes, machine, self.networks.services)
             for key, (service, slices) in list(self._using_nodes.items()):
                 self.update(key, service, slices)

@@ -19,27 +19,25 @@ _Index = dict[str, list[Backend]]
 class Endpoints:
     """The usable endpoints of one Service port, as backends: pairs of IP address and port.
 
-    The constructor's `nodes` describes all nodes of the cluster, and supplies their zones. In the
-    other methods, `nodes` names the nodes that count as local to the client.
+    `local_nodes` always names the nodes that count as local to the client.
 
     Kubernetes: `CategorizeEndpoints`.
     """
 
     def __init__(self, port: ServicePort, slices: Iterable[EndpointSlice], nodes: Nodes) -> None:
-        self._nodes = nodes
-        # The backends by the node on which they run.
-        self._ready: _Index = {}
-        self._terminating: _Index = {}
-        # The backends by the node or zone that their topology hints tell them to serve.
-        self._for_node: _Index = {}
-        self._for_zone: _Index = {}
-        all_have_node_hints = all_have_zone_hints = True
+        self._all_nodes = nodes
+        self._ready_by_node: _Index = {}
+        self._terminating_by_node: _Index = {}
+        self._hinted_for_node: _Index = {}
+        self._hinted_for_zone: _Index = {}
+        all_have_node_hints = True
+        all_have_zone_hints = True
         for backend, endpoint in _backends(port, slices):
             conditions = endpoint.conditions
             hints = endpoint.hints
             node = endpoint.node_name or ""
             if is_ready(conditions):
-                self._ready.setdefault(node, []).append(backend)
+                self._ready_by_node.setdefault(node, []).append(backend)
                 node_hints = hints.for_nodes if hints else ()
                 zone_hints = hints.for_zones if hints else ()
                 if not node_hints:
@@ -47,38 +45,42 @@ class Endpoints:
                 if not zone_hints:
                     all_have_zone_hints = False
                 for node_hint in node_hints:
-                    self._for_node.setdefault(node_hint.name, []).append(backend)
+                    self._hinted_for_node.setdefault(node_hint.name, []).append(backend)
                 for zone_hint in zone_hints:
-                    self._for_zone.setdefault(zone_hint.name, []).append(backend)
+                    self._hinted_for_zone.setdefault(zone_hint.name, []).append(backend)
             elif conditions.terminating and conditions.serving is not False:
-                self._terminating.setdefault(node, []).append(backend)
+                self._terminating_by_node.setdefault(node, []).append(backend)
         # Hints count only if every ready endpoint has them.
         if not all_have_node_hints:
-            self._for_node = {}
+            self._hinted_for_node = {}
         if not all_have_zone_hints:
-            self._for_zone = {}
-        usable = self._ready or self._terminating
+            self._hinted_for_zone = {}
+        usable = self._ready_by_node or self._terminating_by_node
         self._all = _select(usable, usable.keys())
 
     @property
     def has_hints(self) -> bool:
-        """Whether topology hints apply, so that the result of `cluster()` depends on `nodes`."""
-        return bool(self._for_node or self._for_zone)
+        """Whether topology hints apply, so that `cluster()` depends on `local_nodes`."""
+        return bool(self._hinted_for_node or self._hinted_for_zone)
 
-    def cluster(self, nodes: Collection[str]) -> Backends:
+    def cluster(self, local_nodes: Collection[str]) -> Backends:
         """Return the backends under the traffic policy Cluster."""
         if not self.has_hints:
             return self._all
-        zones = {self._nodes.by_name[name].zone for name in nodes}
-        return _select(self._for_node, nodes) or _select(self._for_zone, zones) or self._all
+        zones = {self._all_nodes.by_name[name].zone for name in local_nodes}
+        return (
+            _select(self._hinted_for_node, local_nodes)
+            or _select(self._hinted_for_zone, zones)
+            or self._all
+        )
 
-    def local(self, nodes: Collection[str]) -> Backends:
+    def local(self, local_nodes: Collection[str]) -> Backends:
         """Return the backends under the traffic policy Local."""
-        return self.ready_on(nodes) or _select(self._terminating, nodes)
+        return self.ready_on(local_nodes) or _select(self._terminating_by_node, local_nodes)
 
-    def ready_on(self, nodes: Collection[str]) -> Backends:
+    def ready_on(self, local_nodes: Collection[str]) -> Backends:
         """Return the ready backends on some nodes."""
-        return _select(self._ready, nodes)
+        return _select(self._ready_by_node, local_nodes)
 
 
 def is_ready(conditions: EndpointConditions) -> bool:

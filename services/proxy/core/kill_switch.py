@@ -22,7 +22,7 @@ _EXCEPTION: Final = (
 """A negated match that exempts a few packets from a rule, such as those of the VPN itself."""
 _NEW_CONNECTIONS: Final = r"(?:conntrack|state) --(?:ct)?state \S*NEW\S*"
 _COMMENT: Final = r'comment --comment (?:"(?:\\.|[^"\\])*"|\S+)'
-_GENERAL: Final = re.compile(
+_GENERAL_RULE: Final = re.compile(
     r"-A (?P<chain>\S+)"
     r"(?: ! -d \S+)?"  # an exempt destination
     r"(?: (?P<negated>! )?-o (?P<interface>[\w.+-]+))?"  # one interface, or all but one
@@ -44,10 +44,9 @@ def denied_interfaces(listing: Sequence[str]) -> dict[str, bool]:
     chains = _general_rules(listing)
     policy = "DROP" if "-P OUTPUT DROP" in listing else "ACCEPT"
     names = {rule["interface"] or ANY_INTERFACE for rules in chains.values() for rule in rules}
-    patterns_first = sorted(
-        names | {ANY_INTERFACE}, key=lambda name: (not name.endswith("+"), name)
-    )
-    denies = {
+    patterns = {ANY_INTERFACE, *(name for name in names if name.endswith("+"))}
+    patterns_first = [*sorted(patterns), *sorted(names - patterns)]
+    is_denied_on = {
         name: (_verdict(chains, "OUTPUT", name) or policy) != "ACCEPT"
         for name in patterns_first
         if name != "lo" and not name.startswith("pyb")  # the cluster's own interfaces are `pyb…`
@@ -59,10 +58,15 @@ def denied_interfaces(listing: Sequence[str]) -> dict[str, bool]:
         ANY_INTERFACE is needed only if it denies, since connections are allowed by default.
         """
         if name == ANY_INTERFACE:
-            return denies[name]
-        return any(_covers(pattern, name) and denies[pattern] != denies[name] for pattern in denies)
+            return is_denied_on[name]
+        return any(
+            _covers(pattern, name) and is_denied_on[pattern] != is_denied_on[name]
+            for pattern in is_denied_on
+        )
 
-    return {name: is_denied for name, is_denied in denies.items() if differs_from_default(name)}
+    return {
+        name: is_denied for name, is_denied in is_denied_on.items() if differs_from_default(name)
+    }
 
 
 def is_denied_by_rule(listing: Iterable[str], interface: str) -> bool:
@@ -71,9 +75,9 @@ def is_denied_by_rule(listing: Iterable[str], interface: str) -> bool:
 
 
 def _general_rules(listing: Iterable[str]) -> dict[str, list[re.Match[str]]]:
-    """Return the rules that match `_GENERAL`, by chain."""
+    """Return the rules that match `_GENERAL_RULE`, by chain."""
     chains: dict[str, list[re.Match[str]]] = {}
-    for rule in filter(None, map(_GENERAL.match, listing)):
+    for rule in filter(None, map(_GENERAL_RULE.match, listing)):
         chains.setdefault(rule["chain"], []).append(rule)
     return chains
 

@@ -5,7 +5,7 @@ get a direct route, and all others a route through a VXLAN tunnel.
 
 The proxies of two nodes agree on the path between them, because both compute it in the same way
 from the two Node objects. A node can write its own Node, so nothing in that object may affect the
-traffic for another node's pod CIDR. The parameter `pods` is always the cluster's whole pod network.
+traffic for another node's pod CIDR.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -23,16 +23,16 @@ class Site(NamedTuple):
     created: str
     name: str
     pod_cidr: str
-    machine: str
+    machine_ip: str
     """The IP of the node's machine; empty in a single-machine cluster."""
-    neighbors: str | None
+    direct_cidr: str | None
     """The CIDR that the node reaches directly; None for a node that predates VXLAN support."""
 
 
-class Path(NamedTuple):
-    """The next hop to another machine."""
+class Peer(NamedTuple):
+    """Another machine, and how this one reaches it."""
 
-    machine: IPv4Address
+    ip: IPv4Address
     is_tunneled: bool
 
 
@@ -48,9 +48,9 @@ class TunnelEnd(NamedTuple):
 class Plan(NamedTuple):
     """The routes from this machine to all others."""
 
-    paths: Mapping[IPv4Network, Path]
-    """The next hop for each pod CIDR, the oldest node's first."""
-    tunnel: TunnelEnd | None
+    peers: Mapping[IPv4Network, Peer]
+    """The machine of each remote pod CIDR, the oldest node's first."""
+    tunnel_end: TunnelEnd | None
     """This machine's VXLAN tunnel endpoint; None while no route needs it."""
     problems: Mapping[str, str]
     """Why a node has no route, by its name."""
@@ -60,8 +60,14 @@ def site_of(node: Node) -> Site:
     """Extract the routing-related fields of a Node."""
     meta = node.metadata
     created = meta.creation_timestamp.isoformat() if meta.creation_timestamp else ""
-    neighbors = meta.annotations.get(node_agents.NEIGHBORS)
-    return Site(created, meta.name, node.spec.pod_cidr, external_ip(node), neighbors)
+    direct_cidr = meta.annotations.get(node_agents.NEIGHBORS)
+    return Site(
+        created=created,
+        name=meta.name,
+        pod_cidr=node.spec.pod_cidr,
+        machine_ip=external_ip(node),
+        direct_cidr=direct_cidr,
+    )
 
 
 def external_ip(node: Node) -> str:
@@ -74,14 +80,14 @@ def node_ip(node: Node) -> str:
     return _address(node, node_agents.NODE_IP, "InternalIP")
 
 
-def _address(node: Node, annotation: str, kind: str) -> str:
+def _address(node: Node, annotation: str, address_type: str) -> str:
     """Return the first IPv4 address, or "". The API does not validate these values."""
     annotations = node.metadata.annotations
     # With this annotation, a cloud controller manager owns `status.addresses`, so that is not used.
     if node_agents.NODE_IP in annotations:
         texts = [annotations.get(annotation, "")]
     else:
-        texts = [entry.address for entry in node.status.addresses if entry.type == kind]
+        texts = [entry.address for entry in node.status.addresses if entry.type == address_type]
     for text in texts:
         with suppress(ValueError):
             return str(IPv4Address(text))
@@ -89,40 +95,44 @@ def _address(node: Node, annotation: str, kind: str) -> str:
 
 
 def pod_networks(
-    sites: Iterable[Site], pods: IPv4Network
+    sites: Iterable[Site], cluster_cidr: IPv4Network
 ) -> tuple[dict[Site, IPv4Network], dict[str, str]]:
     """Return the valid pod CIDRs, and an error for each other one. On overlap the oldest wins."""
     valid: dict[Site, IPv4Network] = {}
     problems: dict[str, str] = {}
-    owners: dict[IPv4Network, str] = {}  # the node of each valid CIDR
+    node_by_cidr: dict[IPv4Network, str] = {}
     # Maps each network that contains a valid CIDR to that CIDR's node. With it, overlaps are found
     # without comparing nodes pairwise.
-    containing: dict[IPv4Network, str] = {}
+    node_within: dict[IPv4Network, str] = {}
     for site in sorted(site for site in sites if site.pod_cidr):
         network = _parse_network(site.pod_cidr)
-        if network is None or network == pods or not network.subnet_of(pods):
-            problems[site.name] = f"its pod CIDR {site.pod_cidr} is not a subnet of {pods}"
+        if network is None or network == cluster_cidr or not network.subnet_of(cluster_cidr):
+            problems[site.name] = f"its pod CIDR {site.pod_cidr} is not a subnet of {cluster_cidr}"
             continue
-        # The network itself, and each larger one around it that is smaller than `pods`.
-        supernets = [network.supernet(bits) for bits in range(network.prefixlen - pods.prefixlen)]
-        enclosing_nodes = (owners[supernet] for supernet in supernets if supernet in owners)
-        older_node = containing.get(network) or next(enclosing_nodes, None)
+        # The network itself, and each larger one around it that is smaller than `cluster_cidr`.
+        supernets = [
+            network.supernet(bits) for bits in range(network.prefixlen - cluster_cidr.prefixlen)
+        ]
+        enclosing_nodes = (
+            node_by_cidr[supernet] for supernet in supernets if supernet in node_by_cidr
+        )
+        older_node = node_within.get(network) or next(enclosing_nodes, None)
         if older_node:
             problems[site.name] = (
                 f"its pod CIDR {network} overlaps that of the older node {older_node}"
             )
         else:
             valid[site] = network
-            owners[network] = site.name
-            containing |= dict.fromkeys(supernets, site.name)
+            node_by_cidr[network] = site.name
+            node_within |= dict.fromkeys(supernets, site.name)
     return valid, problems
 
 
-def nodes_with_valid_ip(nodes: Collection[Node], pods: IPv4Network) -> list[Node]:
+def nodes_with_valid_ip(nodes: Collection[Node], cluster_cidr: IPv4Network) -> list[Node]:
     """Leave out the nodes of a multi-machine cluster whose IP is not in a pod CIDR of their own."""
     if not any(map(external_ip, nodes)):
         return [*nodes]
-    networks, _ = pod_networks(map(site_of, nodes), pods)
+    networks, _ = pod_networks(map(site_of, nodes), cluster_cidr)
     valid_nodes = []
     for node in nodes:
         address = node_ip(node)
@@ -131,71 +141,79 @@ def nodes_with_valid_ip(nodes: Collection[Node], pods: IPv4Network) -> list[Node
     return valid_nodes
 
 
-def plan(sites: Iterable[Site], pods: IPv4Network, local_ips: Collection[IPv4Address]) -> Plan:
+def plan_routes(
+    sites: Iterable[Site], cluster_cidr: IPv4Network, local_ips: Collection[IPv4Address]
+) -> Plan:
     """Return the routes to all remote nodes, given this machine's `local_ips`.
 
     A node is local if its pod CIDR contains one of `local_ips`, which is then its pods' gateway.
     A remote node cannot fake that, because valid pod CIDRs do not overlap.
     """
-    networks, problems = pod_networks(sites, pods)
-    gateways = [ip for ip in local_ips if ip in pods]
+    networks, problems = pod_networks(sites, cluster_cidr)
+    gateways = [ip for ip in local_ips if ip in cluster_cidr]
     local_gateways = {
         site: ip for site, network in networks.items() for ip in gateways if ip in network
     }
     # The oldest local node that publishes this machine's IP represents the machine.
-    own_nodes = (
-        site for site in local_gateways if site.machine and IPv4Address(site.machine) in local_ips
+    own_sites = (
+        site
+        for site in local_gateways
+        if site.machine_ip and IPv4Address(site.machine_ip) in local_ips
     )
-    own_node = next(own_nodes, None)
-    paths = {}
+    own_site = next(own_sites, None)
+    peers = {}
     for site, network in networks.items():
-        if site in local_gateways or not site.machine:
+        if site in local_gateways or not site.machine_ip:
             continue
-        machine = IPv4Address(site.machine)
-        if machine in local_ips:
+        machine_ip = IPv4Address(site.machine_ip)
+        if machine_ip in local_ips:
             continue
-        if machine in pods or _is_special(machine):
-            problems[site.name] = f"{machine} cannot be the address of another machine"
-        elif own_node is not None:
-            paths[network] = Path(machine, is_tunneled=not _are_neighbors(own_node, site))
-        elif any(_is_neighbor(site, str(ip)) for ip in local_ips):
-            paths[network] = Path(machine, is_tunneled=False)  # a tunnel needs a node of our own
-    tunnel = None
-    if own_node and any(path.is_tunneled for path in paths.values()):
-        tunnel = TunnelEnd(outer=IPv4Address(own_node.machine), inner=local_gateways[own_node])
-    return Plan(paths, tunnel, problems)
+        if machine_ip in cluster_cidr or _is_special(machine_ip):
+            problems[site.name] = f"{machine_ip} cannot be the address of another machine"
+        elif own_site is not None:
+            peers[network] = Peer(machine_ip, is_tunneled=not _are_neighbors(own_site, site))
+        elif any(_reaches_directly(site, str(ip)) for ip in local_ips):
+            peers[network] = Peer(machine_ip, is_tunneled=False)  # a tunnel needs a node of our own
+    tunnel_end = None
+    if own_site and any(peer.is_tunneled for peer in peers.values()):
+        tunnel_end = TunnelEnd(
+            outer=IPv4Address(own_site.machine_ip), inner=local_gateways[own_site]
+        )
+    return Plan(peers, tunnel_end, problems)
 
 
 def relays(
     addresses: Iterable[IPv4Address],
-    servers: Collection[IPv4Address],
-    paths: Iterable[Path],
+    server_ips: Collection[IPv4Address],
+    peers: Iterable[Peer],
     local_ips: Collection[IPv4Address],
-) -> Iterator[tuple[IPv4Network, Path]]:
-    """Yield a worker's routes to Ingress and Gateway `addresses`, via one of their `servers`.
+) -> Iterator[tuple[IPv4Network, Peer]]:
+    """Yield a worker's routes to Ingress and Gateway `addresses`, via one of their servers.
 
     The servers are the control-plane machines. Workers are spread over them by rendezvous hashing,
     so that each keeps its server when others are added or removed.
     """
     # Reversed, so that the oldest node of each machine decides the path to it.
-    server_paths = {path.machine: path for path in reversed([*paths]) if path.machine in servers}
-    is_server = any(ip in local_ips for ip in servers)
-    if server_paths and not is_server:
+    servers = {peer.ip: peer for peer in reversed([*peers]) if peer.ip in server_ips}
+    is_server = any(ip in local_ips for ip in server_ips)
+    if servers and not is_server:
         salt = int(max(local_ips))
-        server = max(server_paths, key=lambda ip: hash((int(ip), salt)))
-        yield from ((IPv4Network(address), server_paths[server]) for address in addresses)
+        chosen_ip = max(servers, key=lambda ip: hash((int(ip), salt)))
+        yield from ((IPv4Network(address), servers[chosen_ip]) for address in addresses)
 
 
 def _are_neighbors(site: Site, other: Site) -> bool:
     """Return whether two nodes need no tunnel. A node that predates VXLAN support has none."""
-    if site.neighbors is None or other.neighbors is None:
+    if site.direct_cidr is None or other.direct_cidr is None:
         return True
-    return _is_neighbor(site, other.machine) and _is_neighbor(other, site.machine)
+    return _reaches_directly(site, other.machine_ip) and _reaches_directly(other, site.machine_ip)
 
 
-def _is_neighbor(site: Site, address: str) -> bool:
+def _reaches_directly(site: Site, address: str) -> bool:
     """Return whether a node reaches an address directly."""
-    return site.neighbors is None or IPv4Address(address) in (_parse_network(site.neighbors) or ())
+    return site.direct_cidr is None or IPv4Address(address) in (
+        _parse_network(site.direct_cidr) or ()
+    )
 
 
 def _is_special(address: IPv4Address) -> bool:

@@ -116,26 +116,30 @@ def encode(attributes: Attributes) -> bytes:
     for number, value in attributes.items():
         match value:
             case dict():
-                kind = number | NESTED
+                attribute_type = number | NESTED
                 raw = encode(value)
             case int():
-                kind = number
+                attribute_type = number
                 raw = struct.pack(">i", value)
             case str():
-                kind = number
+                attribute_type = number
                 raw = value.encode() + b"\0"
             case _:
-                kind = number
+                attribute_type = number
                 raw = value
-        parts += [_ATTRIBUTE.pack(_ATTRIBUTE.size + len(raw), kind), raw, bytes(-len(raw) % 4)]
+        parts += [
+            _ATTRIBUTE.pack(_ATTRIBUTE.size + len(raw), attribute_type),
+            raw,
+            bytes(-len(raw) % 4),
+        ]
     return b"".join(parts)
 
 
 def decode(data: bytes) -> Iterator[tuple[int, bytes]]:
     """Yield the number and value of each attribute; a list repeats its number."""
     while data:
-        size, kind = _ATTRIBUTE.unpack_from(data)
-        yield kind & ~NESTED, data[_ATTRIBUTE.size : size]
+        size, attribute_type = _ATTRIBUTE.unpack_from(data)
+        yield attribute_type & ~NESTED, data[_ATTRIBUTE.size : size]
         padding = -size % 4
         data = data[size + padding :]
 
@@ -159,14 +163,14 @@ def empty_table(table: str) -> list[Message]:
 
 
 def base_chain(
-    table: str, name: str, kind: str, hook: int, priority: int, rules: Iterable[bytes]
+    table: str, name: str, chain_type: str, hook: int, priority: int, rules: Iterable[bytes]
 ) -> list[Message]:
     """Return the messages that create a `filter` or `nat` chain. It accepts by default."""
     chain: Attributes = {
         nfta.CHAIN_TABLE: table,
         nfta.CHAIN_NAME: name,
         nfta.CHAIN_HOOK: {nfta.HOOK_HOOKNUM: hook, nfta.HOOK_PRIORITY: priority},
-        nfta.CHAIN_TYPE: kind,
+        nfta.CHAIN_TYPE: chain_type,
     }
     return [(NEW_CHAIN, CREATE, chain), *(rule(table, name, expressions) for expressions in rules)]
 

@@ -8,7 +8,7 @@ import msgspec
 
 from pybernetes.rules.node_labels import SIMULATED
 
-MACHINES = f"!{SIMULATED}"
+NOT_SIMULATED = f"!{SIMULATED}"
 """The label selector for real nodes; simulated ones receive no traffic."""
 HOST = ""
 """The placeholder node name for a client in the host's network namespace."""
@@ -31,21 +31,24 @@ class Nodes:
     """All nodes, seen from this machine. One machine may run several nodes. Immutable."""
 
     def __init__(
-        self, by_name: Mapping[str, NodeInfo], machine: Collection[str], services: IPv4Network
+        self, by_name: Mapping[str, NodeInfo], machine_ips: Collection[str], services: IPv4Network
     ) -> None:
         """Index the nodes.
 
-        `machine` has this machine's IPs, on which node ports listen too. `services` is the Service
-        CIDR. A client with an address from either is located on HOST.
+        Node ports listen on `machine_ips` too. `services` is the Service CIDR.
+        A client with an address from either is located on HOST.
         """
         self.by_name = by_name
-        self.machine = machine
+        self.machine_ips = machine_ips
         self.local_names = [
-            name for name, node in by_name.items() if node.external_ip in ("", *machine)
+            name for name, node in by_name.items() if node.external_ip in ("", *machine_ips)
         ]
         """The names of the nodes on this machine."""
         self.addresses = {node.address for node in by_name.values()}
-        self.other_machines = {node.external_ip for node in by_name.values()} - {"", *machine}
+        self.other_machine_ips = {node.external_ip for node in by_name.values()} - {
+            "",
+            *machine_ips,
+        }
         self.agents = {
             (address, node.agent_port)
             for node in by_name.values()
@@ -61,7 +64,7 @@ class Nodes:
         for name in self.local_names:
             with suppress(ValueError):  # no pod CIDR, or an IPv6 one
                 self._add(IPv4Network(by_name[name].pod_cidr, strict=False), name)
-        for network in (services, *map(IPv4Network, machine)):
+        for network in (services, *map(IPv4Network, machine_ips)):
             self._add(network, HOST)
         self._owners = dict(sorted(self._owners.items()))  # the narrowest networks first
 
@@ -76,7 +79,7 @@ class Nodes:
     def is_host_within(self, networks: Collection[IPv4Network]) -> bool:
         """Return whether one of the networks has an address of this machine."""
         return any(
-            IPv4Address(host_ip) in network for host_ip in self.machine for network in networks
+            IPv4Address(host_ip) in network for host_ip in self.machine_ips for network in networks
         )
 
     def _add(self, network: IPv4Network, owner: str) -> None:

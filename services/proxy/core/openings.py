@@ -36,15 +36,15 @@ ICMP_PROTOCOL: Final = 1
 _TAG: Final = re.compile(r"pybernetes(-\d+){4}-[0-9a-f]{8}")
 _UNCONDITIONAL: Final = r"-A \S+( -m (comment|limit) .*)? -j "
 """Matches a rule up to its target, if it has no match or begins with a comment or rate limit."""
-_DENIES: Final = re.compile(_UNCONDITIONAL + r"(DROP|REJECT)\b")
+_DENY_ALL_RULE: Final = re.compile(_UNCONDITIONAL + r"(DROP|REJECT)\b")
 """Matches an iptables rule that denies every packet."""
-_CATCH_ALL: Final = re.compile(
+_CATCH_ALL_RULE: Final = re.compile(
     _UNCONDITIONAL + r"(DROP|REJECT|RETURN$|LOG|ufw-(after-logging|reject|track))\b"
 )
 """Matches the catch-all rules that typically end a chain: they log, deny or return."""
-_DOCKER_DENIES: Final = re.compile(r"-A DOCKER ! -i pyb\w+ -o pyb\w+ -j DROP")
+_DOCKER_DENY_RULE: Final = re.compile(r"-A DOCKER ! -i pyb\w+ -o pyb\w+ -j DROP")
 """Matches the drop rule that Docker 28+ adds for a network in the default gateway mode."""
-_DROP: Final = nft.encode({nfta.VERDICT_CODE: nft.DROP})
+_ENCODED_DROP: Final = nft.encode({nfta.VERDICT_CODE: nft.DROP})
 _COMMENT_TYPE: Final = 0
 """Marks a comment in the user data of an nftables rule."""
 
@@ -120,7 +120,7 @@ class Rule(NamedTuple):
         return self._actions() in ({b"reject"}, {b"drop"})
 
     @property
-    def is_unconditional_end(self) -> bool:
+    def is_catch_all(self) -> bool:
         """Whether it only counts, logs or denies."""
         return self._actions() <= {b"reject", b"drop", b"limit"}
 
@@ -130,7 +130,7 @@ class Rule(NamedTuple):
         for _, element in nft.decode(self.expressions):
             parts = dict(nft.decode(element))
             name = parts[nfta.EXPR_NAME].rstrip(b"\0")
-            is_drop = name == b"immediate" and parts[nfta.EXPR_DATA].endswith(_DROP)
+            is_drop = name == b"immediate" and parts[nfta.EXPR_DATA].endswith(_ENCODED_DROP)
             names.add(b"drop" if is_drop else name)
         return names - {b"counter", b"log"}
 
@@ -163,9 +163,9 @@ class Chain(NamedTuple):
 
 
 def required_openings(
-    pods: IPv4Network, local: Iterable[IPv4Network], bridge: str
+    pods: IPv4Network, service_networks: Iterable[IPv4Network], bridge: str
 ) -> list[Opening]:
-    """Return the openings of a cluster whose services listen in the networks `pods` and `local`.
+    """Return the openings of a cluster whose servers listen in the pod and Service networks.
 
     Without a `bridge`, the cluster is open to other machines, whose pods arrive on any interface.
     """
@@ -177,7 +177,7 @@ def required_openings(
             Opening(
                 nft.INPUT, source=pods, destination=network, interface_in=interface, socket="bound"
             )
-            for network in local
+            for network in service_networks
         ),
         Opening(nft.INPUT, source=pods, interface_in=interface, socket="transparent"),
         # Between pods, from pods to the outside, and from the outside to pods.
@@ -203,7 +203,7 @@ def allows_egress(listing: Sequence[str], pods: IPv4Network, bridge: str) -> boo
     # For example, `-A FORWARD -s 10.244.0.0/16 -j ACCEPT`. A rule for packets to our own bridges
     # (`-o pyb...`) does not count.
     rule = re.compile(rf"-A {chain} ({sources}) (?!-o pyb)(.* )?-j ACCEPT")
-    return any(rule.fullmatch(line) and not _tag_in(line) for line in listing)
+    return any(rule.fullmatch(line) and not _find_tag(line) for line in listing)
 
 
 def _egress_limits(
@@ -211,12 +211,12 @@ def _egress_limits(
 ) -> list[Opening]:
     """Return the rules that apply a kill switch to pods, in reverse order of evaluation."""
     # For example, {"+": True, "wg0": False}: every interface ("+") is denied, except wg0.
-    denies = kill_switch.denied_interfaces(listing) if openings else {}
-    if not denies:
+    denied_by_interface = kill_switch.denied_interfaces(listing) if openings else {}
+    if not denied_by_interface:
         return []
     limits = [
         Opening(nft.FORWARD, source=pods, interface_out=name.lstrip("+"), is_last=True, drops=drops)
-        for name, drops in denies.items()
+        for name, drops in denied_by_interface.items()
     ]
     # The cluster's own networks stay open: a worker routes gateways' addresses to another machine.
     local_networks = {
@@ -233,31 +233,42 @@ def iptables_changes(
     listing: Sequence[str], chain: str, pods: IPv4Network, openings: Sequence[Opening]
 ) -> list[str]:
     """Return the iptables commands that give a chain its openings; none if it is up to date."""
-    lines = [line for line in listing if line.startswith(f"-A {chain} ")]
+    chain_lines = [line for line in listing if line.startswith(f"-A {chain} ")]
     our_prefix = _tag_prefix(pods)
     # Earlier releases wrote these rules without a tag.
     legacy_matches = (f"-s {pods}", f"-d {pods}", f"-s {pods} -d {pods}")
     legacy_lines = [f"-A FORWARD {match} -j ACCEPT" for match in legacy_matches]
     # One tag for each line; it is empty for a rule of the host.
-    tags = [our_prefix if line in legacy_lines else _tag_in(line) for line in lines]
-    our_lines = [line for line, tag in zip(lines, tags, strict=True) if tag.startswith(our_prefix)]
+    tags = [our_prefix if line in legacy_lines else _find_tag(line) for line in chain_lines]
+    our_lines = [
+        line for line, tag in zip(chain_lines, tags, strict=True) if tag.startswith(our_prefix)
+    ]
 
-    desired, are_needed = _openings_for_chain(listing, chain, lines, pods, openings)
+    desired, are_needed = _openings_for_chain(listing, chain, chain_lines, pods, openings)
     # Rules that we have written stay while a chain is open, as it is during `ufw reload`.
     if not are_needed and not our_lines:
         desired = []
-    catch_all_index = _catch_all_index(tags, [bool(_CATCH_ALL.match(line)) for line in lines])
-    is_shadowed = chain == "OUTPUT" and bool(desired) and _denies_first(listing, lines, our_lines)
+    catch_all_index = _catch_all_index(
+        tags, [bool(_CATCH_ALL_RULE.match(line)) for line in chain_lines]
+    )
+    is_shadowed = (
+        chain == "OUTPUT"
+        and bool(desired)
+        and _denies_above_our_rules(listing, chain_lines, our_lines)
+    )
     if _is_up_to_date(tags, catch_all_index, pods, desired) and not is_shadowed:
         return []
 
     commands = ["-D" + line.removeprefix("-A") for line in our_lines]
     # Positions count from 1. The `is_last` rules are inserted first, because each insertion at the
     # top would shift `last_position`.
-    last_position = 1 + sum(not tag.startswith(our_prefix) for tag in tags[:catch_all_index])
-    for opening in sorted(desired, key=lambda opening: not opening.is_last):
+    foreign_tags_above = [tag for tag in tags[:catch_all_index] if not tag.startswith(our_prefix)]
+    last_position = 1 + len(foreign_tags_above)
+    last_openings = [opening for opening in desired if opening.is_last]
+    top_openings = [opening for opening in desired if not opening.is_last]
+    for opening in (*last_openings, *top_openings):
         position = last_position if opening.is_last else 1
-        rule = f"{opening.iptables} -m comment --comment {_tag(pods, opening)}"
+        rule = f"{opening.iptables} -m comment --comment {_format_tag(pods, opening)}"
         target = "DROP" if opening.drops else "ACCEPT"
         commands.append(f"-I {chain} {position} {rule} -j {target}")
     return commands
@@ -266,37 +277,39 @@ def iptables_changes(
 def _openings_for_chain(
     listing: Sequence[str],
     chain: str,
-    lines: Sequence[str],
+    chain_lines: Sequence[str],
     pods: IPv4Network,
     openings: Sequence[Opening],
 ) -> tuple[list[Opening], bool]:
-    """Return the openings that belong in a chain with these `lines`, and whether it needs them."""
+    """Return the openings that belong in a chain, and whether it needs them."""
     if chain == "DOCKER":
         to_pods = [
             opening._replace(is_last=False)
             for opening in openings
             if opening.is_last and opening.destination and not opening.interface_out
         ]
-        return to_pods, any(map(_DOCKER_DENIES.match, lines))
+        return to_pods, any(map(_DOCKER_DENY_RULE.match, chain_lines))
     if chain == "DOCKER-USER":
         bridges = (opening.interface_in for opening in openings if opening.hook == nft.FORWARD)
         if egress_chain(listing, next(bridges, "")) != chain:
             return [], False
         return _egress_limits(listing, pods, openings), True
     desired = [opening for opening in openings if opening.hook == HOOKS[chain]]
-    denies = f"-P {chain} DROP" in listing or any(map(_DENIES.match, lines))
+    denies_by_default = f"-P {chain} DROP" in listing or any(map(_DENY_ALL_RULE.match, chain_lines))
     if chain == "INPUT":
-        return desired, denies
+        return desired, denies_by_default
     limits = _egress_limits(listing, pods, openings)
     if chain == "OUTPUT":
-        return desired, denies or bool(limits)
-    only_accepts = all(line.endswith(" -j ACCEPT") for line in lines)
-    return desired + limits, denies or bool(limits) or not only_accepts
+        return desired, denies_by_default or bool(limits)
+    only_accepts = all(line.endswith(" -j ACCEPT") for line in chain_lines)
+    return desired + limits, denies_by_default or bool(limits) or not only_accepts
 
 
-def _denies_first(listing: Sequence[str], lines: Sequence[str], our_lines: Sequence[str]) -> bool:
-    """Return whether OUTPUT, which has these `lines`, denies packets to pods above our rules."""
-    above_ours = takewhile(lambda line: line not in our_lines, lines)
+def _denies_above_our_rules(
+    listing: Sequence[str], chain_lines: Sequence[str], our_lines: Sequence[str]
+) -> bool:
+    """Return whether OUTPUT denies packets to pods above our rules."""
+    above_ours = takewhile(lambda line: line not in our_lines, chain_lines)
     other_chains = (line for line in listing if not line.startswith("-A OUTPUT "))
     return kill_switch.is_denied_by_rule([*above_ours, *other_chains], ANY_BRIDGE)
 
@@ -306,8 +319,8 @@ def nftables_changes(
 ) -> list[nft.Message]:
     """Return the messages that give a chain its `openings`."""
     desired = [opening for opening in openings if opening.hook == chain.hook and chain.denies]
-    tags = [_tag_in(rule.user_data.decode(errors="replace")) for rule in chain.rules]
-    catch_all_index = _catch_all_index(tags, [rule.is_unconditional_end for rule in chain.rules])
+    tags = [_find_tag(rule.user_data.decode(errors="replace")) for rule in chain.rules]
+    catch_all_index = _catch_all_index(tags, [rule.is_catch_all for rule in chain.rules])
     if _is_up_to_date(tags, catch_all_index, pods, desired):
         return []
     location: nft.Attributes = {nfta.RULE_TABLE: chain.table, nfta.RULE_CHAIN: chain.name}
@@ -318,12 +331,14 @@ def nftables_changes(
     ]
     # In a table of the family `ip`, this match would crash `nft list`.
     is_ipv4 = nft.meta(nft.META_NFPROTO) + nft.compare(bytes([nft.IPV4]))
-    head = is_ipv4 if chain.family == nft.INET else b""
+    family_match = is_ipv4 if chain.family == nft.INET else b""
     for opening in desired:
-        comment = _tag(pods, opening).encode() + b"\0"
+        comment = _format_tag(pods, opening).encode() + b"\0"
         flags = nft.CREATE  # without a position or APPEND, the rule goes to the top
         content = location | {nfta.RULE_USERDATA: bytes([_COMMENT_TYPE, len(comment)]) + comment}
-        content[nfta.RULE_EXPRESSIONS] = head + opening.expressions + nft.verdict(nft.ACCEPT)
+        content[nfta.RULE_EXPRESSIONS] = (
+            family_match + opening.expressions + nft.verdict(nft.ACCEPT)
+        )
         if opening.is_last and catch_all_index < len(tags):
             content[nfta.RULE_POSITION] = chain.rules[catch_all_index].handle
         elif opening.is_last:
@@ -368,11 +383,11 @@ def _tag_prefix(pods: IPv4Network) -> str:
     return f"pybernetes-{pods.network_address}-".replace(".", "-")
 
 
-def _tag(pods: IPv4Network, opening: Opening) -> str:
+def _format_tag(pods: IPv4Network, opening: Opening) -> str:
     return f"{_tag_prefix(pods)}{crc32(opening.iptables.encode()):08x}"
 
 
-def _tag_in(text: str) -> str:
+def _find_tag(text: str) -> str:
     """Return the comment of any cluster's rule; empty for a rule of the host."""
     return match[0] if (match := _TAG.search(text)) else ""
 
@@ -392,9 +407,10 @@ def _is_up_to_date(
     No rule of the host may be between those and the catch-all rules.
     """
     our_tags = sorted(tag for tag in tags if tag.startswith(_tag_prefix(pods)))
-    if our_tags != sorted(_tag(pods, opening) for opening in desired):
+    if our_tags != sorted(_format_tag(pods, opening) for opening in desired):
         return False
-    tags_before_end = set(
-        takewhile(bool, reversed(tags[:catch_all_index]))
-    )  # back to the last host rule
-    return all(_tag(pods, opening) in tags_before_end for opening in desired if opening.is_last)
+    # Go back from the catch-all rules to the nearest rule of the host, which has no tag.
+    tags_before_end = set(takewhile(bool, reversed(tags[:catch_all_index])))
+    return all(
+        _format_tag(pods, opening) in tags_before_end for opening in desired if opening.is_last
+    )

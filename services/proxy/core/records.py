@@ -52,20 +52,20 @@ def names_of(
     targets: dict[str, list[_Target]] = {}
     for name, target in _targets(service, slices, fqdn):
         targets.setdefault(name, []).append(target)
-    names: dict[bytes, RecordSets] = {}
+    records_by_name: dict[bytes, RecordSets] = {}
     for name, name_targets in targets.items():
         try:
             encoded = wire.encode_name(name)
-            sets = address_records(target.address for target in name_targets)
+            record_sets = address_records(target.address for target in name_targets)
             if with_port := [target for target in name_targets if target.port]:
-                sets[wire.SRV] = _srv(with_port)
+                record_sets[wire.SRV] = _srv_answer(with_port)
         except ValueError:  # too long for DNS: a port name may have 63 characters without its "_"
             continue
-        names[encoded] = sets
+        records_by_name[encoded] = record_sets
         if name != fqdn:
             # The parent must exist too, such as `_tcp.FQDN` for `_http._tcp.FQDN`.
-            names.setdefault(wire.parent_of(encoded), {})
-    return names
+            records_by_name.setdefault(wire.parent_of(encoded), {})
+    return records_by_name
 
 
 def pointers_of(
@@ -75,7 +75,7 @@ def pointers_of(
     if service.spec.type != "ExternalName":
         if address := _cluster_ip(service):
             yield address, fqdn
-        for _, host, address in _endpoints(service, slices, fqdn):
+        for _, host, address in _published_endpoints(service, slices, fqdn):
             yield address, host
 
 
@@ -115,10 +115,10 @@ def _targets(
     if cluster_ip := _cluster_ip(service):
         yield fqdn, _Target(fqdn, cluster_ip)
         for port in service.spec.ports:
-            yield from _with_port(
+            yield from _port_targets(
                 fqdn, port.name, port.protocol, _Target(fqdn, cluster_ip, port.port)
             )
-    for endpoint_slice, host, address in _endpoints(service, slices, fqdn):
+    for endpoint_slice, host, address in _published_endpoints(service, slices, fqdn):
         yield host, _Target(host, address)
         if not cluster_ip:  # a headless Service's name leads to all its endpoints
             yield fqdn, _Target(host, address)
@@ -126,10 +126,10 @@ def _targets(
             target = _Target(host, address, slice_port.port or 0)
             yield host, target
             if not cluster_ip:
-                yield from _with_port(fqdn, slice_port.name, slice_port.protocol, target)
+                yield from _port_targets(fqdn, slice_port.name, slice_port.protocol, target)
 
 
-def _with_port(
+def _port_targets(
     fqdn: str, name: str | None, protocol: str | None, target: _Target
 ) -> Iterator[tuple[str, _Target]]:
     """Yield a port's target under the Service's name, and under the port's own SRV name."""
@@ -138,7 +138,7 @@ def _with_port(
         yield f"_{name}._{protocol or 'TCP'}.{fqdn}", target
 
 
-def _endpoints(
+def _published_endpoints(
     service: Service, slices: tuple[EndpointSlice, ...], fqdn: str
 ) -> Iterator[tuple[EndpointSlice, str, bytes]]:
     """Yield the slice, host name and address of each ready endpoint."""
@@ -155,19 +155,19 @@ def _endpoints(
                         yield endpoint_slice, f"{label}.{fqdn}", address
 
 
-def _srv(targets: list[_Target]) -> Answer:
+def _srv_answer(targets: list[_Target]) -> Answer:
     """Return SRV records, with the targets' addresses as additional records."""
-    hosts = {
+    wire_names = {
         host: wire.encode_name(host) for host in dict.fromkeys(target.host for target in targets)
     }
-    distinct = dict.fromkeys((target.host, target.port) for target in targets)
-    weight = max(1, 100 // len(distinct))  # each target gets an equal percentage
+    hosts_and_ports = dict.fromkeys((target.host, target.port) for target in targets)
+    weight = max(1, 100 // len(hosts_and_ports))  # each target gets an equal percentage
     priority = 0
     records = (
-        wire.record(wire.SRV, TTL_S, struct.pack(">HHH", priority, weight, port) + hosts[host])
-        for host, port in distinct
+        wire.record(wire.SRV, TTL_S, struct.pack(">HHH", priority, weight, port) + wire_names[host])
+        for host, port in hosts_and_ports
     )
-    additional = (hosts[target.host] + _address_record(target.address) for target in targets)
+    additional = (wire_names[target.host] + _address_record(target.address) for target in targets)
     return Answer(tuple(records), tuple(dict.fromkeys(additional)))
 
 

@@ -9,7 +9,7 @@ Cluster and Local. Where they differ by client, a `Clients` lists them for the p
 for the machine's own processes (`HOST`) and for all others.
 
 `Nodes` describes the cluster as seen from this machine: `local_names` are the nodes that run on it,
-`machine` holds its own IPs, and `other_machines` holds the IPs of the others.
+`machine_ips` are its own IPs, and `other_machine_ips` those of the others.
 
 A route's `Origin` says where its address comes from: the Service network or a node (CLUSTER), a
 port that the user publishes on this machine (HOST), or an IP that this machine may lack (EXTERNAL).
@@ -84,8 +84,8 @@ class ServiceRoutes:
         self._is_external_policy_local = service.spec.external_traffic_policy == "Local"
         meta = service.metadata
         created = meta.creation_timestamp.isoformat() if meta.creation_timestamp else ""
-        self._name = f"{meta.namespace}/{meta.name}"
-        self._age_key = f"{created} {self._name}"
+        self._service_name = f"{meta.namespace}/{meta.name}"
+        self._age_key = f"{created} {self._service_name}"
         """Sorts older Services first; it breaks ties between requests of the same rank."""
         self._results: list[Request | Refusal] = []
 
@@ -107,9 +107,14 @@ class ServiceRoutes:
             if self.uses_nodes:  # true for every Service with external or load balancer IPs
                 self._add_external_addresses(port, endpoints)
             for address, host_port, service_port_number in published:
-                if service_port_number == port.port and address not in self._nodes.other_machines:
-                    clients = self._by_client(endpoints.cluster)
-                    self._add(Rank.PUBLISHED, port, address, host_port, clients, Origin.HOST)
+                if (
+                    service_port_number == port.port
+                    and address not in self._nodes.other_machine_ips
+                ):
+                    clients = self._clients_by_node(endpoints.cluster)
+                    self._request_port(
+                        Rank.PUBLISHED, port, address, host_port, clients, Origin.HOST
+                    )
             if spec.health_check_node_port:
                 for name in self._nodes.local_names:
                     ready_ips = ready_ips_by_node.setdefault(name, set())
@@ -121,16 +126,18 @@ class ServiceRoutes:
     def _add_cluster_ip(self, port: ServicePort, endpoints: Endpoints) -> None:
         spec = self._service.spec
         backends = endpoints.cluster(self._nodes.local_names)
-        is_local = spec.internal_traffic_policy == "Local"
+        is_internal_policy_local = spec.internal_traffic_policy == "Local"
         address = cluster_ips.preferred(spec.cluster_ip, spec.cluster_ips)
         is_outside_service_cidr = _parse_ipv4(address) not in self._networks.services
         origin = Origin.EXTERNAL if is_outside_service_cidr else Origin.CLUSTER
-        if is_local or endpoints.has_hints:
+        if is_internal_policy_local or endpoints.has_hints:
             self.uses_nodes = True
-            by_client = self._by_client(endpoints.local if is_local else endpoints.cluster)
-            self._add(Rank.ALLOCATED, port, address, port.port, by_client, origin)
+            by_client = self._clients_by_node(
+                endpoints.local if is_internal_policy_local else endpoints.cluster
+            )
+            self._request_port(Rank.ALLOCATED, port, address, port.port, by_client, origin)
         else:
-            self._add(Rank.ALLOCATED, port, address, port.port, backends, origin)
+            self._request_port(Rank.ALLOCATED, port, address, port.port, backends, origin)
 
     def _add_node_port(self, port: ServicePort, endpoints: Endpoints) -> None:
         for name, node in self._nodes.by_name.items():
@@ -142,10 +149,10 @@ class ServiceRoutes:
                 clients = Clients(
                     self._nodes, by_node={name: cluster, HOST: local or cluster}, others=local
                 )
-            self._add(Rank.ALLOCATED, port, node.address, port.node_port, clients)
+            self._request_port(Rank.ALLOCATED, port, node.address, port.node_port, clients)
         external = self._external_clients(endpoints)
-        for address in self._nodes.machine:
-            self._add(Rank.ALLOCATED, port, address, port.node_port, external)
+        for address in self._nodes.machine_ips:
+            self._request_port(Rank.ALLOCATED, port, address, port.node_port, external)
 
     def _add_external_addresses(self, port: ServicePort, endpoints: Endpoints) -> None:
         ingress = self._service.status.load_balancer.ingress
@@ -155,10 +162,12 @@ class ServiceRoutes:
         for address in dict.fromkeys((*load_balancer_ips, *self._service.spec.external_ips)):
             rank = Rank.LOAD_BALANCER if address in load_balancer_ips else Rank.EXTERNAL_IP
             if problem := self._address_problem(address, rank):
-                self._results.append(Refusal(self._name, f"cannot serve {address}: {problem}"))
+                self._results.append(
+                    Refusal(self._service_name, f"cannot serve {address}: {problem}")
+                )
             else:
                 allowed = restricted if address in load_balancer_ips else clients
-                self._add(rank, port, address, port.port, allowed, Origin.EXTERNAL)
+                self._request_port(rank, port, address, port.port, allowed, Origin.EXTERNAL)
 
     def _address_problem(self, text: str, rank: Rank) -> str:
         """Return why an external or load balancer IP must not be served, or "" if it may be."""
@@ -176,18 +185,19 @@ class ServiceRoutes:
             return "it is a loopback, link-local, multicast or reserved address"
         return ""
 
-    def _add_health_checks(self, ready: Mapping[str, Collection[str]]) -> None:
+    def _add_health_checks(self, ready_ips_by_node: Mapping[str, Collection[str]]) -> None:
         """Request the healthCheckNodePort of this machine and of each of its nodes.
 
-        `ready` holds the IPs of the ready endpoints, by node. A node's port reports that node's
-        count, and the machine's port reports the total.
+        A node's port reports its number of ready endpoints, and the machine's port the total.
         """
-        counts = dict.fromkeys(self._nodes.machine, sum(map(len, ready.values())))
+        counts = dict.fromkeys(self._nodes.machine_ips, sum(map(len, ready_ips_by_node.values())))
         for name in self._nodes.local_names:
-            counts[self._nodes.by_name[name].address] = len(ready.get(name, ()))
+            counts[self._nodes.by_name[name].address] = len(ready_ips_by_node.get(name, ()))
         for address, count in counts.items():
             front = Front(address, self._service.spec.health_check_node_port)
-            self._request(Rank.ALLOCATED, "healthCheckNodePort", front, (), local_endpoints=count)
+            self._request_route(
+                Rank.ALLOCATED, "healthCheckNodePort", front, (), local_endpoints=count
+            )
 
     def _parse_published_ports(self) -> list[published_ports.PublishedPort]:
         """Return the host ports that the Service's publish annotation asks for.
@@ -198,15 +208,17 @@ class ServiceRoutes:
         try:
             ports = [] if text is None else published_ports.parse(text)
         except ValueError as error:
-            self._results.append(Refusal(self._name, f"{published_ports.ANNOTATION}: {error}"))
+            self._results.append(
+                Refusal(self._service_name, f"{published_ports.ANNOTATION}: {error}")
+            )
             return []
         service_ports = {port.port for port in self._service.spec.ports}
         for missing in {port.port for port in ports} - service_ports:
             reason = f"{published_ports.ANNOTATION}: the Service has no port {missing}"
-            self._results.append(Refusal(self._name, reason))
+            self._results.append(Refusal(self._service_name, reason))
         return ports
 
-    def _by_client(self, select: Callable[[Collection[str]], Backends]) -> Clients:
+    def _clients_by_node(self, select: Callable[[Collection[str]], Backends]) -> Clients:
         """Give the pods of each local node the backends that `select` picks for that node."""
         local_nodes = self._nodes.local_names
         return Clients(
@@ -218,35 +230,37 @@ class ServiceRoutes:
 
         `externalTrafficPolicy: Local` restricts only clients from outside, not pods or the host.
         """
-        clients = self._by_client(endpoints.cluster)
+        clients = self._clients_by_node(endpoints.cluster)
         if not self._is_external_policy_local:
             return clients
         by_node = {**clients.by_node, HOST: clients.others}
         return Clients(self._nodes, by_node, endpoints.local(self._nodes.local_names))
 
-    def _add(
+    def _request_port(
         self,
         rank: Rank,
-        port: ServicePort,
+        service_port: ServicePort,
         address: str,
-        number: int,
+        front_port: int,
         clients: Clients | Backends,
         origin: Origin = Origin.CLUSTER,
     ) -> None:
-        """Request a route that serves the Service's `port` at `address` and the port `number`."""
-        front = Front(address, number, port.protocol or TCP)
-        if rank is not Rank.ALLOCATED and (address, number) in self._nodes.agents:
-            self._results.append(Refusal(self._name, f"{front} is the port of a node agent"))
+        """Request a route that serves a port of the Service at `address` and `front_port`."""
+        front = Front(address, front_port, service_port.protocol or TCP)
+        if rank is not Rank.ALLOCATED and (address, front_port) in self._nodes.agents:
+            self._results.append(
+                Refusal(self._service_name, f"{front} is the port of a node agent")
+            )
             return
         client_rules = None
         if isinstance(clients, Clients):
-            # These are the backends of all clients together, and None if all clients are alike.
+            # The rules are None if all clients get the same backends.
             backends, client_rules = clients.split()
         else:
             backends = clients
-        self._request(
+        self._request_route(
             rank,
-            port.name,
+            service_port.name,
             front,
             backends,
             affinity_s=_affinity_s(self._service),
@@ -254,14 +268,14 @@ class ServiceRoutes:
             origin=origin,
         )
 
-    def _request(
+    def _request_route(
         self, rank: Rank, port_name: str, front: Front, backends: Backends, **options: Any
     ) -> None:
         """Record the request for a route, or a refusal if the route is invalid."""
         try:
-            route = Route(self._name, port_name, front, backends, **options)
+            route = Route(self._service_name, port_name, front, backends, **options)
         except Inconsistent as error:
-            self._results.append(Refusal(self._name, str(error)))
+            self._results.append(Refusal(self._service_name, str(error)))
         else:
             self._results.append(Request((rank, self._age_key), route))
 

@@ -92,10 +92,10 @@ class Clients:
         The first value holds every backend that any client can get. The second is this object, or
         None if all clients get the same backends, so that no choice by client is needed.
         """
-        are_all_alike = self.source_ranges is None and all(
+        all_get_same_backends = self.source_ranges is None and all(
             backends == self.others for backends in self.by_node.values()
         )
-        if are_all_alike:
+        if all_get_same_backends:
             return self.others, None
         return tuple(sorted(set(self.others).union(*self.by_node.values()))), self
 
@@ -182,19 +182,19 @@ class Table:
         self._reserved = frozenset(reserved)
         self._requests: dict[Front, dict[Hashable, Request]] = {}
         """The requests for each frontend, by owner."""
-        self._fronts: dict[Hashable, list[Front]] = {}
+        self._fronts_by_owner: dict[Hashable, list[Front]] = {}
         """The frontends that each owner requests."""
         self._refusals: dict[Hashable, set[Refusal]] = {}
         """Refusals by owner, or by frontend for conflicts."""
-        self._stale: dict[Front, None] = {}
+        self._stale_fronts: dict[Front, None] = {}
         """The frontends whose requests have changed since the last commit, as an ordered set."""
         self._new_refusals: list[Refusal] = []
 
     def put(self, owner: Hashable, items: Iterable[Request | Refusal]) -> None:
         """Replace all of an owner's requests. Only its first request for each frontend counts."""
-        for front in self._fronts.pop(owner, ()):
+        for front in self._fronts_by_owner.pop(owner, ()):
             del self._requests[front][owner]
-            self._stale[front] = None
+            self._stale_fronts[front] = None
         refusals = set()
         for item in items:
             if isinstance(item, Refusal):
@@ -204,14 +204,14 @@ class Table:
             requests = self._requests.setdefault(front, {})
             if owner not in requests:
                 requests[owner] = item
-                self._fronts.setdefault(owner, []).append(front)
-                self._stale[front] = None
+                self._fronts_by_owner.setdefault(owner, []).append(front)
+                self._stale_fronts[front] = None
         self._set_refusals(owner, refusals)
 
     def commit(self) -> Changes:
         """Update `routes`, and return the changes since the last commit."""
         changed: dict[Front, Route | None] = {}
-        for front in self._stale:
+        for front in self._stale_fronts:
             route = self._resolve(front)
             if route == self.routes.get(front):
                 continue
@@ -221,7 +221,7 @@ class Table:
             else:
                 self.routes[front] = route
         refusals = sorted(self._new_refusals, key=str)
-        self._stale = {}
+        self._stale_fronts = {}
         self._new_refusals = []
         return Changes(changed, refusals)
 
@@ -230,14 +230,14 @@ class Table:
         routes = [request.route for request in sorted(self._requests[front].values(), key=_rank)]
         if not routes:
             del self._requests[front]
-        winner = routes.pop(0) if routes and front not in self._reserved else None
-        self._set_refusals(
-            front,
-            {
-                Refusal(loser.service, f"{front} is already in use", loser.pod_uid)
-                for loser in routes
-            },
-        )
+        winner = None
+        losers = routes
+        if routes and front not in self._reserved:
+            winner, *losers = routes
+        refusals = {
+            Refusal(loser.service, f"{front} is already in use", loser.pod_uid) for loser in losers
+        }
+        self._set_refusals(front, refusals)
         return winner
 
     def _set_refusals(self, cause: Hashable, refusals: set[Refusal]) -> None:
@@ -262,19 +262,19 @@ def page(routes: Iterable[Route], token: str, limit: int) -> tuple[list[Route], 
     A token is the sort key of the previous page's last route. A `limit` of 0 means the maximum.
     """
     limit = min(limit or PAGE_ROUTES_MAX, PAGE_ROUTES_MAX)
-    later = ((key, route) for route in routes if (key := _key(route)) > token)
+    later_routes = ((key, route) for route in routes if (key := _page_key(route)) > token)
     page_routes: list[Route] = []
     backend_count = 0
     # One route more than the limit shows whether there is a next page.
-    for _, route in heapq.nsmallest(limit + 1, later):
+    for _, route in heapq.nsmallest(limit + 1, later_routes):
         if len(page_routes) == limit or backend_count >= PAGE_BACKENDS_MAX:
-            return page_routes, _key(page_routes[-1])
+            return page_routes, _page_key(page_routes[-1])
         page_routes.append(route)
         backend_count += len(route.backends)
     return page_routes, ""
 
 
-def _key(route: Route) -> str:
+def _page_key(route: Route) -> str:
     """Return a route's sort key, which is unique since a table has one route per frontend."""
     address, port, protocol = route.front
     return f"{route.service} {address} {port:5} {protocol}"

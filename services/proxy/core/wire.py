@@ -155,10 +155,10 @@ def parse_query(message: bytes, *, by_tcp: bool) -> Query:
         raise Malformed("message shorter than a DNS header")
     # After the ID come the flags, and the counts of questions, answers, authority records and
     # additional records.
-    flags, questions, _, _, additional = struct.unpack_from(">2x5H", message)
+    flags, question_count, _, _, additional_count = struct.unpack_from(">2x5H", message)
     if flags & RESPONSE:
         raise Malformed("a response, not a query")
-    if questions != 1:
+    if question_count != 1:
         raise Malformed("expected exactly one question")
     name, end = decode_name(message, HEADER_BYTES)
     if end != HEADER_BYTES + len(name):
@@ -170,7 +170,7 @@ def parse_query(message: bytes, *, by_tcp: bool) -> Query:
     udp_bytes = 0
     version = None
     edns_flags = 0
-    if additional and message.startswith(_OPT_START, end):
+    if additional_count and message.startswith(_OPT_START, end):
         if len(message) < end + _OPT.size:
             raise Malformed("truncated OPT record")
         _, _, udp_bytes, _, version, edns_flags, _ = _OPT.unpack_from(message, end)
@@ -206,13 +206,15 @@ def responds_to(query: bytes, message: bytes) -> bool:
 def parse_answers(message: bytes) -> list[Record]:
     """Return the answer section of a response. Raises Malformed."""
     try:
-        questions, answers = struct.unpack_from(">4xHH", message)  # skips the ID and the flags
+        question_count, answer_count = struct.unpack_from(
+            ">4xHH", message
+        )  # skips the ID and the flags
         offset = HEADER_BYTES
-        for _ in range(questions):
+        for _ in range(question_count):
             _, name_end = decode_name(message, offset)
             offset = name_end + TYPE_AND_CLASS_BYTES
         records = []
-        for _ in range(answers):
+        for _ in range(answer_count):
             name, offset = decode_name(message, offset)
             rtype, _, ttl_s, length = RECORD_HEAD.unpack_from(message, offset)
             offset += RECORD_HEAD.size
@@ -229,7 +231,7 @@ def parse_answers(message: bytes) -> list[Record]:
 def decode_name(message: bytes, offset: int) -> tuple[bytes, int]:
     """Return the name at `offset` without compression, and where it ends. Raises Malformed."""
     wire = bytearray()
-    end = 0  # the offset after the first pointer, where the message continues; 0 without a pointer
+    after_pointer = 0  # where the message continues after the first pointer; 0 without one
     # Each step reads a pointer or a label. The limit allows for 126 labels besides the pointers.
     for _ in range(JUMPS_MAX + LABEL_BYTES_MAX * 2):
         if offset >= len(message):
@@ -238,7 +240,7 @@ def decode_name(message: bytes, offset: int) -> tuple[bytes, int]:
         if length & _POINTER == _POINTER:
             if offset + 1 >= len(message):
                 break
-            end = end or offset + 2
+            after_pointer = after_pointer or offset + 2
             # The other 14 bits of a pointer's two bytes are the offset of the rest of the name.
             offset = (length & ~_POINTER) << 8 | message[offset + 1]
             continue
@@ -249,7 +251,7 @@ def decode_name(message: bytes, offset: int) -> tuple[bytes, int]:
         if len(wire) > NAME_BYTES_MAX:
             break
         if not length:
-            return bytes(wire), end or offset
+            return bytes(wire), after_pointer or offset
     raise Malformed("bad name")
 
 
@@ -277,15 +279,15 @@ def build_answer(
     edns = [] if query.edns_version is None else [_opt_record(code, query.edns_flags & DNSSEC_OK)]
     flags |= RESPONSE | RECURSION_AVAILABLE | (code & RESPONSE_CODE)
     flags |= query.flags & (OPCODE | RECURSION_DESIRED | CHECKING_DISABLED)
-    room = query.bytes_max - HEADER_BYTES - len(query.question) - _OPT.size * len(edns)
+    room_bytes = query.bytes_max - HEADER_BYTES - len(query.question) - _OPT.size * len(edns)
     for count, encoded_record in enumerate((*answers, *authority)):
-        room -= len(encoded_record)
-        if room < 0:
+        room_bytes -= len(encoded_record)
+        if room_bytes < 0:
             flags |= TRUNCATED
             answers = answers[:count]
             authority = ()
             break
-    if sum(map(len, additional)) > room:
+    if sum(map(len, additional)) > room_bytes:
         additional = ()
     counts = (1, len(answers), len(authority), len(additional) + len(edns))
     header = query.ident + struct.pack(">5H", flags, *counts)
@@ -308,10 +310,10 @@ def _opt_record(code: int, flags: int) -> bytes:
 
 def _decompress_data(message: bytes, rtype: int, start: int, end: int) -> bytes:
     """Return a record's data without compression pointers. Raises Malformed."""
-    offset, count = _NAMES_IN_DATA.get(rtype, (0, 0))
-    data = message[start : start + offset]
-    position = start + offset
-    for _ in range(count):
+    names_offset, name_count = _NAMES_IN_DATA.get(rtype, (0, 0))
+    data = message[start : start + names_offset]
+    position = start + names_offset
+    for _ in range(name_count):
         name, position = decode_name(message, position)
         data += name
     return data + message[position:end]

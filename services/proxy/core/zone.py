@@ -75,32 +75,32 @@ class Zone:
         self._apex = wire.encode_name(domain)
         self._apex_labels = wire.labels_of(self._apex)
         self._sources: dict[Key, Source] = {}
-        self._built: dict[Key, dict[bytes, RecordSets]] = {}
+        self._built_records: dict[Key, dict[bytes, RecordSets]] = {}
         """The records by name of each Service that has been queried since it last changed."""
-        self._namespaces: Counter[str] = Counter()
+        self._service_counts: Counter[str] = Counter()
         """The number of Services in each namespace."""
-        self._hosts: dict[bytes, dict[str, bool]] = {}
+        self._names_by_address: dict[bytes, dict[str, bool]] = {}
         """For reverse lookups: each address's names, with True where it is the name's ClusterIP."""
         self._localhost = LocalhostNames()
-        self._nodes: Mapping[str, str] = {}
+        self._node_addresses: Mapping[str, str] = {}
         self._host_address = b""
-        self._server = self._wire_name("ns.dns")
-        self._fixed = self._fixed_records(server_address)
+        self._name_server = self._name_in_zone("ns.dns")
+        self._static_records = self._build_static_records(server_address)
 
-    def _fixed_records(self, server_address: str) -> dict[bytes, RecordSets]:
+    def _build_static_records(self, server_address: str) -> dict[bytes, RecordSets]:
         """Return the names that exist without any Service, with their records."""
         glue = address_records([packed(server_address)])  # accompanies the NS record
         version = bytes((len(SCHEMA_VERSION),)) + SCHEMA_VERSION  # TXT data starts with its length
-        name_server = wire.record(wire.NS, TTL_S, self._server)
+        ns_record = wire.record(wire.NS, TTL_S, self._name_server)
         return {
             self._apex: {
-                wire.NS: Answer((name_server,), (self._server + glue[wire.A].records[0],))
+                wire.NS: Answer((ns_record,), (self._name_server + glue[wire.A].records[0],))
             },
-            self._server: glue,
-            self._wire_name("dns-version"): {
+            self._name_server: glue,
+            self._name_in_zone("dns-version"): {
                 wire.TXT: Answer((wire.record(wire.TXT, TTL_S, version),))
             },
-            **{self._wire_name(label): {} for label in ("dns", "svc", "pod")},
+            **{self._name_in_zone(label): {} for label in ("dns", "svc", "pod")},
         }
 
     def update(
@@ -114,8 +114,10 @@ class Zone:
         self.responses.clear()
         self.serial += 1
         numbers = struct.pack(">5I", self.serial & 0xFFFF_FFFF, *SOA_TIMERS_S)
-        soa = wire.record(wire.SOA, TTL_S, self._server + self._wire_name("hostmaster") + numbers)
-        self._fixed[self._apex][wire.SOA] = Answer((soa,))
+        soa = wire.record(
+            wire.SOA, TTL_S, self._name_server + self._name_in_zone("hostmaster") + numbers
+        )
+        self._static_records[self._apex][wire.SOA] = Answer((soa,))
         self.soa = self._apex + soa
 
     def update_nodes(self, addresses: Mapping[str, str], host_address: str = "") -> None:
@@ -123,7 +125,7 @@ class Zone:
 
         Only node names without dots are served here; the others are left to the upstream servers.
         """
-        self._nodes = addresses
+        self._node_addresses = addresses
         self._host_address = packed(host_address)
         self.responses.clear()
 
@@ -138,38 +140,39 @@ class Zone:
         depth = len(self._apex_labels)
         if labels[-depth:] != self._apex_labels:
             # Outside the zone, we serve nodes, the host, `.localhost` names and reverse lookups.
-            if len(labels) == 1 and labels[0] in self._nodes:
-                return address_records([packed(self._nodes[labels[0]])])
+            if len(labels) == 1 and labels[0] in self._node_addresses:
+                return address_records([packed(self._node_addresses[labels[0]])])
             if name in HOST_WIRE_NAMES and self._host_address:
                 return address_records([self._host_address])
             if address := self._localhost.address_of(labels):
                 return address_records([address])
-            return self._reverse(labels)
+            return self._reverse_lookup(labels)
         match labels[:-depth]:
             case [*_, service, namespace, "svc"]:
-                return self._service_names((namespace, service)).get(name, Missing.NO_NAME)
-            case [namespace, "svc"] if namespace in self._namespaces:
+                return self._service_records((namespace, service)).get(name, Missing.NO_NAME)
+            case [namespace, "svc"] if namespace in self._service_counts:
                 return {}
             case [_, "pod"]:
                 return {}
             case [dashed, _, "pod"]:  # such as 10-244-0-5.default.pod
                 address = packed(dashed.replace("-", ".")) or packed(dashed.replace("-", ":"))
                 return address_records([address]) if address else Missing.NO_NAME
-        return self._fixed.get(name, Missing.NO_NAME)
+        return self._static_records.get(name, Missing.NO_NAME)
 
-    def _service_names(self, key: Key) -> dict[bytes, RecordSets]:
+    def _service_records(self, key: Key) -> dict[bytes, RecordSets]:
         """Return the names of a Service with their records, and build them on first use."""
-        if key not in self._built and key in self._sources:
-            self._built[key] = names_of(*self._sources[key], self._fqdn(key))
-        return self._built.get(key, {})
+        if key not in self._built_records and key in self._sources:
+            self._built_records[key] = names_of(*self._sources[key], self._fqdn(key))
+        return self._built_records.get(key, {})
 
-    def _reverse(self, labels: list[str]) -> RecordSets | Missing:
+    def _reverse_lookup(self, labels: list[str]) -> RecordSets | Missing:
         """Return the PTR records for a reverse lookup.
 
         If the address is both a ClusterIP and an endpoint, only the Service's name is returned.
         """
-        by_host = self._hosts.get(_address_in(labels), {})
-        hosts = [host for host, is_service in by_host.items() if is_service] or sorted(by_host)
+        is_cluster_ip_by_name = self._names_by_address.get(_address_in(labels), {})
+        services = [name for name, is_cluster_ip in is_cluster_ip_by_name.items() if is_cluster_ip]
+        hosts = services or sorted(is_cluster_ip_by_name)
         records = tuple(wire.record(wire.PTR, TTL_S, name) for name in _wire_names(hosts))
         return {wire.PTR: Answer(records)} if records else Missing.OUTSIDE
 
@@ -178,32 +181,32 @@ class Zone:
         service, _ = source
         self._sources[key] = source
         self._localhost.add(key, service)
-        self._namespaces[namespace] += 1
+        self._service_counts[namespace] += 1
         fqdn = self._fqdn(key)
         for address, host in pointers_of(*source, fqdn):
             is_cluster_ip = host == fqdn
-            self._hosts.setdefault(address, {})[host] = is_cluster_ip
+            self._names_by_address.setdefault(address, {})[host] = is_cluster_ip
 
     def _remove(self, key: Key) -> None:
         if (source := self._sources.pop(key, None)) is None:
             return
         namespace, _ = key
         service, _ = source
-        self._built.pop(key, None)
+        self._built_records.pop(key, None)
         self._localhost.remove(key, service)
-        self._namespaces[namespace] -= 1
-        if not self._namespaces[namespace]:
-            del self._namespaces[namespace]
+        self._service_counts[namespace] -= 1
+        if not self._service_counts[namespace]:
+            del self._service_counts[namespace]
         for address, host in set(pointers_of(*source, self._fqdn(key))):
-            del self._hosts[address][host]
-            if not self._hosts[address]:
-                del self._hosts[address]
+            del self._names_by_address[address][host]
+            if not self._names_by_address[address]:
+                del self._names_by_address[address]
 
     def _fqdn(self, key: Key) -> str:
         namespace, name = key
         return f"{name}.{namespace}.svc.{self._domain}"
 
-    def _wire_name(self, prefix: str) -> bytes:
+    def _name_in_zone(self, prefix: str) -> bytes:
         return wire.encode_name(f"{prefix}.{self._domain}")
 
 

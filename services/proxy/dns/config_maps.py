@@ -39,39 +39,43 @@ class DnsConfig:
     def __init__(
         self,
         config: Config,
-        saved: Mapping[str, Path],
-        maps: Mapping[str, Informer[ConfigMap]],
+        saved_paths: Mapping[str, Path],
+        informers: Mapping[str, Informer[ConfigMap]],
         zone: Zone,
         forwarder: Forwarder,
         events: EventRecorder,
     ) -> None:
-        """`saved` has each ConfigMap's file on disk, and `maps` its informer, both by name."""
+        """The keys of `saved_paths` and `informers` are the names of the ConfigMaps."""
         self._cluster_domain = config.cluster_domain
         self._own_server = config.dns_address, config.dns_port
-        self._saved_paths = saved
-        self._maps = maps
+        self._saved_paths = saved_paths
+        self._informers = informers
         self._zone = zone
         self._forwarder = forwarder
         self._events = events
-        self._blocks = {name: list[tuple[str, coredns.Block]]() for name in COREDNS_CONFIG_MAPS}
+        self._coredns_blocks = {
+            name: list[tuple[str, coredns.Block]]() for name in COREDNS_CONFIG_MAPS
+        }
         """The parsed server blocks of each ConfigMap that is in CoreDNS's format."""
-        self._forwarding: dict[str, Forwarding] = {name: {} for name in (*self._blocks, *maps)}
+        self._forwarding: dict[str, Forwarding] = {
+            name: {} for name in (*self._coredns_blocks, *informers)
+        }
         """The servers by domain that each ConfigMap asks for; a later ConfigMap has priority."""
         self._changed = asyncio.Event()
-        for name, informer in maps.items():
+        for name, informer in informers.items():
             self._restore(name)
             informer.add_handler(partial(self._on_change, name))
 
     async def run(self) -> None:
         """Look for forwarding loops after each change, until cancelled."""
-        for name, informer in self._maps.items():
+        for name, informer in self._informers.items():
             await informer.synced.wait()
             if not informer.list():  # it may have been deleted while the proxy was down
                 self._on_change(name, old=None, new=None)
         while True:
             await self._changed.wait()
             self._changed.clear()
-            for informer in self._maps.values():
+            for informer in self._informers.values():
                 for config_map in informer.list():
                     await self._report_loops(config_map)
 
@@ -94,14 +98,14 @@ class DnsConfig:
         Raises ValueError, and then changes nothing.
         """
         warnings: list[str] = []
-        if name in self._blocks:
-            self._blocks[name], warnings = coredns.parse(data)
-            self._forwarding[name] = forwarding_of(self._blocks[name], self._own_server)
+        if name in self._coredns_blocks:
+            self._coredns_blocks[name], warnings = coredns.parse(data)
+            self._forwarding[name] = forwarding_of(self._coredns_blocks[name], self._own_server)
         else:  # kube-dns, which has its own format
             self._forwarding[name] = stub_domains.parse(
                 data, self._cluster_domain, self._own_server
             )
-        blocks = [block for map_blocks in self._blocks.values() for block in map_blocks]
+        blocks = [block for map_blocks in self._coredns_blocks.values() for block in map_blocks]
         # The zone gets a function that looks up the custom names that the blocks define.
         self._zone.update_rules(CustomNames(blocks).target_of if blocks else None)
         self._forwarder.forwarding = {
@@ -112,8 +116,8 @@ class DnsConfig:
         log.info("settings applied", config_map=name, domains=len(self._forwarding[name]))
         return warnings
 
-    async def _report_loops(self, subject: ConfigMap) -> None:
-        for domain, servers in self._forwarding[subject.metadata.name].items():
+    async def _report_loops(self, config_map: ConfigMap) -> None:
+        for domain, servers in self._forwarding[config_map.metadata.name].items():
             for address, port in servers:
                 if self._changed.is_set():
                     return  # `run` starts over with the new settings
@@ -121,12 +125,12 @@ class DnsConfig:
                     # `domain` is in DNS wire format. The root domain has no labels.
                     names = ".".join(wire.labels_of(domain)) or "external names"
                     text = f"{address} port {port} forwards queries for {names} back to cluster DNS"
-                    self._warn(subject, "DNSForwardingLoop", text)
+                    self._warn(config_map, "DNSForwardingLoop", text)
 
-    def _warn(self, subject: ConfigMap, reason: str, message: str) -> None:
-        name = subject.metadata.name
+    def _warn(self, config_map: ConfigMap, reason: str, message: str) -> None:
+        name = config_map.metadata.name
         log.warning("fault in a ConfigMap", config_map=name, reason=reason, message=message)
-        self._events.event(subject, "Warning", reason, message)
+        self._events.event(config_map, "Warning", reason, message)
 
     def _restore(self, name: str) -> None:
         try:

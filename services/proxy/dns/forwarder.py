@@ -33,15 +33,17 @@ FORWARDS_MAX = 1_000
 
 _ID_BYTES = 2
 """The length of the ID with which every DNS message starts."""
+_LENGTH_BYTES = 2
+"""Over TCP, each message is preceded by its length."""
 
 Send = Callable[[bytes], None]
-_Address = tuple[Any, ...]
+_SocketAddress = tuple[Any, ...]
 
 log = get_logger("dns")
 
 
-class _Request(NamedTuple):
-    """An upstream exchange. Queries that lead to equal requests share one."""
+class _UpstreamQuery(NamedTuple):
+    """What is sent upstream. Clients whose upstream queries are equal share one exchange."""
 
     body: bytes
     """The query without its ID."""
@@ -60,25 +62,25 @@ class Resolvers:
         self._path = path
         self._own_addresses = own_addresses
         self._port = port
-        self._stamp: tuple[int, int] | None = None
+        self._file_version: tuple[int, int] | None = None
         self._addresses: tuple[str, ...] = ()
 
     def addresses(self) -> list[Server]:
         """Return the servers in order of preference."""
         try:
             status = self._path.stat()
-            stamp = (status.st_mtime_ns, status.st_ino)
-            if stamp != self._stamp:
+            file_version = (status.st_mtime_ns, status.st_ino)
+            if file_version != self._file_version:
                 self._addresses = resolvers.parse(
                     self._path.read_text("utf-8"), self._own_addresses
                 )
-                self._stamp = stamp
+                self._file_version = file_version
                 log.info("resolvers", addresses=",".join(self._addresses), path=str(self._path))
         except OSError as error:
-            if self._addresses or self._stamp is not None:
+            if self._addresses or self._file_version is not None:
                 log.warning("no resolvers", path=str(self._path), error=str(error))
             self._addresses = ()
-            self._stamp = None
+            self._file_version = None
         return [(address, self._port) for address in self._addresses]
 
 
@@ -94,13 +96,11 @@ class Forwarder:
         self._tasks = tasks
         self._rng = rng
         self._network = network
-        self._waiting: dict[_Request, list[tuple[Forward | Chase, Send]]] = {}
+        self._waiting: dict[_UpstreamQuery, list[tuple[Forward | Chase, Send]]] = {}
         """For each running exchange, the client queries that wait for its response."""
         self._in_flight = 0
-        self._probes: dict[bytes, bool] = {}
-        """The random names that `detects_loop` is querying, and whether each has come back to
-        us.
-        """
+        self._has_probe_returned: dict[bytes, bool] = {}
+        """The keys are the random names that `detects_loop` is querying."""
 
     def forward(self, verdict: Forward | Chase, message: bytes, send: Send) -> None:
         """Forward a query, and respond through `send`, either at once or from a task."""
@@ -110,14 +110,13 @@ class Forwarder:
         if isinstance(verdict, Chase):
             name = verdict.forwarded_as
             message = wire.build_query(query.ident, verdict.target, query.qtype)
-        servers = resolvers.servers_for(self.forwarding, name) or tuple(
-            self._host_resolvers.addresses()
-        )
+        domain_servers = resolvers.servers_for(self.forwarding, name)
+        servers = domain_servers or tuple(self._host_resolvers.addresses())
         if isinstance(verdict, Chase) and verdict.fallback:
             servers = servers[:1]
             timeout_s = FALLBACK_TIMEOUT_S
-        if name in self._probes:  # our own query has come back, so there is a loop
-            self._probes[name] = True
+        if name in self._has_probe_returned:  # our own query has come back, so there is a loop
+            self._has_probe_returned[name] = True
             send(_client_response(verdict, response=None))
         elif not servers and isinstance(verdict, Forward):
             send(wire.build_answer(query, wire.REFUSED))
@@ -127,47 +126,49 @@ class Forwarder:
             log.warning("too many forwarded queries", forwards=self._in_flight)
             send(_client_response(verdict, response=None))
         else:
-            request = _Request(message[_ID_BYTES:], query.by_tcp, servers, timeout_s)
-            if request not in self._waiting:
-                self._waiting[request] = []
-                self._tasks.create_task(self._resolve(request), name="dns-forward")
-            self._waiting[request].append((verdict, send))
+            upstream_query = _UpstreamQuery(message[_ID_BYTES:], query.by_tcp, servers, timeout_s)
+            if upstream_query not in self._waiting:
+                self._waiting[upstream_query] = []
+                self._tasks.create_task(self._resolve(upstream_query), name="dns-forward")
+            self._waiting[upstream_query].append((verdict, send))
             self._in_flight += 1
 
     async def detects_loop(self, domain: bytes, server: Server) -> bool:
         """Return whether a server forwards a random name in `domain` back to cluster DNS."""
         random_label = wire.encode_name(self._rng.randbytes(8).hex()).removesuffix(resolvers.ROOT)
         name = random_label + domain
-        self._probes[name] = False
+        self._has_probe_returned[name] = False
         body = wire.build_query(b"", name, wire.TXT)  # without an ID, which `_exchange` adds
-        request = _Request(body, by_tcp=False, servers=(server,), timeout_s=RESOLVER_TIMEOUT_S)
-        # The response does not matter: if the query comes back, `forward` notes it in `_probes`.
-        await self._exchange(server, request)
-        return self._probes.pop(name)
+        upstream_query = _UpstreamQuery(
+            body, by_tcp=False, servers=(server,), timeout_s=RESOLVER_TIMEOUT_S
+        )
+        # The response does not matter: `forward` notes it if the query comes back.
+        await self._exchange(server, upstream_query)
+        return self._has_probe_returned.pop(name)
 
-    async def _resolve(self, request: _Request) -> None:
+    async def _resolve(self, upstream_query: _UpstreamQuery) -> None:
         """Try the servers in turn, and pass on the first response."""
         response = None
-        for server in request.servers:
-            if response := await self._exchange(server, request):
+        for server in upstream_query.servers:
+            if response := await self._exchange(server, upstream_query):
                 break
-        for verdict, send in self._waiting.pop(request):
+        for verdict, send in self._waiting.pop(upstream_query):
             self._in_flight -= 1
             send(_client_response(verdict, response))
 
-    async def _exchange(self, server: Server, request: _Request) -> bytes | None:
+    async def _exchange(self, server: Server, upstream_query: _UpstreamQuery) -> bytes | None:
         """Query one server; return None if that fails.
 
         The query has a random ID and a new source port, to resist spoofing.
         """
-        query = self._rng.randbytes(_ID_BYTES) + request.body
+        query = self._rng.randbytes(_ID_BYTES) + upstream_query.body
         server_ip, _ = server
-        kind = socket.SOCK_STREAM if request.by_tcp else socket.SOCK_DGRAM
-        ask = _query_by_tcp if request.by_tcp else _query_by_udp
+        kind = socket.SOCK_STREAM if upstream_query.by_tcp else socket.SOCK_DGRAM
+        ask = _query_by_tcp if upstream_query.by_tcp else _query_by_udp
         try:
             with self._socket(server_ip, kind) as sock:
-                async with asyncio.timeout(request.timeout_s):
-                    return await ask(sock, _address(server), query)
+                async with asyncio.timeout(upstream_query.timeout_s):
+                    return await ask(sock, _socket_address(server), query)
         except (OSError, EOFError) as error:  # TimeoutError is an OSError
             log.debug("resolver failed", address=server_ip, error=repr(error))
             return None
@@ -192,7 +193,7 @@ def _client_response(verdict: Forward | Chase, response: bytes | None) -> bytes:
     return wire.build_answer(verdict.query, wire.SERVER_FAILURE)
 
 
-def _address(server: Server) -> _Address:
+def _socket_address(server: Server) -> _SocketAddress:
     """Return a server's socket address. Raises OSError.
 
     In a link-local address such as `fe80::1%wlan0`, the interface is resolved to its scope ID.
@@ -204,7 +205,7 @@ def _address(server: Server) -> _Address:
     return address
 
 
-async def _query_by_udp(sock: socket.socket, server: _Address, query: bytes) -> bytes:
+async def _query_by_udp(sock: socket.socket, server: _SocketAddress, query: bytes) -> bytes:
     sock.connect(server)
     sock.send(query)
     while True:
@@ -213,19 +214,19 @@ async def _query_by_udp(sock: socket.socket, server: _Address, query: bytes) -> 
             return response
 
 
-async def _query_by_tcp(sock: socket.socket, server: _Address, query: bytes) -> bytes:
+async def _query_by_tcp(sock: socket.socket, server: _SocketAddress, query: bytes) -> bytes:
     loop = asyncio.get_running_loop()
     received = b""
     await loop.sock_connect(sock, server)
-    # Over TCP, each message is preceded by its length in two bytes.
-    await loop.sock_sendall(sock, len(query).to_bytes(2) + query)
-    end = 2
+    await loop.sock_sendall(sock, len(query).to_bytes(_LENGTH_BYTES) + query)
+    end = _LENGTH_BYTES
     while len(received) < end:
         chunk = await loop.sock_recv(sock, wire.TCP_BYTES_MAX)
         if not chunk:
             raise EOFError("the server closed the connection")
         received += chunk
-        end = 2 + int.from_bytes(received[:2])
-    if not wire.responds_to(query, received[2:end]):
+        end = _LENGTH_BYTES + int.from_bytes(received[:_LENGTH_BYTES])
+    response = received[_LENGTH_BYTES:end]
+    if not wire.responds_to(query, response):
         raise EOFError("the server sent no response to our query")
-    return received[2:end]
+    return response

@@ -98,7 +98,7 @@ class DnsServer:
         self._zone = zone
         self._forwarder = forwarder
         self._network = network or Network()
-        self._is_replaced = asyncio.Event()
+        self._replaced = asyncio.Event()
         self._rotation = 0  # counts queries, to vary the order of the addresses in responses
         self._tcp_clients: set[_TcpClient] = set()
 
@@ -116,24 +116,24 @@ class DnsServer:
             log.info("serving DNS", address=self.address, port=self.port)
             self.bound.set()
             try:
-                await self._is_replaced.wait()
+                await self._replaced.wait()
                 loop.remove_reader(udp_sock.fileno())
                 server.close()
                 await asyncio.sleep(RESOLVER_TIMEOUT_S)  # let forwarded and TCP queries finish
             finally:
                 for client in list(self._tcp_clients):
-                    client.end()
+                    client.abort()
 
     def stop_receiving(self) -> None:
         """Stop receiving queries, so that the successor proxy handles them."""
-        self._is_replaced.set()
+        self._replaced.set()
 
     def _read_datagrams(self, sock: socket.socket, batch: DatagramBatch) -> None:
         """Handle the waiting UDP queries. Cached responses are sent together, others one by one."""
-        cached = self._zone.responses.get  # `decide`, called by `receive`, fills this cache
+        cached_response_to = self._zone.responses.get  # `decide` fills this cache
         responses: list[bytes | None] = []
         for number, message in enumerate(batch.receive()):
-            response = cached(message[2:])  # the cache ignores the first two bytes, the ID
+            response = cached_response_to(message[2:])  # the first two bytes are the query ID
             if response is None:
                 send = partial(_send_datagram, sock, batch.sender(number))
                 self.receive(message, send, by_tcp=False)
@@ -146,9 +146,8 @@ class DnsServer:
         """Return a UDP and a TCP socket on the same port, retrying until both can be bound."""
         last_error = ""
         network = self._network
-        # A Place is an address, a port, and a function that creates a socket in the right network
-        # namespace.
-        place = Place(self.address, self.port, partial(network.socket_for, self.address))
+        create_socket = partial(network.socket_for, self.address)  # in the right network namespace
+        place = Place(self.address, self.port, create_socket)
         while True:
             try:
                 tcp_sock = network.listen_directly(place)
@@ -209,7 +208,7 @@ class _TcpClient(asyncio.Protocol):
         self._server = server
         self._buffer = b""
         self._loop = asyncio.get_running_loop()
-        self._idle: asyncio.TimerHandle | None = None
+        self._idle_timer: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)
@@ -229,7 +228,7 @@ class _TcpClient(asyncio.Protocol):
             self._buffer = self._buffer[end:]
             self._server.receive(message, self._send, by_tcp=True)
         if len(self._buffer) > TCP_BUFFER_BYTES_MAX:
-            self.end()
+            self.abort()
 
     def pause_writing(self) -> None:
         """Apply backpressure: stop reading queries while the client is not reading responses."""
@@ -239,12 +238,11 @@ class _TcpClient(asyncio.Protocol):
         self._transport.resume_reading()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        if self._idle is not None:
-            self._idle.cancel()
+        if self._idle_timer is not None:
+            self._idle_timer.cancel()
         self._server.remove_client(self)
 
-    def end(self) -> None:
-        """Abort the connection."""
+    def abort(self) -> None:
         self._transport.abort()
 
     def _send(self, response: bytes) -> None:
@@ -252,6 +250,6 @@ class _TcpClient(asyncio.Protocol):
             self._transport.write(struct.pack(">H", len(response)) + response)
 
     def _reset_idle_timer(self) -> None:
-        if self._idle is not None:
-            self._idle.cancel()
-        self._idle = self._loop.call_later(TCP_IDLE_S, self.end)
+        if self._idle_timer is not None:
+            self._idle_timer.cancel()
+        self._idle_timer = self._loop.call_later(TCP_IDLE_S, self.abort)

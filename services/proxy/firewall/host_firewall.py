@@ -4,8 +4,8 @@ An `Opening` is one rule that we add to another program's chain. `core.openings`
 change, and this module reads and writes the rules. What cannot be opened becomes a `Restriction`,
 which tells the user the cause and a fix.
 
-A *backend* is a variant of iptables, "legacy" or "nft". A *kill switch* is a firewall that denies
-the host's own outgoing connections, as VPN clients do; pods must not bypass it.
+iptables has two variants, "legacy" and "nft". A *kill switch* is a firewall that denies the
+host's own outgoing connections, as VPN clients do; pods must not bypass it.
 
 firewalld lets no other program add rules, so there the pods' bridge is put into the zone `trusted`.
 That allows too much, so a table of our own, the *guard*, limits the bridge to the openings.
@@ -30,12 +30,12 @@ from pybernetes.machinery.host_restrictions import Restriction
 
 from ..core import kill_switch, nft, nfta, openings
 from ..core.openings import ANY_BRIDGE, Chain, Opening
-from .nftables import NO_NFTABLES, Nftables
+from .nftables import NO_NFTABLES_ERRNOS, Nftables
 
 FIREWALLD: Final = "firewalld"
 """The name of firewalld's table, and the prefix of its temporary tables during a reload."""
 LEGACY_TABLES: Final = Path("/proc/thread-self/net/ip_tables_names")
-INCOMPATIBLE: Final = re.compile("is incompatible|Parsing nftables rule failed")
+INCOMPATIBLE_TABLE_ERROR: Final = re.compile("is incompatible|Parsing nftables rule failed")
 """Matches the errors of iptables-nft for a table that has rules which only `nft` understands."""
 PROGRAM_TIMEOUT_S: Final = 60.0
 INTERFACE_NAME_BYTES: Final = 16
@@ -57,9 +57,9 @@ class HostFirewall:
         self._bridge = bridge
         self._nftables = Nftables()
         self._guard_table = f"pybernetes-firewalld-{pods.network_address}"
-        self._guarded: Sequence[Opening] = ()
+        self._guard_openings: Sequence[Opening] = ()
         """The openings that the guard table was last written with."""
-        self._pods_in_rule = b"\1\0" + pods.network_address.packed[:2]
+        self._encoded_pod_network = b"\1\0" + pods.network_address.packed[:2]
         """The bytes by which an encoded nftables rule that names the pod network is recognised.
 
         They are the attribute type NFTA_DATA_VALUE, followed by the network's first two bytes.
@@ -67,7 +67,7 @@ class HostFirewall:
 
     def apply(self, desired: Sequence[Opening]) -> list[Restriction]:
         """Replace the cluster's rules; return the remaining restrictions. Raises OSError."""
-        restrictions, other_chains = self._apply_iptables_backends(filter_chains(), desired)
+        restrictions, other_chains = self._apply_iptables_variants(filter_chains(), desired)
         for (_, table), group in groupby(other_chains, lambda chain: (chain.family, chain.table)):
             if table == FIREWALLD:
                 restrictions += self._apply_firewalld(desired)
@@ -82,47 +82,47 @@ class HostFirewall:
         if failures := self.apply(()):
             raise OSError("; ".join(failure.cause for failure in failures))
 
-    def _apply_iptables_backends(
+    def _apply_iptables_variants(
         self, chains: list[Chain], desired: Sequence[Opening]
     ) -> tuple[list[Restriction], list[Chain]]:
-        """Update each backend in use; return the restrictions, and the chains left for nftables."""
+        """Update each variant in use; return the restrictions, and the chains left for nftables."""
         restrictions: list[Restriction] = []
-        for backend in _backends(chains):
+        for variant in _iptables_variants(chains):
             try:
-                restrictions += self._apply_iptables(backend, _list_iptables(backend), desired)
+                restrictions += self._apply_iptables(variant, _list_iptables(variant), desired)
             except OSError as error:
-                if INCOMPATIBLE.search(str(error)):
+                if INCOMPATIBLE_TABLE_ERROR.search(str(error)):
                     # iptables cannot read its own table, so keep its chains in the list, to be
                     # changed through nftables. That is a last resort, because rules written that
                     # way would break a working iptables.
                     continue
                 has_denying_chain = any(chain.is_iptables and chain.denies for chain in chains)
-                if desired and (backend == "legacy" or has_denying_chain):
-                    cause = f"cannot open the host's iptables-{backend} rules for pods: {error}"
+                if desired and (variant == "legacy" or has_denying_chain):
+                    cause = f"cannot open the host's iptables-{variant} rules for pods: {error}"
                     restrictions.append(
                         Restriction(cause, "install iptables where the cluster runs")
                     )
-            if backend == "nft":  # these chains are done
+            if variant == "nft":  # these chains are done
                 chains = [chain for chain in chains if not chain.is_iptables]
         return restrictions, chains
 
     def _apply_iptables(
-        self, backend: str, listing: Sequence[str], desired: Sequence[Opening]
+        self, variant: str, listing: Sequence[str], desired: Sequence[Opening]
     ) -> Iterator[Restriction]:
-        """Update our rules in one backend, whose `iptables -S` is `listing`; yield what failed."""
-        if desired and (restriction := self._kill_switch_restriction(backend, listing)):
+        """Update our rules in one variant, whose `iptables -S` is `listing`; yield what failed."""
+        if desired and (restriction := self._kill_switch_restriction(variant, listing)):
             yield restriction
         for chain in (*openings.HOOKS, "DOCKER", "DOCKER-USER"):
             if commands := openings.iptables_changes(listing, chain, self._pods, desired):
                 script = "\n".join(("*filter", *commands, "COMMIT\n"))
                 try:
-                    _run(f"{_iptables_program(backend)}-restore", "-w", "--noflush", stdin=script)
+                    _run(f"{_iptables_program(variant)}-restore", "-w", "--noflush", stdin=script)
                     log.info("changed iptables rules", chain=chain)
                 except OSError as error:
                     rules = self._manual_iptables_rules(chain)
                     is_fixed_by_user = all(f"-A {rule}" in listing for rule in rules)
                     if not desired or not is_fixed_by_user:
-                        fix = " && ".join(f"sudo iptables-{backend} -I {rule}" for rule in rules)
+                        fix = " && ".join(f"sudo iptables-{variant} -I {rule}" for rule in rules)
                         yield Restriction(f"cannot change the iptables chain {chain}: {error}", fix)
 
     def _manual_iptables_rules(self, chain: str) -> list[str]:
@@ -131,7 +131,7 @@ class HostFirewall:
         interface = self._bridge or ANY_BRIDGE
         return [f"{chain} {flag} {interface} -j ACCEPT" for flag in flags]
 
-    def _kill_switch_restriction(self, backend: str, listing: Sequence[str]) -> Restriction | None:
+    def _kill_switch_restriction(self, variant: str, listing: Sequence[str]) -> Restriction | None:
         """Return the restriction if a kill switch leaves pods no way out."""
         # For example, {"+": True, "wg0": False}: all interfaces are denied, except wg0.
         denied_by_interface = kill_switch.denied_interfaces(listing)
@@ -142,7 +142,7 @@ class HostFirewall:
         if openings.allows_egress(listing, self._pods, self._bridge):
             return None
         chain = openings.egress_chain(listing, self._bridge)
-        fix = f"sudo iptables-{backend} -I {chain} -i {self._bridge or ANY_BRIDGE} -j ACCEPT"
+        fix = f"sudo iptables-{variant} -I {chain} -i {self._bridge or ANY_BRIDGE} -j ACCEPT"
         if chain == "FORWARD" and "-N ufw-user-forward" in listing:
             fix = f"sudo ufw route allow from {self._pods}"
         cause = "iptables denies the host's outgoing connections, so pods cannot reach the outside"
@@ -152,7 +152,7 @@ class HostFirewall:
         self, chains: Sequence[Chain], desired: Sequence[Opening]
     ) -> Iterator[Restriction]:
         """Update our rules in the chains of one table; yield a restriction if it stays closed."""
-        first = chains[0]
+        any_chain = chains[0]  # all have the same table and family
         denying = [chain for chain in chains if chain.denies]
         script = "; ".join(openings.manual_rules(denying, self._bridge))
         cause = ""
@@ -168,8 +168,8 @@ class HostFirewall:
         ]
         if changes:
             try:
-                self._nftables.commit(changes, first.family)
-                log.info("changed nftables rules", table=first.table_name)
+                self._nftables.commit(changes, any_chain.family)
+                log.info("changed nftables rules", table=any_chain.table_name)
             except OSError as error:
                 if not desired:
                     raise
@@ -177,13 +177,13 @@ class HostFirewall:
                 if isinstance(error, PermissionError):
                     cause = "can be changed only by the program that owns it"
                     fix = f"add these rules to that program's configuration: {script}"
-        if cause and not self._is_opened_by_user(first):
-            name = f"the nftables table {first.table_name}"
+        if cause and not self._is_opened_by_user(any_chain):
+            name = f"the nftables table {any_chain.table_name}"
             yield Restriction(f"{name} drops the packets of pods, and {cause}", fix)
 
     def _is_opened_by_user(self, chain: Chain) -> bool:
         """Whether a chain's table names the pod network or the bridge, which counts as open."""
-        patterns = (self._pods_in_rule, (self._bridge or BRIDGE_PREFIX).encode())
+        patterns = (self._encoded_pod_network, (self._bridge or BRIDGE_PREFIX).encode())
         return any(self._nftables.mentions(chain.family, chain.table, *patterns))
 
     def _apply_firewalld(self, desired: Sequence[Opening]) -> Iterator[Restriction]:
@@ -199,7 +199,7 @@ class HostFirewall:
         name_as_pattern = nft.encode({nfta.DATA_VALUE: name})
         exact_name = nft.encode({nfta.DATA_VALUE: name.ljust(INTERFACE_NAME_BYTES, b"\0")})
         is_trusted, bridge_has_zone, pods_have_zone = self._nftables.mentions(
-            nft.INET, FIREWALLD, name_as_pattern, exact_name, self._pods_in_rule
+            nft.INET, FIREWALLD, name_as_pattern, exact_name, self._encoded_pod_network
         )
         should_open = bool(desired) and not bridge_has_zone and not pods_have_zone
         should_add = should_open and not is_trusted
@@ -218,18 +218,19 @@ class HostFirewall:
     def _set_guard(self, desired: Sequence[Opening]) -> None:
         """Write our table that limits a trusted bridge to the openings; with none, delete it."""
         exists = self._nftables.has_table(self._guard_table)
-        if desired and not (exists and desired == self._guarded):
+        is_current = exists and desired == self._guard_openings
+        if desired and not is_current:
             self._nftables.commit(openings.guard(self._guard_table, self._pods, desired))
         elif exists and not desired:
             self._nftables.remove(self._guard_table)
-        self._guarded = desired
+        self._guard_openings = desired
 
 
 def active() -> list[str]:
     """Return the names of the firewalls that deny by default. Raises PermissionError."""
     chains = filter_chains()
     names = []
-    if "legacy" in _backends(chains) and any(
+    if "legacy" in _iptables_variants(chains) and any(
         line.endswith(" DROP") for line in _list_iptables("legacy")
     ):
         names.append("iptables-legacy")
@@ -263,7 +264,7 @@ def filter_chains() -> list[Chain]:
     try:
         return Nftables().filter_chains()
     except OSError as error:
-        if error.errno not in NO_NFTABLES:
+        if error.errno not in NO_NFTABLES_ERRNOS:
             raise
         return []
 
@@ -273,7 +274,7 @@ def modprobe(*arguments: str) -> None:
     _run("modprobe", *arguments)
 
 
-def _backends(chains: Sequence[Chain]) -> Iterator[str]:
+def _iptables_variants(chains: Sequence[Chain]) -> Iterator[str]:
     """Yield the variants of iptables that have a filter table."""
     with suppress(FileNotFoundError, PermissionError):  # no such module, or a user namespace
         if "filter" in LEGACY_TABLES.read_text().split():
@@ -282,12 +283,12 @@ def _backends(chains: Sequence[Chain]) -> Iterator[str]:
         yield "nft"
 
 
-def _list_iptables(backend: str) -> list[str]:
-    return _run(_iptables_program(backend), "-w", "-S").splitlines()
+def _list_iptables(variant: str) -> list[str]:
+    return _run(_iptables_program(variant), "-w", "-S").splitlines()
 
 
-def _iptables_program(backend: str) -> str:
-    return f"iptables-{backend}" if _find_program(f"iptables-{backend}") else "iptables"
+def _iptables_program(variant: str) -> str:
+    return f"iptables-{variant}" if _find_program(f"iptables-{variant}") else "iptables"
 
 
 def _find_program(program: str) -> str | None:

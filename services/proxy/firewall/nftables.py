@@ -45,18 +45,18 @@ NFGENMSG: Final = struct.Struct(">BBH")
 """The nfgenmsg header: family, version, subsystem."""
 TABLE_PREFIX: Final = "pybernetes"
 """The name prefix of our tables."""
-NO_NFTABLES: Final = (errno.EPROTONOSUPPORT, errno.EOPNOTSUPP, errno.EINVAL)
+NO_NFTABLES_ERRNOS: Final = (errno.EPROTONOSUPPORT, errno.EOPNOTSUPP, errno.EINVAL)
 """The errors of a kernel that has no nftables."""
 
 
-def _host_socket() -> socket.socket:
+def _open_host_socket() -> socket.socket:
     return socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
 
 
 class Nftables:
     """The ruleset of one network namespace. All methods raise OSError."""
 
-    def __init__(self, connect: Callable[[], socket.socket] = _host_socket) -> None:
+    def __init__(self, connect: Callable[[], socket.socket] = _open_host_socket) -> None:
         """`connect` returns a new NETLINK_NETFILTER socket in that namespace."""
         self._connect = connect
 
@@ -71,14 +71,16 @@ class Nftables:
         """Return the base chains of other programs that can drop IPv4 packets. Blocks."""
         base_chains = []
         for family, chain in self._dump(nft.GET_CHAIN, {}):
-            table = _text(chain[nfta.CHAIN_TABLE])
-            name = _text(chain[nfta.CHAIN_NAME])
-            is_filter = _text(chain.get(nfta.CHAIN_TYPE, b"")) == "filter"
+            table = _decode_string(chain[nfta.CHAIN_TABLE])
+            name = _decode_string(chain[nfta.CHAIN_NAME])
+            is_filter = _decode_string(chain.get(nfta.CHAIN_TYPE, b"")) == "filter"
             if family in nft.FAMILIES and is_filter and not table.startswith(TABLE_PREFIX):
                 hook = int.from_bytes(attributes_in(chain[nfta.CHAIN_HOOK])[nfta.HOOK_HOOKNUM])
                 rules = self._list_rules(family, {nfta.RULE_TABLE: table, nfta.RULE_CHAIN: name})
                 has_drop_policy = int.from_bytes(chain[nfta.CHAIN_POLICY]) == nft.DROP
-                base_chains.append(Chain(family, table, name, hook, has_drop_policy, rules))
+                base_chains.append(
+                    Chain(family, table, name, hook, has_drop_policy=has_drop_policy, rules=rules)
+                )
         return sorted(base_chains)
 
     def _list_rules(self, family: int, selector: nft.Attributes) -> tuple[Rule, ...]:
@@ -103,7 +105,7 @@ class Nftables:
                 _frame(SUBSYSTEM << 8 | nft.GET_TABLE, NLM_F_ACK, {nfta.TABLE_NAME: name})
             )
         except OSError as error:
-            if error.errno not in (errno.ENOENT, *NO_NFTABLES):
+            if error.errno not in (errno.ENOENT, *NO_NFTABLES_ERRNOS):
                 raise
             return False
         return True
@@ -113,7 +115,7 @@ class Nftables:
         try:
             self.commit(nft.deletion(table))
         except OSError as error:
-            if error.errno not in NO_NFTABLES:
+            if error.errno not in NO_NFTABLES_ERRNOS:
                 raise
 
     async def wait_until_missing(self, *tables: str) -> None:
@@ -161,7 +163,7 @@ class Nftables:
                     _raise_errors(kernel.recv(RESPONSE_BYTES_MAX, socket.MSG_DONTWAIT))
 
 
-def _text(value: bytes) -> str:
+def _decode_string(value: bytes) -> str:
     return value.rstrip(b"\0").decode(errors="replace")
 
 
@@ -197,7 +199,7 @@ async def wait_for_foreign_change(events: socket.socket) -> None:
         if kind > nft.DELETE_RULE:  # the lower types are about tables, chains and rules
             return False
         # All three name their table in the same attribute.
-        table = _text(attributes_in(body[NFGENMSG.size :])[nfta.TABLE_NAME])
+        table = _decode_string(attributes_in(body[NFGENMSG.size :])[nfta.TABLE_NAME])
         return kind == nft.DELETE_TABLE or not table.startswith(TABLE_PREFIX)
 
     await _wait_for_notification(events, is_relevant)
@@ -216,6 +218,6 @@ async def _wait_for_notification(
                 raise
             return
         for message_type, body in messages_in(received):
-            kind = message_type ^ (SUBSYSTEM << 8)  # removes the subsystem from the upper byte
+            kind = message_type ^ (SUBSYSTEM << 8)  # clears the subsystem in the upper byte
             if is_relevant(kind, body):
                 return

@@ -23,7 +23,8 @@ from pybernetes.machinery.host_restrictions import FIREWALL_REPORT, NO_BRIDGE_FI
 from pybernetes.tasks import TaskGroup
 
 from ..config import Config, cluster_networks, has_host_bridge, protected_networks
-from ..core import firewall, nft, openings
+from ..core import firewall as own_tables
+from ..core import nft, openings
 from .host_firewall import HostFirewall, modprobe
 from .nftables import Nftables, wait_for_foreign_change
 
@@ -32,8 +33,8 @@ CHECK_S: Final = 30.0
 PAUSE_S: Final = 0.1
 """The delay after a host firewall change, to batch the changes of a reload."""
 BRIDGE_SYSCTLS: Final = Path("/proc/sys/net/bridge")
-FORWARDING: Final = Path("/proc/sys/net/ipv4/ip_forward")
-CLOSE_WAIT: Final = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait")
+IP_FORWARD_SYSCTL: Final = Path("/proc/sys/net/ipv4/ip_forward")
+CLOSE_WAIT_SYSCTL: Final = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait")
 CLOSE_WAIT_S: Final = 3600
 """The conntrack CLOSE_WAIT timeout, as in kube-proxy.
 
@@ -49,12 +50,11 @@ class Firewall:
     def __init__(self, config: Config) -> None:
         self._config = config
         self._pods = IPv4Network(config.cluster_cidr)
-        self._exempt = tuple(map(IPv4Network, config.no_masquerade))
+        self._no_masquerade = tuple(map(IPv4Network, config.no_masquerade))
         self._nftables = Nftables()
-        self._extra_networks: frozenset[IPv4Network] = frozenset()
-        self._host = HostFirewall(self._pods, config.local_bridge)
-        self._changed = asyncio.Event()
-        """Wakes `_maintain_openings`."""
+        self._extra_service_networks: frozenset[IPv4Network] = frozenset()
+        self._host_firewall = HostFirewall(self._pods, config.local_bridge)
+        self._openings_stale = asyncio.Event()
         self.opened = asyncio.Event()
         """Set after the first attempt to add the cluster's allow rules to the host firewall."""
 
@@ -64,14 +64,14 @@ class Firewall:
             await asyncio.to_thread(_load_bridge_filter)
         async with TaskGroup() as tasks:
             if protected_networks(self._config):
-                table = firewall.isolation_table(self._config.local_bridge)
+                table = own_tables.isolation_table(self._config.local_bridge)
                 consequence = "other machines with a route can reach pods and Services"
                 tasks.create_task(
                     _maintain_table(self._nftables, table, self._isolation_messages, consequence)
                 )
             if has_host_bridge(self._config):
                 consequence = "pods cannot reach other machines, and backends do not see client IPs"
-                table = firewall.nat_table(self._pods)
+                table = own_tables.nat_table(self._pods)
                 tasks.create_task(
                     _maintain_table(self._nftables, table, self._nat_messages, consequence)
                 )
@@ -84,41 +84,41 @@ class Firewall:
     def protect(self, networks: Iterable[IPv4Network]) -> None:
         """Isolate these further Service networks from other machines. Blocks. Raises OSError."""
         extra_networks = frozenset(networks)
-        if extra_networks != self._extra_networks:
-            self._extra_networks = extra_networks
-            self._changed.set()
+        if extra_networks != self._extra_service_networks:
+            self._extra_service_networks = extra_networks
+            self._openings_stale.set()
             if protected_networks(self._config):
                 self._nftables.commit(self._isolation_messages())
 
     def remove(self) -> None:
         """Delete the rules. Forwarding stays on: others may rely on it by now. Raises OSError."""
         if protected_networks(self._config):
-            self._nftables.remove(firewall.isolation_table(self._config.local_bridge))
+            self._nftables.remove(own_tables.isolation_table(self._config.local_bridge))
         if has_host_bridge(self._config):
-            self._nftables.remove(firewall.nat_table(self._pods))
+            self._nftables.remove(own_tables.nat_table(self._pods))
             self._report([])  # deletes the saved report
-            self._host.remove()
+            self._host_firewall.remove()
 
     def _isolation_messages(self) -> list[nft.Message]:
-        networks = (*protected_networks(self._config), *sorted(self._extra_networks))
-        return firewall.isolation(self._config.local_bridge, networks)
+        networks = (*protected_networks(self._config), *sorted(self._extra_service_networks))
+        return own_tables.isolation(self._config.local_bridge, networks)
 
     def _nat_messages(self) -> list[nft.Message]:
         services, _, load_balancers = cluster_networks(self._config)
         # Packets to these networks are not masqueraded. That includes the addresses of load
         # balancers, which a worker machine routes to another machine.
-        exempt = [*self._exempt, services]
+        exempt = [*self._no_masquerade, services]
         if load_balancers:
             exempt.append(load_balancers)
-        return firewall.nat(self._pods, exempt, keeps_clients=is_bridge_filtered())
+        return own_tables.nat(self._pods, exempt, keeps_clients=is_bridge_filtered())
 
     async def _watch_host(self) -> None:
-        """Set `_changed` whenever another program changes the host's nftables rules."""
+        """Set `_openings_stale` whenever another program changes the host's nftables rules."""
         try:
             with self._nftables.notifications() as events:
                 while True:
                     await wait_for_foreign_change(events)
-                    self._changed.set()
+                    self._openings_stale.set()
         except OSError as error:
             log.warning("cannot watch the host's firewall", error=str(error), check_s=CHECK_S)
 
@@ -128,11 +128,13 @@ class Firewall:
         last_error = ""
         reported = None
         while True:
-            self._changed.clear()
-            local = {services, load_balancers or services, *self._extra_networks}
-            desired = openings.required_openings(pods, sorted(local), self._config.local_bridge)
+            self._openings_stale.clear()
+            service_networks = {services, load_balancers or services, *self._extra_service_networks}
+            desired = openings.required_openings(
+                pods, sorted(service_networks), self._config.local_bridge
+            )
             try:
-                restrictions = await asyncio.to_thread(self._host.apply, desired)
+                restrictions = await asyncio.to_thread(self._host_firewall.apply, desired)
                 if restrictions != reported:
                     self._report(restrictions)
                 last_error = ""
@@ -144,7 +146,7 @@ class Firewall:
             self.opened.set()
             with suppress(TimeoutError):
                 async with asyncio.timeout(CHECK_S):
-                    await self._changed.wait()
+                    await self._openings_stale.wait()
             await asyncio.sleep(PAUSE_S)
 
     def _report(self, restrictions: list[Restriction]) -> None:
@@ -163,13 +165,16 @@ class Firewall:
 
 
 async def _maintain_table(
-    nftables: Nftables, table: str, messages: Callable[[], list[nft.Message]], consequence: str
+    nftables: Nftables,
+    table: str,
+    build_messages: Callable[[], list[nft.Message]],
+    consequence: str,
 ) -> None:
     """Write a table now and whenever it is missing; after a failure, log the `consequence`."""
     last_error = ""
     while True:
         try:
-            nftables.commit(messages())
+            nftables.commit(build_messages())
             log.info("installed nftables table", table=table)
             last_error = ""
             await nftables.wait_until_missing(table)
@@ -214,6 +219,6 @@ def _load_bridge_filter() -> None:
 
 
 def _set_sysctls() -> None:
-    for path, minimum in ((FORWARDING, 1), (CLOSE_WAIT, CLOSE_WAIT_S)):
+    for path, minimum in ((IP_FORWARD_SYSCTL, 1), (CLOSE_WAIT_SYSCTL, CLOSE_WAIT_S)):
         if int(path.read_text()) < minimum:
             path.write_text(str(minimum))

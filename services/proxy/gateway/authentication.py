@@ -26,6 +26,8 @@ from .subrequests import Subrequest
 
 AUTH_TIMEOUT_S: Final = 60.0
 """The timeout of the request to an auth server, unless the rule has a read timeout."""
+_TLS_WITHOUT_SNI: Final = ""
+"""The server name of such a connection. Without TLS, the server name is None."""
 
 Dispatch = Callable[..., None]
 """The function `dispatch.dispatch`, which is passed in because its module imports this one."""
@@ -83,35 +85,39 @@ class Authentication:
             raise access.challenge(auth)
 
     async def _ask_auth_server(self, auth: ExternalAuth) -> Fields:
-        """Return the auth server's headers for the backend. Raises HttpError unless it allows."""
-        request = access.auth_request(auth, self._routed)
-        client = _AuthClient()
+        """Return the auth server's headers for the backend. Raises HttpError on denial."""
+        auth_request = access.auth_request(auth, self._routed)
+        auth_client = _AuthClient()
         try:
             async with asyncio.timeout(self._rule.read_timeout_s or AUTH_TIMEOUT_S):
-                await self._send(auth, request, client)
-                await client.has_responded.wait()
+                await self._send(auth, auth_request, auth_client)
+                await auth_client.has_responded.wait()
         except TimeoutError:
             raise HttpError(500, "the request to auth-url timed out") from None
         except HttpError as error:
             raise HttpError(500, f"the request to auth-url failed: {error.reason}") from None
         finally:
-            if client.exchange is not None:  # the body is not needed
-                client.exchange.cancel()
+            if auth_client.exchange is not None:  # the body is not needed
+                auth_client.exchange.cancel()
         self.cookies = [
             (name, value)
-            for name, value in client.response.headers
+            for name, value in auth_client.response.headers
             if name.lower() == b"set-cookie"
         ]
-        return access.identity(auth, client.response, self._routed)
+        return access.identity(auth, auth_client.response, self._routed)
 
-    async def _send(self, auth: ExternalAuth, request: Request, client: "_AuthClient") -> None:
+    async def _send(
+        self, auth: ExternalAuth, auth_request: Request, auth_client: "_AuthClient"
+    ) -> None:
         """Start the request to the auth server, which may be this gateway itself."""
         gateway = self._gateway
         origin = self._routed.origin
         target = auth.target
         if target is None:  # the gateway itself serves the URL
             # A variable in the URL's host, such as `$host`, stands for the host of the request.
-            self._serve_locally(self._router, request, client, is_own_host="$" in auth.authority)
+            self._serve_locally(
+                self._router, auth_request, auth_client, is_own_host="$" in auth.authority
+            )
             return
         if isinstance(target.service, ExternalRef):
             # The URL names a host outside the cluster. It may still resolve to an address at which
@@ -119,13 +125,11 @@ class Authentication:
             await gateway.resolve(target.service, self._rule.owner)
             for backend in gateway.endpoints.backends(target.service):
                 if (site := gateway.sites.get(backend)) is not None:
-                    self._serve_locally(site.router, request, client, is_own_host=False)
+                    self._serve_locally(site.router, auth_request, auth_client, is_own_host=False)
                     return
-        # The X-Forwarded headers must describe the client's request, not the auth request. So they
-        # are computed from a stand-in that has the client's host and no headers. Headers that the
-        # Ingress configures for the auth request take precedence.
-        original = Request(
-            request.method,
+        # The X-Forwarded headers must describe the client's request, not the auth request.
+        client_stand_in = Request(
+            auth_request.method,
             target=b"",
             authority=self._routed.request.authority,
             headers=[],
@@ -134,27 +138,44 @@ class Authentication:
         rule = replace(self._rule, rewrite_host="", request_headers=None, response_headers=None)
         port = self._router.port.number
         forwarded_headers = filters.backend_request(
-            original, origin, port, rule, target, "/"
+            client_stand_in, origin, port, rule, target, "/"
         ).headers
+        # Headers that the Ingress configures for the auth request take precedence.
         configured_names = (name.encode() for name, _ in auth.request_headers)
-        request.headers += access.without(forwarded_headers, configured_names)
-        client.start(gateway, Exchange(gateway, client, origin.client_ip, request, rule, target))
+        auth_request.headers += access.without(forwarded_headers, configured_names)
+        auth_client.start(
+            gateway, Exchange(gateway, auth_client, origin.client_ip, auth_request, rule, target)
+        )
 
     def _serve_locally(
-        self, router: Router, request: Request, client: "_AuthClient", *, is_own_host: bool
+        self,
+        router: Router,
+        auth_request: Request,
+        auth_client: "_AuthClient",
+        *,
+        is_own_host: bool,
     ) -> None:
         """Serve a request for one of the gateway's own hosts, without a connection to itself."""
-        route = router.route_auth(request, is_own_host)
+        route = router.route_auth(auth_request, is_own_host)
         rule, _, _ = route
         if rule.policy and rule.policy.access and rule.policy.access.external:
             raise HttpError(500, f"{rule.owner} serves it, and has an auth-url itself")
-        request.headers = [
-            (name, value) for name, value in request.headers if name.lower() not in NOT_FORWARDED
+        auth_request.headers = [
+            (name, value)
+            for name, value in auth_request.headers
+            if name.lower() not in NOT_FORWARDED
         ]
-        server_name = "" if router.port.is_tls else None  # "" is TLS without SNI; None is no TLS
+        server_name = _TLS_WITHOUT_SNI if router.port.is_tls else None
         origin = Origin(self._routed.origin.client_ip, server_name)
         self._dispatch(
-            self._gateway, router, client, origin, request, body=b"", is_end=True, route=route
+            self._gateway,
+            router,
+            auth_client,
+            origin,
+            auth_request,
+            body=b"",
+            is_end=True,
+            route=route,
         )
 
 

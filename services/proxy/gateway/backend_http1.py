@@ -83,7 +83,8 @@ class Http1Backend(BatchingProtocol):
         self._is_request_sent = is_end
         self._is_chunked = request.length is None
         # Only a whole request on a reused connection is batched.
-        write = self._write_soon if is_end and self._released_s else self._write
+        is_reused = self._released_s > 0
+        write = self._write_soon if is_end and is_reused else self._write
         write(http1.format_request(request, body, is_end=is_end))
 
     def send(self, data: bytes) -> None:
@@ -158,7 +159,7 @@ class Http1Backend(BatchingProtocol):
             return
         trailers = reader.trailers
         if response is not None and reader.is_complete and not trailers:
-            self._complete()
+            self._detach_exchange()
             exchange.response_head(response, body, is_end=True)
             return
         if response is not None:
@@ -167,7 +168,7 @@ class Http1Backend(BatchingProtocol):
             exchange.response_data(body)
         # The callbacks above may have cancelled the exchange.
         if reader.is_complete and self._exchange is exchange:
-            self._complete()
+            self._detach_exchange()
             exchange.response_end(trailers_of(trailers))
 
     def _forward_interim(
@@ -184,16 +185,17 @@ class Http1Backend(BatchingProtocol):
             response = http1.read_response(self._reader, self._method)
         return response
 
-    def _complete(self) -> None:
+    def _detach_exchange(self) -> None:
         """Detach from the exchange, and return to the pool if both messages ended cleanly."""
         self._exchange = None
         reader = self._reader
-        if (
+        is_reusable = (
             self._is_request_sent
             and reader.keeps_alive
             and not reader.pending
             and not self._is_write_blocked
-        ):
+        )
+        if is_reusable:
             self.release()
         else:
             self._transport.abort()
@@ -204,7 +206,7 @@ class Http1Backend(BatchingProtocol):
         self._exchange = None
         # A FIN acknowledges all received data, so unacknowledged bytes mean that the backend closed
         # before the request arrived.
-        is_unread = exchange is not None and (
+        is_unprocessed = exchange is not None and (
             bool(self._held) or tcp.has_unacknowledged_bytes(self._transport)
         )
         self._transport.abort()
@@ -213,7 +215,7 @@ class Http1Backend(BatchingProtocol):
         if self._reader.ends_with_connection:
             exchange.response_end([])
         else:
-            exchange.disconnected(is_reused=self._released_s > 0, is_unprocessed=is_unread)
+            exchange.disconnected(is_reused=self._released_s > 0, is_unprocessed=is_unprocessed)
 
     def pause_writing(self) -> None:
         """Pause reading the request from the client."""
@@ -234,7 +236,7 @@ class Http1Backend(BatchingProtocol):
         self._exchange = None
         if exchange is not None:
             # The request was never written, or only after the backend's FIN.
-            is_unread = bool(self._held) or isinstance(exc, BrokenPipeError)
-            exchange.disconnected(is_reused=self._released_s > 0, is_unprocessed=is_unread)
+            is_unprocessed = bool(self._held) or isinstance(exc, BrokenPipeError)
+            exchange.disconnected(is_reused=self._released_s > 0, is_unprocessed=is_unprocessed)
         elif self in self._pool:
             self._pool.remove(self)

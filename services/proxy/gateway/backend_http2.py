@@ -67,7 +67,7 @@ class Http2Backend(ClientConnection):
         self._pool = pool
         self._connections = connections
         self._idle_s = idle_s
-        self.used_s = monotonic()
+        self.last_used_s = monotonic()
 
     @property
     def has_room(self) -> bool:
@@ -76,12 +76,14 @@ class Http2Backend(ClientConnection):
             allowed = self.engine.remote_settings.get(Setting.MAX_CONCURRENT_STREAMS, STREAMS_MAX)
         except NGH2Error:  # the backend broke the protocol, and the connection is about to close
             return False
-        is_free = len(self._streams) < min(allowed, STREAMS_MAX)
-        return is_free and self.is_usable and self.engine.can_send_request
+        is_below_limit = len(self._streams) < min(allowed, STREAMS_MAX)
+        return is_below_limit and self.is_usable and self.engine.can_send_request
 
-    def open_stream(self, block: Fields, handler: "Http2Upstream", *, is_end: bool) -> ClientStream:
+    def open_stream(
+        self, headers: Fields, handler: "Http2Upstream", *, is_end: bool
+    ) -> ClientStream:
         """Send a request's headers. Raises NGH2Error."""
-        stream_id = self.engine.send_request(block, end_stream=is_end)
+        stream_id = self.engine.send_request(headers, end_stream=is_end)
         stream = self._streams[stream_id] = ClientStream(self, stream_id, handler)
         stream.sent(end=is_end)  # schedules the write to the socket
         return stream
@@ -112,8 +114,8 @@ class Http2Backend(ClientConnection):
     def check(self, now_s: float) -> None:
         """Close the connection if it has been idle for too long."""
         if self._streams:
-            self.used_s = now_s
-        elif now_s - self.used_s > self._idle_s:
+            self.last_used_s = now_s
+        elif now_s - self.last_used_s > self._idle_s:
             self.abort()
 
     def drain(self) -> None:
@@ -129,17 +131,17 @@ class Http2Upstream:
         self._is_reused = is_reused
         self._exchange: ResponseSink | None = None
         self._stream: ClientStream | None = None
-        self._is_paused = False
+        self._is_reading_paused = False
 
     # --- called by the exchange ---
 
     def start(self, exchange: ResponseSink, request: Request, body: bytes, is_end: bool) -> None:
         """Send the head of the request and the beginning of its body."""
         connection = self._connection
-        connection.used_s = monotonic()
-        block = http2.format_request(request, connection.scheme)
+        connection.last_used_s = monotonic()
+        headers = http2.format_request(request, connection.scheme)
         try:
-            self._stream = connection.open_stream(block, self, is_end=is_end and not body)
+            self._stream = connection.open_stream(headers, self, is_end=is_end and not body)
         except NGH2Error:
             exchange.disconnected(is_reused=self._is_reused, is_unprocessed=True)
             return
@@ -163,11 +165,11 @@ class Http2Upstream:
 
     def pause_reading(self) -> None:
         """Stop replenishing the stream's flow-control window."""
-        self._is_paused = True
+        self._is_reading_paused = True
 
     def resume_reading(self) -> None:
         """Replenish the stream's flow-control window."""
-        self._is_paused = False
+        self._is_reading_paused = False
         if self._stream is not None:
             self._stream.consumed(self._stream.unconsumed)
 
@@ -190,23 +192,23 @@ class Http2Upstream:
             exchange.fail(HttpError(502, f"invalid response from the backend: {error.reason}"))
             return
         if is_end:
-            self._complete()
+            self._detach_exchange()
         exchange.response_head(response, b"", is_end)
 
     def data_received(self, data: bytes) -> None:
         """Forward a chunk of the body."""
         if self._exchange is not None:
             self._exchange.response_data(data)
-        if not self._is_paused:
+        if not self._is_reading_paused:
             self.resume_reading()  # lets the backend send more
 
     def trailers_received(self, headers: http2.Block) -> None:
         """Forward the end of the response."""
         if (exchange := self._exchange) is not None:
-            self._complete()
+            self._detach_exchange()
             exchange.response_end(trailers_of(headers))
 
-    def _complete(self) -> None:
+    def _detach_exchange(self) -> None:
         """Detach from the exchange, and cancel the rest of a request that is still being sent."""
         self._exchange = None
         stream = self._stream

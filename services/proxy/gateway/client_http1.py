@@ -46,7 +46,7 @@ from .state import Gateway, Site
 HTTP2_PREFACE: Final = b"PRI * HTTP/2.0\r\n"
 PIPELINED_BYTES_MAX: Final = 64 << 10
 """Maximum bytes buffered after the current request; beyond this, reading pauses."""
-TURN_S: Final = 0.01
+TIME_SLICE_S: Final = 0.01
 """Time slice after which a client with pipelined requests or tiny chunks yields to others."""
 
 
@@ -57,12 +57,12 @@ class Http1Client(BatchingProtocol):
         super().__init__()
         self.exchange: RequestSink | None = None
         self._gateway = gateway
-        self._site = site
+        self._site = site  # the listening address that accepted this connection
         self._origin = origin
         self._reader = RequestReader(NOT_FORWARDED)
 
         # The connection.
-        self._is_new = True  # its first bytes may still turn out to be HTTP/2
+        self._may_be_http2 = True  # until its first bytes rule that out
         self._is_last_request = False  # it closes after this response
         self._is_closing = False
         self._is_write_blocked = False  # the send buffer is full
@@ -72,11 +72,11 @@ class Http1Client(BatchingProtocol):
 
         # The current request.
         self._is_responding = False  # it has been dispatched, and its response has not ended
-        self._is_head = False
-        self._is_chunked = False  # the framing of the response
+        self._is_head_method = False
+        self._is_response_chunked = False
         self._awaits_continue = False
-        self._is_discarding = False  # the response has ended before the request's body
-        self._since_s = monotonic()
+        self._is_discarding_body = False  # the response has ended before the request
+        self._waiting_since_s = monotonic()
         """The end of the last response, or the start of the next request."""
 
     # --- requests ---
@@ -87,7 +87,7 @@ class Http1Client(BatchingProtocol):
             return
         reader = self._reader
         reader.pending = reader.pending + data if reader.pending else data
-        if self._is_new and self._hand_over_if_http2():
+        if self._may_be_http2 and self._hand_over_if_http2():
             return
         self._advance()
 
@@ -101,8 +101,8 @@ class Http1Client(BatchingProtocol):
             successor.connection_made(self._transport)
             successor.data_received(data)
             return True
-        self._is_new = HTTP2_PREFACE.startswith(data)
-        return self._is_new
+        self._may_be_http2 = HTTP2_PREFACE.startswith(data)
+        return self._may_be_http2
 
     def _advance(self) -> None:
         """Process the buffered input as far as possible."""
@@ -110,7 +110,7 @@ class Http1Client(BatchingProtocol):
             return
         self._is_advancing = True
         reader = self._reader
-        until_s = monotonic() + TURN_S
+        slice_end_s = monotonic() + TIME_SLICE_S
         try:
             while reader.pending and not self._is_closing:
                 if not reader.is_complete:  # a body is in progress
@@ -120,12 +120,12 @@ class Http1Client(BatchingProtocol):
                         self.pause_reading()
                     break
                 else:
-                    has_started = reader.head_bytes > 0
+                    had_partial_head = reader.head_bytes > 0
                     if (request := http1.read_request(reader)) is not None:
                         self._begin_request(request)
-                    elif not has_started:  # the timeout for the head runs from its first bytes
-                        self._since_s = monotonic()
-                if monotonic() > until_s:
+                    elif not had_partial_head:  # the timeout for the head runs from its first bytes
+                        self._waiting_since_s = monotonic()
+                if monotonic() > slice_end_s:
                     self._yield_to_others()
                     break
         except HttpError as error:
@@ -148,9 +148,8 @@ class Http1Client(BatchingProtocol):
     def _begin_request(self, request: Request) -> None:
         """Dispatch a request with the part of its body that has arrived."""
         reader = self._reader
-        self._is_discarding = False
-        self._is_head = request.method == b"HEAD"
-        # The site is the listener that accepted this connection.
+        self._is_discarding_body = False
+        self._is_head_method = request.method == b"HEAD"
         if not reader.keeps_alive or not self._site.is_open:
             self._is_last_request = True
         body = b"" if reader.is_complete else reader.read_body()
@@ -172,7 +171,7 @@ class Http1Client(BatchingProtocol):
 
     def _refuse(self, error: HttpError) -> None:
         """Close after a parse error or a timeout, with an error response if that is possible."""
-        has_responded = not self._reader.is_complete and self._is_discarding
+        has_responded = not self._reader.is_complete and self._is_discarding_body
         self._is_last_request = True
         self._reader.is_complete = False  # makes `_close` linger
         if self.exchange is not None:
@@ -180,7 +179,7 @@ class Http1Client(BatchingProtocol):
         elif has_responded:
             self._close()
         else:
-            self._is_head = False
+            self._is_head_method = False
             refuse(self._gateway, self, error)
 
     # --- the response, and flow control: called by the exchange ---
@@ -196,8 +195,8 @@ class Http1Client(BatchingProtocol):
         """Send the head of the response and the beginning of its body."""
         length = response.length
         is_http_10 = self._reader.is_http_10
-        self._is_chunked = False
-        if self._is_head or response.status in BODILESS:
+        self._is_response_chunked = False
+        if self._is_head_method or response.status in BODILESS:
             body = b""
             length = None if response.status == 204 else length
         elif length is None:
@@ -206,12 +205,12 @@ class Http1Client(BatchingProtocol):
             elif is_http_10:
                 self._is_last_request = True  # without chunks, only closing can end the body
             else:
-                self._is_chunked = True
+                self._is_response_chunked = True
                 body = format_chunk(body)
         if length is not None:
             hop_headers = b"Content-Length: %d\r\n" % length
         else:
-            hop_headers = CHUNKED if self._is_chunked else b""
+            hop_headers = CHUNKED if self._is_response_chunked else b""
         # A client that awaits "100 Continue" may or may not still send the body.
         if self._is_last_request or self._awaits_continue:
             self._is_last_request = True
@@ -232,11 +231,11 @@ class Http1Client(BatchingProtocol):
 
     def send(self, data: bytes) -> None:
         """Send a chunk of the body."""
-        self._write(format_chunk(data) if self._is_chunked else data)
+        self._write(format_chunk(data) if self._is_response_chunked else data)
 
     def finish(self, trailers: Fields) -> None:
         """End the response."""
-        if self._is_chunked:
+        if self._is_response_chunked:
             self._write(format_last_chunk(trailers))
         self._on_response_end()
 
@@ -273,8 +272,8 @@ class Http1Client(BatchingProtocol):
 
     def _on_response_end(self) -> None:
         self._is_responding = False
-        self._is_discarding = not self._reader.is_complete
-        self._since_s = monotonic()
+        self._is_discarding_body = not self._reader.is_complete
+        self._waiting_since_s = monotonic()
         if self._is_reading_paused:
             self.resume_reading()
         if self._is_last_request:
@@ -301,25 +300,28 @@ class Http1Client(BatchingProtocol):
         """Enforce the timeouts outside an exchange."""
         transport = self._transport
         if self._is_responding:
-            is_unwatched = self._is_reading_paused and not transport.is_closing()
-            if is_unwatched and tcp.has_peer_closed(transport.get_extra_info("socket")):
-                self.abort()  # the event loop would not detect the disconnect
+            # While reading is paused, the event loop does not notice a disconnect.
+            must_poll = self._is_reading_paused and not transport.is_closing()
+            if must_poll and tcp.has_peer_closed(transport.get_extra_info("socket")):
+                self.abort()
             return
         limits = self._gateway.limits
         reader = self._reader
-        waited_s = now_s - self._since_s
-        # The cases: unsent output; lingering or discarding a body; an unfinished head; idleness.
+        waited_s = now_s - self._waiting_since_s
         if self._is_write_blocked or transport.is_closing() or transport.get_write_buffer_size():
+            # Output is waiting for the client to read it.
             if waited_s > limits.stall_s:
                 self.abort()
         elif self._is_closing or not reader.is_complete:
+            # Input is being discarded: the connection lingers, or a body outlasts its response.
             if waited_s > limits.linger_s:
                 self.abort()
         elif reader.head_bytes or reader.pending:
+            # A request's head is unfinished.
             if waited_s > limits.head_s:
                 self._refuse(HttpError(408, "the request headers took too long"))
         elif waited_s > limits.idle_s:
-            self._since_s = now_s
+            self._waiting_since_s = now_s
             self._close()
 
     def drain(self) -> None:
@@ -346,7 +348,7 @@ class Http1Client(BatchingProtocol):
         """Cancel the request, as nginx and Go do: a half-close looks like a disconnect."""
         self._is_closing = True
         self._is_responding = False
-        self._since_s = monotonic()
+        self._waiting_since_s = monotonic()
         if self.exchange is not None:
             self.exchange.cancel()
 
@@ -362,7 +364,7 @@ class Http1Client(BatchingProtocol):
         if self.exchange is not None:
             self.exchange.resume_response()
         elif not self._is_closing:
-            self._since_s = monotonic()
+            self._waiting_since_s = monotonic()
             self.resume_reading()
             self._loop.call_soon(self._advance)
 

@@ -2,7 +2,7 @@
 
 Each stream passes its request to `dispatch`. That either responds at once, or sets the stream's
 `exchange`: the object that forwards the request to a backend, and sends the response back through
-the stream's methods from `inform` on. Those implement the protocol `peers.Client`.
+the stream, which implements the protocol `peers.Client`.
 
 On the underlying `ServerStream`, `is_complete` means that the whole request has arrived, and
 `is_ended` that the whole response has been queued for sending.
@@ -24,7 +24,7 @@ from .peers import RequestSink
 from .state import Gateway, Site
 
 RESET_DELAY_S: Final = 0.5
-"""The delay before a stream is reset whose response has ended before its request.
+"""If a response ends before its request, the stream is reset after this delay.
 
 curl 7.88 drops such a response if the reset arrives with it.
 """
@@ -48,7 +48,7 @@ class Http2Client(ServerConnection):
         self.gateway = gateway
         self.site = site
         self.origin = origin
-        self._stalled: dict[ServerStream, tuple[int, float]] = {}
+        self._flushing: dict[ServerStream, tuple[int, float]] = {}
         """Streams whose response has ended: the bytes still queued, and when that last changed."""
 
     def _accept_stream(self, stream: ServerStream) -> "Http2Stream":
@@ -67,15 +67,15 @@ class Http2Client(ServerConnection):
 
     def check(self, now_s: float) -> None:
         """Reset streams whose client has stopped reading the response. Called periodically."""
-        before = self._stalled
-        self._stalled = {}
+        previous = self._flushing
+        self._flushing = {}
         for stream in self.streams:
             if stream.is_ended:
-                queued, since_s = before.get(stream, (stream.queued_bytes, now_s))
-                if queued != stream.queued_bytes:
-                    queued = stream.queued_bytes
+                queued_bytes, since_s = previous.get(stream, (stream.queued_bytes, now_s))
+                if queued_bytes != stream.queued_bytes:
+                    queued_bytes = stream.queued_bytes
                     since_s = now_s
-                self._stalled[stream] = queued, since_s
+                self._flushing[stream] = queued_bytes, since_s
                 if now_s - since_s > self.gateway.limits.stall_s:
                     stream.reset(ErrorCode.CANCEL)
 
@@ -104,7 +104,7 @@ class Http2Stream:
         self.exchange: RequestSink | None = None
         self._stream = stream
         self._request: Request | None = None
-        self._is_paused = False
+        self._is_reading_paused = False
         self._has_no_body = stream.is_complete
         stream.reset_delay_s = RESET_DELAY_S
         try:
@@ -126,7 +126,7 @@ class Http2Stream:
             self.exchange.request_data(data)
         # Let the client send more, unless the exchange has paused it. Without an exchange, the body
         # is discarded.
-        if not self._is_paused or self.exchange is None:
+        if not self._is_reading_paused or self.exchange is None:
             self.resume_reading()
 
     def end_received(self, trailers: Fields | None = None) -> None:
@@ -191,9 +191,9 @@ class Http2Stream:
 
     def pause_reading(self) -> None:
         """Stop replenishing the stream's flow-control window."""
-        self._is_paused = True
+        self._is_reading_paused = True
 
     def resume_reading(self) -> None:
         """Replenish the stream's flow-control window."""
-        self._is_paused = False
+        self._is_reading_paused = False
         self._stream.consumed(self._stream.unconsumed)

@@ -76,11 +76,13 @@ def dispatch(
             return
         if 0 < rule.body_bytes_max < (request.length or len(body)):  # 0 means no limit
             raise HttpError(413, "the request body is too large")
-        target = filters.pick_target(rule.targets, gateway.rng)
-        if target is None or target.service is None:
+        backend_target = filters.pick_target(rule.targets, gateway.rng)
+        if backend_target is None or backend_target.service is None:
             raise HttpError(rule.invalid_status, "the route has no valid backend")
         path_and_query = filters.changed_target(rule.rewrite_path, rule.match, path, query)
-        forwarded = filters.backend_request(request, origin, port, rule, target, path_and_query)
+        forwarded = filters.backend_request(
+            request, origin, port, rule, backend_target, path_and_query
+        )
         mirrors: tuple[_Mirror, ...] = ()
         if rule.mirrors:
             mirrors = _create_mirrors(gateway, origin, request, port, rule, path_and_query)
@@ -92,7 +94,7 @@ def dispatch(
         failure = HttpError(500, "internal error")
         refuse(gateway, client, failure, is_grpc=request.is_grpc, owner=owner, started_s=started_s)
         return
-    exchange = Exchange(gateway, client, origin.client_ip, forwarded, rule, target)
+    exchange = Exchange(gateway, client, origin.client_ip, forwarded, rule, backend_target)
     # The client may be waiting for "100 Continue" before it sends the body.
     exchange.owes_continue = request.expects_continue and not is_end
     if mirrors:
@@ -121,14 +123,18 @@ def _create_mirrors(
 ) -> tuple["_Mirror", ...]:
     """Choose at random which mirrors get a copy of this request; prepare an exchange for each."""
     mirrors = []
-    for target, fraction in rule.mirrors:
-        is_possible = target.service and not request.upgrade and gateway.subrequests < MIRRORS_MAX
-        if is_possible and gateway.rng.random() < fraction:
-            forwarded = filters.backend_request(request, origin, port, rule, target, path_and_query)
+    for backend_target, fraction in rule.mirrors:
+        can_mirror = (
+            backend_target.service and not request.upgrade and gateway.subrequests < MIRRORS_MAX
+        )
+        if can_mirror and gateway.rng.random() < fraction:
+            forwarded = filters.backend_request(
+                request, origin, port, rule, backend_target, path_and_query
+            )
             mirror_rule = replace(rule, request_timeout_s=MIRROR_TIMEOUT_S)
             mirror = _Mirror()
             mirror.forwarding = Exchange(
-                gateway, mirror, origin.client_ip, forwarded, mirror_rule, target
+                gateway, mirror, origin.client_ip, forwarded, mirror_rule, backend_target
             )
             mirrors.append(mirror)
     return tuple(mirrors)

@@ -1,7 +1,7 @@
 """Picks the endpoint for each request through the HTTP gateway, and keeps its connection pool.
 
 A request goes to a port of a Service (`ServicePortRef`) or of an external host (`ExternalRef`).
-Each port that has had requests gets a `_ServicePort`, whose `Route` lists its endpoints. A
+Each port that has had requests gets a `_PortState`, whose `Route` lists its endpoints. A
 Service's port follows its EndpointSlices, and is dropped with the last of them. An external host's
 port follows DNS, and is dropped when it is no longer used.
 
@@ -41,18 +41,18 @@ EXTERNAL_TTL_S: Final = 30.0
 EXTERNAL_IDLE_S: Final = 600.0
 """How long an external name is remembered after its last resolution."""
 
-_INDEX: Final = "gateway-service"
+_SERVICE_INDEX: Final = "gateway-service"
 _NO_FRONT: Final = Front("0.0.0.0", 1)
 """A placeholder: a balancer's route needs a frontend, but requests can arrive on any."""
 _NO_ROUTE: Final = Route(service="", port_name="", front=_NO_FRONT, backends=())
-_LOCAL_ERRORS: Final = frozenset(
+_LOCAL_ERRNOS: Final = frozenset(
     {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno.EADDRNOTAVAIL}
 )
 
 log = get_logger("gateway")
 
 
-class _Preferring(NamedTuple):
+class _AffinityChooser(NamedTuple):
     """Chooses the endpoint that session affinity prefers, unless it is gone or has been tried."""
 
     backend: Backend
@@ -64,7 +64,7 @@ class _Preferring(NamedTuple):
         return self.balancer.pick(client_ip, now_s, tried)
 
 
-class _ServicePort:
+class _PortState:
     """A port of a Service or external host that has had requests."""
 
     def __init__(self, route: Route, balancer: Balancer) -> None:
@@ -92,19 +92,19 @@ class Endpoints:
         self._network = network
         self._slices = slices
         self._rng = rng
-        self._ports: dict[ServicePortRef | ExternalRef, _ServicePort] = {}
+        self._ports: dict[ServicePortRef | ExternalRef, _PortState] = {}
         self._resolved_s: dict[ExternalRef, float] = {}
         """When each external name was resolved, the oldest first."""
-        self._resolving: WeakValueDictionary[ExternalRef, asyncio.Lock] = WeakValueDictionary()
+        self._resolve_locks: WeakValueDictionary[ExternalRef, asyncio.Lock] = WeakValueDictionary()
         """A lock for each name that is being resolved, so that requests share one lookup."""
-        self._by_service: dict[str, list[ServicePortRef]] = {}
+        self._refs_by_service: dict[str, list[ServicePortRef]] = {}
         """The keys of `_ports` that belong to each Service, by namespace/name."""
-        slices.add_index(_INDEX, _service_of)
+        slices.add_index(_SERVICE_INDEX, _service_keys_of)
         slices.add_handler(self._slice_changed)
 
     def pick(
         self,
-        service: ServicePortRef | ExternalRef,
+        ref: ServicePortRef | ExternalRef,
         protocol: str,
         client_ip: str,
         now_s: float,
@@ -112,8 +112,8 @@ class Endpoints:
         preferred: Backend | None = None,
     ) -> tuple[Backend, Pool]:
         """Return an endpoint that is not in `tried`, and its pool. Raises HttpError."""
-        port = self._ports.get(service) or self._create_port(service)
-        chooser = port.balancer if preferred is None else _Preferring(preferred, port.balancer)
+        port = self._ports.get(ref) or self._create_port(ref)
+        chooser = port.balancer if preferred is None else _AffinityChooser(preferred, port.balancer)
         # The network limits the choice to endpoints that NetworkPolicies let the client reach.
         backend = self._network.pick(chooser, client_ip, now_s, tried, via_gateway=True)
         if backend is None:
@@ -128,40 +128,40 @@ class Endpoints:
             port.pools[backend, protocol] = pool
         return backend, pool
 
-    def backends(self, service: ServicePortRef | ExternalRef) -> tuple[Backend, ...]:
+    def backends(self, ref: ServicePortRef | ExternalRef) -> tuple[Backend, ...]:
         """Return all endpoints."""
-        return (self._ports.get(service) or self._create_port(service)).route.backends
+        return (self._ports.get(ref) or self._create_port(ref)).route.backends
 
-    def healthy(self, service: ServicePortRef | ExternalRef, now_s: float) -> Iterator[Backend]:
+    def healthy(self, ref: ServicePortRef | ExternalRef, now_s: float) -> Iterator[Backend]:
         """Yield the endpoints that are not ejected."""
         return (
             backend
-            for backend in self.backends(service)
+            for backend in self.backends(ref)
             if not self.outliers.is_ejected(backend, now_s)
         )
 
-    async def resolve(self, name: ExternalRef) -> None:
+    async def resolve(self, ref: ExternalRef) -> None:
         """Make an external name's addresses its endpoints. Raises HttpError."""
-        lock = self._resolving.setdefault(name, asyncio.Lock())
+        lock = self._resolve_locks.setdefault(ref, asyncio.Lock())
         try:
             async with asyncio.timeout(RESOLVE_TIMEOUT_S), lock:
-                if monotonic() < self._resolved_s.get(name, -inf) + EXTERNAL_TTL_S:
+                if monotonic() < self._resolved_s.get(ref, -inf) + EXTERNAL_TTL_S:
                     return
                 address_infos = await asyncio.get_running_loop().getaddrinfo(
-                    *name, family=socket.AF_INET, type=socket.SOCK_STREAM
+                    ref.host, ref.port, family=socket.AF_INET, type=socket.SOCK_STREAM
                 )
         except (OSError, UnicodeError) as error:
-            raise HttpError(502, f"cannot resolve {name.host}") from error
+            raise HttpError(502, f"cannot resolve {ref.host}") from error
         ips = (str(socket_address[0]) for *_, socket_address in address_infos)
-        backends = external_backends(name, ips)
-        route = Route(service=name.host, port_name="", front=_NO_FRONT, backends=backends)
-        if name not in self._ports:
-            self._ports[name] = self._create_port(name)
-            self._ports[name].server_name = name.host
-        self._replace_endpoints(self._ports[name], route)
-        self._resolved_s.pop(name, None)  # so that it moves to the end
-        self._resolved_s[name] = monotonic()
-        self._forget_names_resolved_before(self._resolved_s[name] - EXTERNAL_IDLE_S)
+        backends = external_backends(ref, ips)
+        route = Route(service=ref.host, port_name="", front=_NO_FRONT, backends=backends)
+        if ref not in self._ports:
+            self._ports[ref] = self._create_port(ref)
+            self._ports[ref].server_name = ref.host
+        self._replace_endpoints(self._ports[ref], route)
+        self._resolved_s.pop(ref, None)  # so that it moves to the end
+        self._resolved_s[ref] = monotonic()
+        self._forget_names_resolved_before(self._resolved_s[ref] - EXTERNAL_IDLE_S)
 
     def _forget_names_resolved_before(self, cutoff_s: float) -> None:
         while self._resolved_s:
@@ -173,7 +173,7 @@ class Endpoints:
 
     def record_connect_failure(self, backend: Backend, error: OSError, now_s: float) -> None:
         """Eject an endpoint for a while. Raises HttpError if the failure is local."""
-        if error.errno in _LOCAL_ERRORS:
+        if error.errno in _LOCAL_ERRNOS:
             raise HttpError(503, f"cannot open a backend connection: {error.strerror}")
         if not self.outliers.has_failed(backend):
             log.info(
@@ -183,40 +183,44 @@ class Endpoints:
             )
         self.outliers.record_failure(backend, now_s)
 
-    def _create_port(self, service: ServicePortRef | ExternalRef) -> _ServicePort:
+    def _create_port(self, ref: ServicePortRef | ExternalRef) -> _PortState:
         """Create the state of a port. An external host has no endpoints until it is resolved."""
-        if isinstance(service, ExternalRef):
-            return _ServicePort(_NO_ROUTE, Balancer(_NO_ROUTE, self.load, self.outliers, self._rng))
-        key = f"{service.namespace}/{service.name}"
-        route = self._route(key, service)
-        port = _ServicePort(route, Balancer(route, self.load, self.outliers, self._rng))
+        if isinstance(ref, ExternalRef):
+            return _PortState(_NO_ROUTE, Balancer(_NO_ROUTE, self.load, self.outliers, self._rng))
+        service_key = f"{ref.namespace}/{ref.name}"
+        route = self._build_route(service_key, ref)
+        port = _PortState(route, Balancer(route, self.load, self.outliers, self._rng))
         # Only a change of a slice removes a port, so a port without slices is not remembered.
-        if self._slices.by_index(_INDEX, key):
-            self._ports[service] = port
-            self._by_service.setdefault(key, []).append(service)
+        if self._slices.by_index(_SERVICE_INDEX, service_key):
+            self._ports[ref] = port
+            self._refs_by_service.setdefault(service_key, []).append(ref)
         return port
 
-    def _route(self, key: str, service: ServicePortRef) -> Route:
-        backends = backends_of(self._slices.by_index(_INDEX, key), service.port_name)
+    def _build_route(self, service_key: str, ref: ServicePortRef) -> Route:
+        backends = backends_of(self._slices.by_index(_SERVICE_INDEX, service_key), ref.port_name)
         try:
-            return Route(key, service.port_name, _NO_FRONT, backends)
+            return Route(service_key, ref.port_name, _NO_FRONT, backends)
         except Inconsistent as error:
             log.warning("invalid EndpointSlice", error=str(error))
-            return Route(key, service.port_name, _NO_FRONT, ())
+            return Route(service_key, ref.port_name, _NO_FRONT, ())
 
     def _slice_changed(self, old: EndpointSlice | None, new: EndpointSlice | None) -> None:
         """Update the ports of the slice's Service, and forget them if it has no slices left."""
         slices = (endpoint_slice for endpoint_slice in (old, new) if endpoint_slice is not None)
-        keys = {key for endpoint_slice in slices for key in _service_of(endpoint_slice)}
-        for key in keys:
-            for service in self._by_service.pop(key, ()):
-                self._replace_endpoints(self._ports[service], self._route(key, service))
-                if self._slices.by_index(_INDEX, key):
-                    self._by_service.setdefault(key, []).append(service)
+        service_keys = {
+            service_key
+            for endpoint_slice in slices
+            for service_key in _service_keys_of(endpoint_slice)
+        }
+        for service_key in service_keys:
+            for ref in self._refs_by_service.pop(service_key, ()):
+                self._replace_endpoints(self._ports[ref], self._build_route(service_key, ref))
+                if self._slices.by_index(_SERVICE_INDEX, service_key):
+                    self._refs_by_service.setdefault(service_key, []).append(ref)
                 else:
-                    del self._ports[service]
+                    del self._ports[ref]
 
-    def _replace_endpoints(self, port: _ServicePort, route: Route) -> None:
+    def _replace_endpoints(self, port: _PortState, route: Route) -> None:
         """Replace the endpoints, and close the pools of those that are gone."""
         removed = set(port.route.backends).difference(route.backends)
         port.route = route
@@ -228,6 +232,6 @@ class Endpoints:
                     pool.close()
 
 
-def _service_of(endpoint_slice: EndpointSlice) -> Iterator[str]:
+def _service_keys_of(endpoint_slice: EndpointSlice) -> Iterator[str]:
     if name := endpoint_slice.metadata.labels.get(well_known.SERVICE_NAME):
         yield f"{endpoint_slice.metadata.namespace}/{name}"

@@ -48,25 +48,25 @@ class Exchange:
     """Forwards both messages with backpressure, and retries where that is safe."""
 
     __slots__ = (
-        "_active_s",
+        "_attempts",
         "_backend",
-        "_body",
         "_body_bytes",
         "_client",
         "_client_ip",
+        "_failed_backends",
         "_gateway",
-        "_is_done",
+        "_is_released",
         "_is_request_paused",
         "_is_response_paused",
+        "_last_progress_s",
+        "_replay_body",
         "_request",
+        "_request_timer",
+        "_request_trailers",
+        "_response_status",
         "_rule",
         "_started_s",
-        "_status",
         "_target",
-        "_timer",
-        "_trailers",
-        "_tried",
-        "_tries",
         "_upstream",
         "is_counted",
         "mirrors",
@@ -99,33 +99,33 @@ class Exchange:
         self._backend: Backend | None = None
         """The endpoint of the current attempt; None once the exchange has ended."""
         self._upstream: Upstream | None = None
-        self._tried: tuple[Backend, ...] = ()
+        self._failed_backends: tuple[Backend, ...] = ()
         """The endpoints that have failed, which a retry avoids."""
-        self._tries = 0
-        self._body: bytes | bytearray | None = b""
+        self._attempts = 0
+        self._replay_body: bytes | bytearray | None = b""
         """The body so far, buffered for retries; None once a retry is impossible."""
         self._body_bytes = 0
-        self._trailers: Fields | None = None
+        self._request_trailers: Fields | None = None
         """The request's trailers; None until the request is complete."""
-        self._status = 0  # of the response, once it has started
-        self._is_done = False
+        self._response_status = 0  # 0 until the response has started
+        self._is_released = False
         self._is_request_paused = False
         self._is_response_paused = False
-        self._timer: asyncio.TimerHandle | None = None
-        # `_active_s` is the time of the last progress, from which the idle timeouts count.
-        self._started_s = self._active_s = monotonic()
+        self._request_timer: asyncio.TimerHandle | None = None
+        self._started_s = monotonic()
+        self._last_progress_s = self._started_s  # the idle timeouts count from here
         client.exchange = self
 
     def start(self, body: bytes, is_end: bool) -> None:
         """Start forwarding, with the part of the body that has arrived."""
         self._gateway.exchanges.add(self)
-        self._body = body
+        self._replay_body = body
         self._body_bytes = len(body)
         if is_end:
-            self._trailers = []
+            self._request_trailers = []
         if timeout_s := self._rule.request_timeout_s:
             error = HttpError(504, "the request timed out")
-            self._timer = asyncio.get_running_loop().call_later(timeout_s, self.fail, error)
+            self._request_timer = asyncio.get_running_loop().call_later(timeout_s, self.fail, error)
         self._attempt(may_reuse=True)
 
     # --- finding a connection ---
@@ -143,15 +143,15 @@ class Exchange:
                 target.service,
                 protocol,
                 self._client_ip,
-                now_s=self._active_s,
-                tried=self._tried,
+                now_s=self._last_progress_s,
+                tried=self._failed_backends,
                 preferred=target.preferred,
             )
         except HttpError as error:
             self.fail(error)
             return
         self._backend = backend
-        self._tries += 1
+        self._attempts += 1
         endpoints.load.opened(backend)  # the request counts as its load until `load.closed`
         upstream = pool.take() if may_reuse else None
         if upstream is not None:
@@ -173,8 +173,8 @@ class Exchange:
 
     def _send(self, upstream: Upstream) -> None:
         """Send as much of the request as has arrived."""
-        body = self._body
-        trailers = self._trailers
+        body = self._replay_body
+        trailers = self._request_trailers
         assert body is not None
         self._upstream = upstream
         is_end = trailers == []  # complete, and no trailers follow
@@ -184,7 +184,7 @@ class Exchange:
         if trailers:
             upstream.finish(trailers)
         if self._body_bytes > REPLAY_BYTES_MAX:
-            self._body = None
+            self._replay_body = None
         if self._is_response_paused:
             upstream.pause_reading()
         if self.owes_continue:
@@ -209,7 +209,8 @@ class Exchange:
         `is_unprocessed` says that the backend has certainly not acted on the request.
         """
         self._upstream = None
-        if self._body is not None and (is_unprocessed or self._request.method in _IDEMPOTENT):
+        is_safe_to_repeat = is_unprocessed or self._request.method in _IDEMPOTENT
+        if self._replay_body is not None and is_safe_to_repeat:
             self._retry(is_reused=is_reused)
         else:
             self.fail(HttpError(502, "the backend closed the connection"))
@@ -220,18 +221,18 @@ class Exchange:
         assert backend is not None
         self._gateway.endpoints.load.closed(backend)
         if not is_reused:  # a closed pooled connection does not count against its endpoint
-            self._tried += (backend,)
-        if self._tries >= TRIES_MAX:
+            self._failed_backends += (backend,)
+        if self._attempts >= TRIES_MAX:
             self.fail(HttpError(502, "no endpoint of the Service responded"))
         else:
-            self._active_s = monotonic()
+            self._last_progress_s = monotonic()
             self._attempt(may_reuse=False)
 
     # --- the request ---
 
     def request_data(self, data: bytes) -> None:
         """Forward a chunk of the body."""
-        self._active_s = monotonic()
+        self._last_progress_s = monotonic()
         self._body_bytes += len(data)
         if 0 < self._rule.body_bytes_max < self._body_bytes:  # a maximum of 0 means no limit
             self.fail(HttpError(413, "the request body is too large"))
@@ -239,23 +240,23 @@ class Exchange:
         for mirror in self.mirrors:
             mirror.copy(data)
         upstream = self._upstream
-        is_large = self._body_bytes > REPLAY_BYTES_MAX
-        # Without a connection, even a large body must be buffered, because none of it is sent yet.
-        if upstream is not None and is_large:
-            self._body = None
-        elif self._body is not None:
-            if isinstance(self._body, bytes):
-                self._body = bytearray(self._body)
-            self._body += data
+        exceeds_replay_limit = self._body_bytes > REPLAY_BYTES_MAX
+        # Without a connection, even such a body must be buffered, because none of it is sent yet.
+        if upstream is not None and exceeds_replay_limit:
+            self._replay_body = None
+        elif self._replay_body is not None:
+            if isinstance(self._replay_body, bytes):
+                self._replay_body = bytearray(self._replay_body)
+            self._replay_body += data
         if upstream is not None:
             upstream.send(data)
-        elif is_large:
+        elif exceeds_replay_limit:
             self.pause_request()
 
     def request_end(self, trailers: Fields) -> None:
         """Forward the end of the request."""
-        self._active_s = monotonic()
-        self._trailers = trailers
+        self._last_progress_s = monotonic()
+        self._request_trailers = trailers
         for mirror in self.mirrors:
             if mirror.exchange is not None:
                 mirror.exchange.request_end(trailers)
@@ -267,7 +268,7 @@ class Exchange:
         self._client.pause_reading()
 
     def resume_request(self) -> None:
-        self._active_s = monotonic()
+        self._last_progress_s = monotonic()
         if self._is_request_paused:
             self._is_request_paused = False
             self._client.resume_reading()
@@ -276,7 +277,7 @@ class Exchange:
 
     def response_head(self, response: Response, body: bytes, is_end: bool) -> None:
         """Forward the head of a response."""
-        self._body = None
+        self._replay_body = None
         if response.status < 200:
             # An interim response is optional, so a slow client does not get it. "100 Continue" is
             # not relayed, because `_send` produces it.
@@ -291,11 +292,11 @@ class Exchange:
                     self._upstream = None  # it is finished, and must not be cancelled
                 self.fail(error)
                 return
-        self._status = response.status
+        self._response_status = response.status
         if is_end:
-            self._end()
+            self._release()
         else:
-            self._active_s = monotonic()
+            self._last_progress_s = monotonic()
         self._client.respond(response, body, is_end)
 
     def _change_headers(self, response: Response) -> None:
@@ -305,12 +306,12 @@ class Exchange:
 
     def response_data(self, data: bytes) -> None:
         """Forward a chunk of the body."""
-        self._active_s = monotonic()
+        self._last_progress_s = monotonic()
         self._client.send(data)
 
     def response_end(self, trailers: Fields) -> None:
         """Forward the end of the response."""
-        self._end()
+        self._release()
         self._client.finish(trailers)
 
     def switched(self, response: Response, transport: asyncio.Transport, rest: bytes) -> None:
@@ -327,10 +328,10 @@ class Exchange:
             return
         gateway = self._gateway
         backend = self._backend
-        self._backend = None  # its load is released when the tunnel closes, not by `_end`
+        self._backend = None  # its load is released when the tunnel closes, not by `_release`
         assert backend is not None
-        self._status = response.status
-        self._end()
+        self._response_status = response.status
+        self._release()
         tunnel = Tunnel(
             gateway.clients,
             partial(gateway.endpoints.load.closed, backend),
@@ -347,7 +348,7 @@ class Exchange:
             self._upstream.pause_reading()
 
     def resume_response(self) -> None:
-        self._active_s = monotonic()
+        self._last_progress_s = monotonic()
         self._is_response_paused = False
         if self._upstream is not None:
             self._upstream.resume_reading()
@@ -366,7 +367,11 @@ class Exchange:
             limit_s = self._rule.send_timeout_s
             status = 504
             reason = "the backend is not reading"
-        elif self._trailers is None and not self._status and not self._request.is_grpc:
+        elif (
+            self._request_trailers is None
+            and not self._response_status
+            and not self._request.is_grpc
+        ):
             # The client still owes a part of the body. Only a gRPC stream may pause like that.
             limit_s = self._gateway.limits.stall_s
             status = 408
@@ -375,15 +380,15 @@ class Exchange:
             limit_s = self._rule.read_timeout_s
             status = 504
             reason = "the backend timed out"
-        if limit_s and now_s - self._active_s > limit_s:
+        if limit_s and now_s - self._last_progress_s > limit_s:
             self.fail(HttpError(status, reason))
 
     def fail(self, error: HttpError) -> None:
         """Respond with an error, or abort a response that has started."""
-        if self._is_done:
+        if self._is_released:
             return
-        has_responded = self._status != 0
-        self._status = self._status or error.status
+        has_responded = self._response_status != 0
+        self._response_status = self._response_status or error.status
         self.cancel()
         if has_responded:
             self._client.interrupt(error)
@@ -392,28 +397,31 @@ class Exchange:
 
     def cancel(self) -> None:
         """Cancel the request."""
-        if not self._is_done:
+        if not self._is_released:
             if self._upstream is not None:
                 self._upstream.cancel()
-            self._end()
+            self._release()
 
-    def _end(self) -> None:
+    def _release(self) -> None:
         """Release everything that the exchange holds, and record it in the metrics."""
         gateway = self._gateway
-        self._is_done = True
-        self._upstream = self._client.exchange = None
+        self._is_released = True
+        self._upstream = None
+        self._client.exchange = None
         gateway.exchanges.discard(self)
         if self._backend is not None:
             gateway.endpoints.load.closed(self._backend)
             self._backend = None
-        if self._timer is not None:
-            self._timer.cancel()
-        if self._trailers is None:  # the mirrors would wait in vain for the rest of the request
+        if self._request_timer is not None:
+            self._request_timer.cancel()
+        if (
+            self._request_trailers is None
+        ):  # the mirrors would wait in vain for the rest of the request
             for mirror in self.mirrors:
                 if mirror.exchange is not None:
                     mirror.exchange.cancel()
         if self.is_counted:
-            status = self._status or CLIENT_CLOSED
+            status = self._response_status or CLIENT_CLOSED
             gateway.metrics.observe(self._rule.owner, status, monotonic() - self._started_s)
         else:
             gateway.subrequests -= 1  # `Subrequest` added it to this count of those in flight

@@ -60,7 +60,6 @@ class HeldRequest:
         self._client.exchange = self
         self._trailers = [] if is_end else None
         self.request_data(body)
-        # Run `_run(policy)` in a background task.
         self._gateway.endpoints.dialer.spawn(self._run, policy)
 
     async def _run(self, policy: Policy) -> None:
@@ -70,7 +69,7 @@ class HeldRequest:
         request = self._routed.request
         try:
             if policy.cors is not None:
-                self._client.headers += cors.response_headers(policy.cors, request)
+                self._client.added_headers += cors.response_headers(policy.cors, request)
                 if cors.is_preflight(policy.cors, request):
                     self._respond(204, Response(204, []))
                     return
@@ -98,16 +97,17 @@ class HeldRequest:
             auth_headers = await checks.check(spec)
         finally:
             if spec.external is not None and spec.external.always_sets_cookie:
-                self._client.headers.extend(checks.cookies)
+                self._client.added_headers.extend(checks.cookies)
             elif spec.external is not None:
-                self._client.on_success.extend(checks.cookies)
+                self._client.success_headers.extend(checks.cookies)
         request = self._routed.request
         request.headers = access.backend_headers(spec, request.headers, auth_headers)
 
     async def _choose_targets(self, policy: Policy) -> tuple[Target, ...]:
         """Resolve external names, and choose the canary or the endpoint of a session."""
         endpoints = self._gateway.endpoints
-        request, origin, *_ = self._routed
+        request = self._routed.request
+        origin = self._routed.origin
         canary = policy.canary
         affinity = policy.affinity
         targets = self._rule.targets
@@ -130,14 +130,12 @@ class HeldRequest:
             await self._resolve(target)
 
         # A new session gets its endpoint here, so that the cookie can name it.
-        service = targets[0].service if affinity else None
-        if affinity and service:
-            target = targets[0]
+        if affinity and (target := targets[0]).service:
             backend, _ = endpoints.pick(
-                service, target.protocol, origin.client_ip, monotonic(), tried=()
+                target.service, target.protocol, origin.client_ip, monotonic(), tried=()
             )
             now_s = SystemClock().now().timestamp()
-            self._client.headers.append(sessions.set_cookie(affinity, backend, origin, now_s))
+            self._client.added_headers.append(sessions.set_cookie(affinity, backend, origin, now_s))
             return (replace(target, preferred=backend),)
         return targets
 
@@ -165,10 +163,10 @@ class HeldRequest:
             client.exchange.pause_response()
 
     def _respond(self, status: int, response: Response, body: bytes = b"") -> None:
-        self._end(status)
+        self._release(status)
         respond_directly(self._client, response, body)
 
-    def _end(self, status: int) -> None:
+    def _release(self, status: int) -> None:
         self._client.exchange = None
         self._gateway.metrics.observe(self._rule.owner, status, monotonic() - self._started_s)
         if self._task is not None and self._task is not asyncio.current_task():
@@ -197,15 +195,15 @@ class HeldRequest:
         self._respond(error.status, response, body)
 
     def cancel(self) -> None:
-        self._end(CLIENT_CLOSED)  # status 499, which appears only in the metrics
+        self._release(CLIENT_CLOSED)  # status 499, which appears only in the metrics
 
 
 class _HeaderAddingClient:
     """Wraps a `Client` to add headers to its response. All other calls are passed through."""
 
     def __init__(self, client: Client) -> None:
-        self.headers: Fields = []
-        self.on_success: Fields = []
+        self.added_headers: Fields = []
+        self.success_headers: Fields = []
         """Headers only for a status below 400."""
         self.has_responded = False
         self._client = client
@@ -221,10 +219,10 @@ class _HeaderAddingClient:
     def _add_headers(self, response: Response) -> Response:
         """Add our headers to a response. Our CORS headers replace the backend's."""
         self.has_responded = True
-        replaced = (name for name, _ in self.headers if name.startswith(b"Access-Control-"))
-        response.headers = access.without(response.headers, replaced) + self.headers
+        cors_names = (name for name, _ in self.added_headers if name.startswith(b"Access-Control-"))
+        response.headers = access.without(response.headers, cors_names) + self.added_headers
         if response.status < 400:
-            response.headers += self.on_success
+            response.headers += self.success_headers
         return response
 
     def respond(self, response: Response, body: bytes, is_end: bool) -> None:

@@ -43,32 +43,34 @@ class Dialer:
         """Runs a coroutine function, with the given arguments, in a background task."""
         self._network = network
         self._connections_max = connections_max
-        self._dialing = 0
+        self._dials_in_flight = 0
 
     async def dial(
         self,
         backend: Backend,
-        protocol: Callable[[], asyncio.Protocol],
+        protocol_factory: Callable[[], asyncio.Protocol],
         alpn: str = "",
         server_name: str = "",
     ) -> None:
         """Connect a protocol, with TLS if `alpn` is given. Raises OSError."""
         if backend in self.own_addresses:
             raise OSError(errno.ELOOP, "the endpoint is the gateway itself")
-        if len(self.connections) + self._dialing >= self._connections_max:
+        if len(self.connections) + self._dials_in_flight >= self._connections_max:
             raise OSError(errno.EMFILE, "too many backend connections")
         loop = asyncio.get_running_loop()
         context = _unverified_context(alpn) if alpn else None
-        name = server_name if alpn else None
-        self._dialing += 1
+        sni_name = server_name if alpn else None
+        self._dials_in_flight += 1
         try:
             with ExitStack() as cleanup:
                 sock = cleanup.enter_context(backend_socket(self._network, backend.address))
                 await loop.sock_connect(sock, backend)
                 cleanup.pop_all()  # the event loop now owns the socket
-            await loop.create_connection(protocol, sock=sock, ssl=context, server_hostname=name)
+            await loop.create_connection(
+                protocol_factory, sock=sock, ssl=context, server_hostname=sni_name
+            )
         finally:
-            self._dialing -= 1
+            self._dials_in_flight -= 1
 
 
 @cache
@@ -133,7 +135,7 @@ class Http2Pool:
         self._is_tls = is_tls
         self._connections: list[Http2Backend] = []
         """The usable connections. Each removes itself when it becomes unusable."""
-        self._waiting: list[ResponseSink] = []
+        self._current_batch: list[ResponseSink] = []
         """The exchanges that will share the connection being opened."""
         self._is_open = True
 
@@ -147,20 +149,20 @@ class Http2Pool:
     def connect(self, exchange: ResponseSink, timeout_s: float) -> None:
         """Wait for a new connection, and report the result to the exchange."""
         # Exchanges wait in batches of up to STREAMS_MAX, and each batch gets one connection. The
-        # task that opens it is given the batch's list, so it also sees exchanges appended later.
-        if not self._waiting or len(self._waiting) >= STREAMS_MAX:
-            self._waiting = []
-            self._dialer.spawn(self._connect, self._waiting, timeout_s)
-        self._waiting.append(exchange)
+        # task that opens it shares the list, so it also sees exchanges that are appended later.
+        if not self._current_batch or len(self._current_batch) >= STREAMS_MAX:
+            self._current_batch = []
+            self._dialer.spawn(self._connect, self._current_batch, timeout_s)
+        self._current_batch.append(exchange)
 
-    async def _connect(self, waiting: list[ResponseSink], timeout_s: float) -> None:
+    async def _connect(self, batch: list[ResponseSink], timeout_s: float) -> None:
         try:
             connection = await self._open(timeout_s)
         except OSError as error:
-            for exchange in self._detach(waiting):
+            for exchange in self._close_batch(batch):
                 exchange.not_connected(error)
             return
-        for exchange in self._detach(waiting):
+        for exchange in self._close_batch(batch):
             if connection.has_room:
                 exchange.connected(Http2Upstream(connection, is_reused=False))
             else:  # the connection has no stream left, so wait for another
@@ -170,11 +172,11 @@ class Http2Pool:
         else:
             connection.leave()  # closes it after its last request
 
-    def _detach(self, waiting: list[ResponseSink]) -> list[ResponseSink]:
+    def _close_batch(self, batch: list[ResponseSink]) -> list[ResponseSink]:
         """Return the exchanges of a finished attempt, and keep further ones from joining them."""
-        if waiting is self._waiting:  # otherwise it was full, and a newer batch has begun
-            self._waiting = []
-        return waiting
+        if batch is self._current_batch:  # otherwise it was full, and a newer batch has begun
+            self._current_batch = []
+        return batch
 
     async def _open(self, timeout_s: float) -> Http2Backend:
         dialer = self._dialer

@@ -5,8 +5,8 @@ Ingress controller. Each address of a port becomes a `Site`. One task checks the
 connections, and retries the addresses that could not be bound.
 
 The class `Gateway` is not the API object: it holds the state that all connections share. A client
-connection is first in `_accepted`, and then counted in `_handshakes`. Once established, it adds
-itself to `Gateway.clients` and, if it speaks HTTP, to its site's `connections`.
+connection is first a bare socket, and then in its handshake. Once established, it adds itself to
+`Gateway.clients` and, if it speaks HTTP, to its site's `connections`.
 """
 
 import asyncio
@@ -56,7 +56,7 @@ DRAIN_POLL_S: Final = 0.02
 PRUNE_MIN: Final = 16
 """The number of route metrics and SSL contexts at which unused ones are first dropped."""
 
-_EXHAUSTED: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
+_EXHAUSTION_ERRNOS: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
 
 log = get_logger("gateway")
 
@@ -87,17 +87,17 @@ class GatewayServer:
         self._loop = asyncio.get_running_loop()
         self._network = network
         self._tasks = tasks
-        self._report = report
-        self._sites: dict[str, dict[Address, Site]] = {}
+        self._report_bind_error = report
+        self._sites_by_owner: dict[str, dict[Address, Site]] = {}
         self._unbound: set[tuple[str, Address]] = set()
-        self._contexts = tls.Contexts()
-        self._accepted: set[socket.socket] = set()
+        self._ssl_contexts = tls.Contexts()
+        self._bare_sockets: set[socket.socket] = set()
         """Sockets that have no transport yet."""
-        self._handshakes = 0
+        self._handshake_count = 0
         self._refused_count = 0
-        self._prune_at = PRUNE_MIN
+        self._prune_threshold = PRUNE_MIN
         self._has_work = asyncio.Event()
-        self._is_serving = True
+        self._accepts_changes = True
         tasks.create_task(self._run(), name="gateway")
 
     def on_forbidden(self, report: Callable[[str, str], None]) -> None:
@@ -109,32 +109,33 @@ class GatewayServer:
 
     def apply(self, owner: str, ports: Sequence[Port]) -> None:
         """Replace an owner's ports. Open connections use the new rules from their next request."""
-        if not self._is_serving:
+        if not self._accepts_changes:
             return
-        old = self._sites.pop(owner, {})
-        new = dict[Address, Site]()
+        old_sites = self._sites_by_owner.pop(owner, {})
+        new_sites = dict[Address, Site]()
         for port in ports:
             router = Router(port)
-            new_addresses = [address for address in port.addresses if address not in new]
+            new_addresses = [address for address in port.addresses if address not in new_sites]
             for address in new_addresses:
-                site = new[address] = old.pop(address) if address in old else Site(router)
+                site = old_sites.pop(address) if address in old_sites else Site(router)
+                new_sites[address] = site
                 if site.router.port.is_tls != port.is_tls:
                     self._drain_connections(site)
                 site.router = router
-        for address, site in old.items():
-            self._close(site)
+        for address, site in old_sites.items():
+            self._close_site(site)
             self._unbound.discard((owner, address))
-        if new:
-            self._sites[owner] = new
-        for address, site in new.items():
+        if new_sites:
+            self._sites_by_owner[owner] = new_sites
+        for address, site in new_sites.items():
             if not site.sockets or site.error is not None:
                 self._bind(owner, address)
-        if len(self._contexts) + len(self._gateway.metrics) >= self._prune_at:
+        if len(self._ssl_contexts) + len(self._gateway.metrics) >= self._prune_threshold:
             self._prune()
 
     def freeze(self) -> None:
         """Ignore further port changes, and stop retrying failed binds."""
-        self._is_serving = False
+        self._accepts_changes = False
         self._unbound.clear()
 
     async def drain(self, *, keeps_idle: bool = False) -> None:
@@ -144,9 +145,11 @@ class GatewayServer:
         client may be sending that request right now.
         """
         self._stop_listening(keeps_idle=keeps_idle)
-        clients = self._gateway.clients
-        while clients or self._accepted or self._handshakes:  # noqa: ASYNC110  (events cost more)
+        while self._has_clients():  # noqa: ASYNC110  (events cost more)
             await asyncio.sleep(DRAIN_POLL_S)
+
+    def _has_clients(self) -> bool:
+        return bool(self._gateway.clients or self._bare_sockets or self._handshake_count)
 
     def metrics(self) -> "Iterator[Metric]":
         """Yield the Prometheus metrics."""
@@ -158,21 +161,25 @@ class GatewayServer:
 
     def _prune(self) -> None:
         """Drop the SSL contexts and metrics that no served route uses any more."""
-        routers = {site.router for sites in self._sites.values() for site in sites.values()}
+        routers = {
+            site.router for sites in self._sites_by_owner.values() for site in sites.values()
+        }
         listeners = [listener for router in routers for listener in router.port.listeners]
-        self._contexts.retain(
+        self._ssl_contexts.retain(
             {certificate for listener in listeners for _, certificate in listener.certificates}
         )
         hosts = (host for listener in listeners for host in listener.hosts)
         self._gateway.metrics.retain({rule.owner for host in hosts for rule in host.rules})
         # Prune again when the number has doubled, which keeps the average cost low.
-        self._prune_at = 2 * (len(self._contexts) + len(self._gateway.metrics)) + PRUNE_MIN
+        self._prune_threshold = (
+            2 * (len(self._ssl_contexts) + len(self._gateway.metrics)) + PRUNE_MIN
+        )
 
     # --- listening ---
 
     def _bind(self, owner: str, address: Address) -> None:
         """Open the sockets that a site lacks, and report it if the site's error changes."""
-        site = self._sites[owner][address]
+        site = self._sites_by_owner[owner][address]
         previous_error = site.error
         site.error = None
         try:
@@ -183,9 +190,10 @@ class GatewayServer:
                 places = places[:1]  # the one that pods connect to
             for place in places:
                 if place not in site.sockets:
-                    sock = site.sockets[place] = self._network.listen(place)
+                    sock = self._network.listen(place)
+                    site.sockets[place] = sock
                     self._gateway.sites[place.address, place.port] = site
-                    self._listen(sock, site)
+                    self._start_accepting(sock, site)
         except OSError as error:
             site.error = error.with_traceback(None)
             self._unbound.add((owner, address))
@@ -193,13 +201,13 @@ class GatewayServer:
         else:
             self._unbound.discard((owner, address))
         if str(site.error) != str(previous_error):
-            self._report(owner, address, site.error)
+            self._report_bind_error(owner, address, site.error)
 
-    def _listen(self, sock: socket.socket, site: Site) -> None:
+    def _start_accepting(self, sock: socket.socket, site: Site) -> None:
         if site.is_open:
             self._loop.add_reader(sock.fileno(), self._accept, sock, site)
 
-    def _close(self, site: Site, *, keeps_idle: bool = False) -> None:
+    def _close_site(self, site: Site, *, keeps_idle: bool = False) -> None:
         site.is_open = False
         for place, sock in site.sockets.items():
             self._gateway.sites.pop((place.address, place.port), None)
@@ -214,10 +222,10 @@ class GatewayServer:
 
     def _stop_listening(self, *, keeps_idle: bool = False) -> None:
         self.freeze()
-        while self._sites:
-            _, sites = self._sites.popitem()
+        while self._sites_by_owner:
+            _, sites = self._sites_by_owner.popitem()
             for site in sites.values():
-                self._close(site, keeps_idle=keeps_idle)
+                self._close_site(site, keeps_idle=keeps_idle)
 
     # --- accepting ---
 
@@ -229,18 +237,20 @@ class GatewayServer:
             except BlockingIOError:
                 return
             except OSError as error:
-                if error.errno in _EXHAUSTED:
+                if error.errno in _EXHAUSTION_ERRNOS:
                     self._loop.remove_reader(listener.fileno())
-                    self._loop.call_later(ACCEPT_PAUSE_S, self._listen, listener, site)
+                    self._loop.call_later(ACCEPT_PAUSE_S, self._start_accepting, listener, site)
                     return
                 continue  # this client has already disconnected
-            connection_count = len(self._gateway.clients) + len(self._accepted) + self._handshakes
+            connection_count = (
+                len(self._gateway.clients) + len(self._bare_sockets) + self._handshake_count
+            )
             if connection_count >= self._connections_max:
                 self._refused_count += 1
                 sock.close()
                 continue
             sock.setblocking(False)
-            self._accepted.add(sock)
+            self._bare_sockets.add(sock)
             self._spawn(self._serve, sock, site, address[0])
 
     async def _serve(self, sock: socket.socket, site: Site, client_ip: str) -> None:
@@ -254,27 +264,26 @@ class GatewayServer:
         except (OSError, MalformedHello) as error:
             log.debug("handshake failed", client=client_ip, error=repr(error))
         finally:
-            if sock in self._accepted:
-                self._accepted.remove(sock)
+            if sock in self._bare_sockets:
+                self._bare_sockets.remove(sock)
                 sock.close()
 
     async def _serve_tls(self, sock: socket.socket, site: Site, client_ip: str) -> None:
         """Serve HTTPS, or tunnel the connection to a backend, as its SNI name decides."""
         gateway = self._gateway
         async with asyncio.timeout(gateway.limits.handshake_s):
-            name = await tls.peek_server_name(sock)
-        # `targets` are the backends of a tunnel, or None for HTTPS. Without a certificate, a tunnel
-        # passes TLS through, and an HTTPS connection is closed.
-        certificate, targets = site.router.for_handshake(name)
+            server_name = await tls.peek_server_name(sock)
+        # Without a certificate, a tunnel passes TLS through, and an HTTPS connection is closed.
+        certificate, tunnel_targets = site.router.for_handshake(server_name)
         options: dict[str, Any] = {}
         if certificate is not None:
-            options["ssl"] = self._contexts.get(certificate, is_http=targets is None)
+            options["ssl"] = self._ssl_contexts.get(certificate, is_http=tunnel_targets is None)
             options["ssl_handshake_timeout"] = gateway.limits.handshake_s
-        if targets is None:
+        if tunnel_targets is None:
             if certificate is not None:
-                client = partial(Http1Client, gateway, site, Origin(client_ip, name))
+                client = partial(Http1Client, gateway, site, Origin(client_ip, server_name))
                 await self._attach(sock, client, **options)
-        elif (tunnel := await tls.open_tunnel(gateway, targets, client_ip)) is not None:
+        elif (tunnel := await tls.open_tunnel(gateway, tunnel_targets, client_ip)) is not None:
             try:
                 await self._attach(sock, lambda: tunnel.client, **options)
             except OSError:
@@ -285,12 +294,12 @@ class GatewayServer:
         self, sock: socket.socket, protocol: Callable[[], asyncio.Protocol], **options: Any
     ) -> None:
         """Give an accepted socket its protocol, after a TLS handshake if `options` ask for one."""
-        self._accepted.remove(sock)  # the event loop now owns the socket
-        self._handshakes += 1
+        self._bare_sockets.remove(sock)  # the event loop now owns the socket
+        self._handshake_count += 1
         try:
             await self._loop.connect_accepted_socket(protocol, sock, **options)
         finally:
-            self._handshakes -= 1
+            self._handshake_count -= 1
 
     def _spawn(self, function: Callable[..., Awaitable[None]], *arguments: Any) -> None:
         coroutine = _logging_failure(function, arguments)
@@ -304,11 +313,10 @@ class GatewayServer:
     async def _run(self) -> None:
         """Sweep periodically while there is anything to check; close everything when cancelled."""
         gateway = self._gateway
-        # These collections change in place. An exchange is one request with its response.
-        in_flight = (gateway.exchanges, gateway.clients, self._dialer.connections)
         try:
             while True:
-                if not (any(in_flight) or self._unbound or self._accepted or self._handshakes):
+                is_busy = gateway.exchanges or self._dialer.connections or self._has_clients()
+                if not is_busy and not self._unbound:
                     self._has_work.clear()
                     await self._has_work.wait()
                 await asyncio.sleep(gateway.limits.sweep_s)
@@ -317,17 +325,17 @@ class GatewayServer:
             self._stop_listening()
             for connection in (*gateway.clients, *self._dialer.connections):
                 connection.abort()
-            while self._accepted:
-                sock = self._accepted.pop()
+            while self._bare_sockets:
+                sock = self._bare_sockets.pop()
                 self._loop.remove_reader(sock.fileno())
                 sock.close()
 
     def _sweep(self) -> None:
         gateway = self._gateway
         now_s = monotonic()
-        for timed in (*gateway.exchanges, *gateway.clients, *self._dialer.connections):
+        for participant in (*gateway.exchanges, *gateway.clients, *self._dialer.connections):
             try:
-                timed.check(now_s)
+                participant.check(now_s)
             except Exception:
                 log.exception("cannot check a connection's timeouts")
         for owner, address in list(self._unbound):

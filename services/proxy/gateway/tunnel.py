@@ -60,9 +60,7 @@ class Tunnel:
             self.abort()
 
     def drain(self) -> None:
-        """Ignore the server's request to close when idle: only the peers know when they are
-        done.
-        """
+        """Do nothing: only the peers know when a tunnel is idle."""
 
     def abort(self) -> None:
         self.is_closing = True
@@ -142,22 +140,20 @@ class End(asyncio.Protocol):
 
     def pause_writing(self) -> None:
         """Stop reading from the other end."""
-        if (source := self._source()) is not None:
+        if (source := self._readable_source()) is not None:
             source.pause_reading()
 
     def resume_writing(self) -> None:
         """Resume reading from the other end."""
-        if (source := self._source()) is not None:
+        if (source := self._readable_source()) is not None:
             source.resume_reading()
 
-    def _source(self) -> asyncio.Transport | None:
+    def _readable_source(self) -> asyncio.Transport | None:
         """Return the other end's transport, or None if nothing more can be read from it."""
         source = self.other.transport
-        return (
-            None
-            if source is None or source.is_closing() or self.other._has_received_eof
-            else source
-        )
+        if source is None or source.is_closing() or self.other._has_received_eof:
+            return None
+        return source
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Close the other end, too."""

@@ -1,8 +1,8 @@
 """Maintains this machine's routes, and its VXLAN tunnel, to pods on other machines.
 
-`Machines` reduces each Node to a `Site`, its routing-related fields. From these, `core/machines.py`
-makes a `Plan`: the next hop (`Path`) for each remote pod CIDR. `KernelRoutes` applies the plan, and
-keeps an nftables table that admits only the other machines to the tunnel.
+`Machines` watches the Nodes, and has `core/machines.py` plan which machine, or `Peer`, gets the
+traffic for each remote pod CIDR. `KernelRoutes` applies the plan, and keeps an nftables table that
+admits only the peers to the tunnel.
 
 Only control-plane machines serve Ingresses and Gateways. So a worker also gets *relays*: routes
 that send the traffic for their IPs to a control-plane machine. `GatewayRelay` chooses these.
@@ -24,19 +24,24 @@ from pybernetes.logs import get_logger
 from pybernetes.tasks import TaskGroup
 
 from ..config import Config
-from ..core import firewall, machines
-from ..core.machines import Path, Plan, Site
-from ..core.nodes import MACHINES
+from ..core import firewall
+from ..core.machines import Peer, Plan, Site, plan_routes, site_of
+from ..core.nodes import NOT_SIMULATED
 from ..firewall.client_addresses import ClientAddresses
 from ..firewall.nftables import Nftables
 from .relays import GatewayRelay
 from .routing_rules import RTMGRP_IPV4_IFADDR, RTMGRP_IPV4_ROUTE, watching
 
 RETRY_S: Final = 5.0
-CHECK_S: Final = 30.0
-"""Resync interval, for changes that cause no notification, such as the underlay's MTU."""
+RESYNC_S: Final = 30.0
+"""A resync finds the changes that cause no notification, such as the underlay's MTU."""
 PAUSE_S: Final = 0.05
 """Pause between syncs, to batch changes."""
+
+NO_LINK: Final = 0
+"""Linux numbers its network interfaces from 1."""
+UNTAGGED: Final = 0
+"""The `owner_tag` of a route that has none."""
 
 log = get_logger("machines")
 
@@ -49,72 +54,74 @@ class Machines:
         config: Config,
         informers: Informers,
         events: EventRecorder,
-        clients: ClientAddresses | None,
+        client_addresses: ClientAddresses | None,
     ) -> None:
-        self._clients = clients
+        self._client_addresses = client_addresses
+        """Preserves clients' source IPs, for which it must know the remote pod CIDRs."""
         self._events = events
-        self._nodes: Informer[Node] = informers.of(Node, label_selector=MACHINES)
+        self._nodes: Informer[Node] = informers.of(Node, label_selector=NOT_SIMULATED)
         self._cluster_cidr = IPv4Network(config.cluster_cidr)
-        self._kernel = KernelRoutes(config)
+        self._kernel_routes = KernelRoutes(config)
         self._changed = asyncio.Event()
-        self._relay = GatewayRelay(config, informers, self._changed.set)
-        self._problems: Mapping[str, str] = {}
-        """The reason why a node is not routed, by its name, as last reported."""
-        self._error = ""
+        self._gateway_relay = GatewayRelay(config, informers, self._changed.set)
+        self._reported_problems: Mapping[str, str] = {}
+        """The reason why a node is not routed, by its name."""
+        self._last_error = ""
         """Why the last sync failed; empty if it succeeded."""
         self._nodes.add_handler(self._node_changed)
 
     def _node_changed(self, old: Node | None, new: Node | None) -> None:
         """Ignore heartbeats: only a node's routing-related fields matter."""
-        if old is None or new is None or machines.site_of(old) != machines.site_of(new):
+        if old is None or new is None or site_of(old) != site_of(new):
             self._changed.set()
 
     async def run(self) -> None:
         """Keep the routes up to date until cancelled."""
         await self._nodes.synced.wait()
-        await self._relay.synced()
+        await self._gateway_relay.synced()
         with ExitStack() as resources:
-            is_watching = False
+            is_multi_machine = False
             while True:
                 self._changed.clear()
-                sites = [machines.site_of(node) for node in self._nodes.list()]
-                # `site.machine` is set only in a cluster of several machines. Until one is seen,
-                # nothing needs a route, and the kernel is not watched.
-                if not is_watching and any(site.machine for site in sites):
-                    is_watching = True
+                sites = [site_of(node) for node in self._nodes.list()]
+                # Nodes publish a machine IP only in a cluster of several machines. Until one does,
+                # nothing needs a route, so the kernel's changes do not matter.
+                if not is_multi_machine and any(site.machine_ip for site in sites):
+                    is_multi_machine = True
                     # Sync whenever an address or route changes, as when the pod bridge appears.
                     groups = RTMGRP_IPV4_IFADDR | RTMGRP_IPV4_ROUTE
                     resources.enter_context(watching(groups, self._changed.set))
-                await self._sync(sites if is_watching else [])
+                await self._sync(sites if is_multi_machine else [])
                 await asyncio.sleep(PAUSE_S)
-                if self._error:
-                    await self._wait(RETRY_S)
+                if self._last_error:
+                    await self._wait_for_change(RETRY_S)
                 else:
-                    await self._wait(CHECK_S if is_watching else None)
+                    await self._wait_for_change(RESYNC_S if is_multi_machine else None)
 
     async def _sync(self, sites: Collection[Site]) -> None:
         try:
-            local_ips = self._kernel.addresses() if sites else set()
-            plan = machines.plan(sites, self._cluster_cidr, local_ips)
-            if self._clients is not None:
-                self._clients.set_remote(plan.paths)  # the keys are the remote pod CIDRs
+            local_ips = self._kernel_routes.addresses() if sites else set()
+            plan = plan_routes(sites, self._cluster_cidr, local_ips)
+            if self._client_addresses is not None:
+                self._client_addresses.set_remote(plan.peers.keys())
             self._report(plan.problems)
-            relays = self._relay.routes(plan.paths.values(), local_ips)
-            error = "; ".join(await asyncio.to_thread(self._kernel.apply, plan, relays))
+            relays = self._gateway_relay.routes(plan.peers.values(), local_ips)
+            errors = await asyncio.to_thread(self._kernel_routes.apply, plan, relays)
+            error = "; ".join(errors)
         except OSError as failure:
             error = str(failure)
-        if error and error != self._error:
+        if error and error != self._last_error:
             log.error("pods on other machines cannot be reached", error=error)
-        self._error = error
+        self._last_error = error
 
     def _report(self, problems: Mapping[str, str]) -> None:
-        for name, reason in problems.items() - self._problems.items():
+        for name, reason in problems.items() - self._reported_problems.items():
             log.warning("node is not routed", node=name, reason=reason)
             if (node := self._nodes.get("", name)) is not None:
                 self._events.event(node, "Warning", "NotRouted", f"Node is not routed: {reason}")
-        self._problems = problems
+        self._reported_problems = problems
 
-    async def _wait(self, timeout_s: float | None) -> None:
+    async def _wait_for_change(self, timeout_s: float | None) -> None:
         """Wait for a change, for the deletion of the tunnel's table, or for the timeout."""
         async with TaskGroup() as tasks:
             watcher = tasks.create_task(self._watch_table())
@@ -124,20 +131,20 @@ class Machines:
             watcher.cancel()
 
     async def _watch_table(self) -> None:
-        if await self._kernel.wait_for_table_deletion():
+        if await self._kernel_routes.wait_for_table_deletion():
             self._changed.set()
 
 
 class KernelRoutes:
-    """The routes and the tunnel of one cluster. Methods that are not async block."""
+    """The routes and the tunnel of one cluster. The synchronous methods do blocking I/O."""
 
     def __init__(self, config: Config) -> None:
         self._cluster_cidr = IPv4Network(config.cluster_cidr)
         self._port = config.vxlan_port
-        self._device = firewall.tunnel_device(self._cluster_cidr)
-        self._table = firewall.tunnel_table(self._cluster_cidr)
+        self._device_name = firewall.tunnel_device(self._cluster_cidr)
+        self._tunnel_table = firewall.tunnel_table(self._cluster_cidr)
         self._nftables = Nftables()
-        self._admitted_peers: frozenset[IPv4Address] = frozenset()
+        self._admitted_ips: frozenset[IPv4Address] = frozenset()
         """The peers allowed by the tunnel's nftables table, if this process has written it."""
 
     def addresses(self) -> set[IPv4Address]:
@@ -146,89 +153,84 @@ class KernelRoutes:
         The VXLAN device is skipped, because its IP only duplicates that of another interface.
         """
         with Netlink() as links:
-            tunnel = links.index(self._device)
-            return {address.ip for index, address in links.all_addresses() if index != tunnel}
+            tunnel_index = links.index(self._device_name)
+            return {address.ip for index, address in links.all_addresses() if index != tunnel_index}
 
-    def apply(self, plan: Plan, relays: Mapping[IPv4Network, Path]) -> list[str]:
+    def apply(self, plan: Plan, relays: Mapping[IPv4Network, Peer]) -> list[str]:
         """Reconcile the routes with the plan; return the errors. Raises OSError."""
         with Netlink() as links:
             errors = []
-            tunnel = 0
+            tunnel_index = NO_LINK
             try:
-                tunnel = self._set_tunnel(links, plan)
+                tunnel_index = self._set_tunnel(links, plan)
             except OSError as error:  # directly reachable peers are still routed
-                errors.append(f"VXLAN device {self._device} on UDP port {self._port}: {error}")
-            errors += self._set_routes(links, plan.paths, tunnel, owner=0)
-            errors += self._set_routes(
-                links, relays, tunnel, owner=int(self._cluster_cidr.network_address)
-            )
+                errors.append(f"VXLAN device {self._device_name} on UDP port {self._port}: {error}")
+            # Several clusters may share a machine, and each may delete only its own routes. A route
+            # to pods is recognized by its destination in the cluster CIDR. A relay leads elsewhere,
+            # so it needs a tag that identifies this cluster.
+            cluster_tag = int(self._cluster_cidr.network_address)
+            errors += self._set_routes(links, plan.peers, tunnel_index, owner_tag=UNTAGGED)
+            errors += self._set_routes(links, relays, tunnel_index, owner_tag=cluster_tag)
         return errors
 
     def remove(self) -> None:
         """Delete everything that `apply` has created. Raises OSError."""
-        if errors := self.apply(Plan(paths={}, tunnel=None, problems={}), relays={}):
+        if errors := self.apply(Plan(peers={}, tunnel_end=None, problems={}), relays={}):
             raise OSError("; ".join(errors))
-        self._nftables.remove(self._table)
+        self._nftables.remove(self._tunnel_table)
 
     async def wait_for_table_deletion(self) -> bool:
         """Wait until the tunnel's table is deleted; return False at once if there is none."""
-        if not self._admitted_peers:
+        if not self._admitted_ips:
             return False
         try:
-            await self._nftables.wait_until_missing(self._table)
+            await self._nftables.wait_until_missing(self._tunnel_table)
         except OSError as error:  # the next sync checks it too
-            log.warning("cannot watch the nftables table", table=self._table, error=str(error))
+            log.warning(
+                "cannot watch the nftables table", table=self._tunnel_table, error=str(error)
+            )
             return False
         return True
 
     def _set_tunnel(self, links: Netlink, plan: Plan) -> int:
-        """Create, update or delete the VXLAN device; return its index, or 0 if none is needed."""
-        if plan.tunnel is None:
-            index = links.index(self._device)
+        """Create, update or delete the VXLAN device; return its index, or NO_LINK."""
+        if plan.tunnel_end is None:
+            index = links.index(self._device_name)
             if index is not None:
                 links.remove_link(index)
-            if index is not None or self._admitted_peers:
-                self._nftables.remove(self._table)
-                self._admitted_peers = frozenset()
-            return 0
+            if index is not None or self._admitted_ips:
+                self._nftables.remove(self._tunnel_table)
+                self._admitted_ips = frozenset()
+            return NO_LINK
         from . import vxlan  # most clusters have no tunnel
 
-        peers = frozenset(path.machine for path in plan.paths.values() if path.is_tunneled)
-        if peers != self._admitted_peers or not self._nftables.has_table(self._table):
-            self._admitted_peers = frozenset()  # stays empty if the commit fails
-            self._nftables.commit(firewall.tunnel(self._cluster_cidr, self._port, peers))
-            self._admitted_peers = peers
-        index = vxlan.ensure_device(links, self._cluster_cidr, self._port, plan.tunnel)
-        vxlan.set_peers(links, index, peers)
+        peer_ips = frozenset(peer.ip for peer in plan.peers.values() if peer.is_tunneled)
+        if peer_ips != self._admitted_ips or not self._nftables.has_table(self._tunnel_table):
+            self._admitted_ips = frozenset()  # stays empty if the commit fails
+            self._nftables.commit(firewall.tunnel(self._cluster_cidr, self._port, peer_ips))
+            self._admitted_ips = peer_ips
+        index = vxlan.ensure_device(links, self._cluster_cidr, self._port, plan.tunnel_end)
+        vxlan.set_peers(links, index, peer_ips)
         return index
 
     def _set_routes(
-        self, links: Netlink, paths: Mapping[IPv4Network, Path], tunnel: int, owner: int
+        self, links: Netlink, desired: Mapping[IPv4Network, Peer], tunnel_index: int, owner_tag: int
     ) -> Iterator[str]:
-        """Set the routes, and yield the errors, so that one failure does not block the others.
-
-        `tunnel` is the index of the VXLAN device, or 0 if there is none.
-
-        Several clusters may share a machine, and each may delete only its own routes. A route to
-        pods is recognized by its destination in the cluster CIDR, and its `owner` is 0. A relay
-        leads elsewhere, so it is tagged with `owner`, a number that identifies this cluster.
-        """
-        existing = links.routes(owner)
-        for network in existing.keys() - paths.keys():
-            is_ours = owner != 0 or network.subnet_of(self._cluster_cidr)
+        """Set the routes, and yield the errors, so that one failure does not block the others."""
+        existing = links.routes(owner_tag)
+        for network in existing.keys() - desired.keys():
+            is_ours = owner_tag != UNTAGGED or network.subnet_of(self._cluster_cidr)
             if is_ours:
-                links.remove_route(network, owner)
-        for network, path in paths.items():
-            if path.is_tunneled and not tunnel:
+                links.remove_route(network, owner_tag)
+        for network, peer in desired.items():
+            if peer.is_tunneled and tunnel_index == NO_LINK:
                 continue
-            hop = NextHop(path.machine, tunnel if path.is_tunneled else 0)
+            hop = NextHop(gateway=peer.ip, link=tunnel_index if peer.is_tunneled else NO_LINK)
             if existing.get(network) != hop:
                 try:
-                    links.add_route(network, hop, owner)
+                    links.add_route(network, hop, owner_tag)
                 except OSError as error:
-                    yield f"route to {network} via {path.machine}: {error}"
+                    yield f"route to {network} via {peer.ip}: {error}"
                 else:
-                    path_type = "vxlan" if path.is_tunneled else "direct"
-                    log.info(
-                        "route", network=str(network), machine=str(path.machine), path=path_type
-                    )
+                    path_type = "vxlan" if peer.is_tunneled else "direct"
+                    log.info("route", network=str(network), machine=str(peer.ip), path=path_type)

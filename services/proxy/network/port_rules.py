@@ -73,8 +73,8 @@ class PortRules:
     """The rules of one cluster. All methods block briefly, and raise OSError."""
 
     def __init__(self, services: IPv4Network) -> None:
-        self._services = services
-        self._table = int(services.network_address)
+        self._service_cidr = services
+        self._table_id = int(services.network_address)
         self._fronts: set[Front] = set()
 
     def add(self, front: Front, listener: socket.socket) -> None:
@@ -118,14 +118,14 @@ class PortRules:
         routes = (
             attributes_in(message[RTMSG.size :]) for message in kernel.dump(netlink.RTM_GETROUTE)
         )
-        return any(number_in(route, RTA_TABLE) == self._table for route in routes)
+        return any(number_in(route, RTA_TABLE) == self._table_id for route in routes)
 
     def _installed_fronts(self, kernel: Netlink) -> set[Front]:
         protocols = {number: name for name, number in IP_PROTOCOLS.items()}
         fronts = set()
         for rule in list_rules(kernel):
             protocol = protocols.get(rule.get(FRA_IP_PROTO, b""))
-            if protocol and number_in(rule, FRA_TABLE) == self._table:
+            if protocol and number_in(rule, FRA_TABLE) == self._table_id:
                 port, _ = PORT_RANGE.unpack(rule[FRA_DPORT_RANGE])
                 fronts.add(Front(socket.inet_ntoa(rule[FRA_DST]), port, protocol))
         return fronts
@@ -137,17 +137,25 @@ class PortRules:
             + attribute(FRA_IP_PROTO, IP_PROTOCOLS[front.protocol])
             + attribute(FRA_DPORT_RANGE, PORT_RANGE.pack(front.port, front.port))
             + number_attribute(FRA_PRIORITY, PRIORITY)
-            + number_attribute(FRA_TABLE, self._table)
+            + number_attribute(FRA_TABLE, self._table_id)
         )
 
     def _encode_route(self, kernel: Netlink) -> bytes:
         """Encode the table's only route, which delivers every packet locally."""
-        # The header has the family, two prefix lengths, TOS, table, protocol, scope, type and
-        # flags. The table's number does not fit its one byte there, and follows as an attribute.
-        kind = (netlink.RTPROT_OURS, netlink.RT_SCOPE_HOST, netlink.RTN_LOCAL)
+        header = RTMSG.pack(
+            socket.AF_INET,
+            0,  # destination prefix length
+            0,  # source prefix length
+            0,  # TOS
+            0,  # table: our ID does not fit this byte, and follows as an attribute
+            netlink.RTPROT_OURS,
+            netlink.RT_SCOPE_HOST,
+            netlink.RTN_LOCAL,
+            0,  # flags
+        )
         return (
-            RTMSG.pack(socket.AF_INET, 0, 0, 0, 0, *kind, 0)
+            header
             + number_attribute(netlink.RTA_OIF, kernel.index("lo") or 0)
-            + number_attribute(RTA_TABLE, self._table)
-            + attribute(RTA_PREFSRC, self._services[1].packed)
+            + number_attribute(RTA_TABLE, self._table_id)
+            + attribute(RTA_PREFSRC, self._service_cidr[1].packed)
         )

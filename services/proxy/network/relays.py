@@ -2,7 +2,7 @@
 
 The proxy on a worker machine may not read Secrets, so it cannot serve Ingresses and Gateways. Their
 packets are routed unchanged, which keeps the client's address. The EndpointSlice of the API servers
-names the live control-plane machines. A `Path` says how this machine reaches another one.
+names the live control-plane machines.
 """
 
 from collections.abc import Callable, Collection, Iterable
@@ -19,7 +19,7 @@ from pybernetes.machinery import well_known
 from ..config import Config, cluster_networks, serves_ingress
 from ..core import machines
 from ..core.endpoints import is_ready
-from ..core.machines import Path
+from ..core.machines import Peer
 
 API_SERVERS: Final = ("default", "kubernetes")
 """The namespace and name of the API servers' EndpointSlice."""
@@ -45,16 +45,16 @@ class GatewayRelay:
         await self._slices.synced.wait()
 
     def routes(
-        self, paths: Iterable[Path], local_addresses: Collection[IPv4Address]
-    ) -> dict[IPv4Network, Path]:
-        """Return, for each gateway address, the network path to a live control-plane machine."""
+        self, peers: Iterable[Peer], local_addresses: Collection[IPv4Address]
+    ) -> dict[IPv4Network, Peer]:
+        """Return, for each gateway address, the live control-plane machine to send it to."""
         endpoint_slice = self._slices.get(*API_SERVERS)
         if not self._addresses or endpoint_slice is None or endpoint_slice.address_type != "IPv4":
             return {}
         ready = (endpoint for endpoint in endpoint_slice.endpoints if is_ready(endpoint.conditions))
         servers = {IPv4Address(address) for endpoint in ready for address in endpoint.addresses}
         addresses = (address for service_ips in self._addresses.values() for address in service_ips)
-        return dict(machines.relays(addresses, servers, paths, local_addresses))
+        return dict(machines.relays(addresses, servers, peers, local_addresses))
 
     def _service_changed(self, old: Service | None, new: Service | None) -> None:
         if old is not None and self._addresses.pop(key_of(old), None) is not None:

@@ -44,7 +44,7 @@ def watching(groups: int, on_change: Callable[[], None]) -> Iterator[None]:
             try:
                 events.recv(netlink.RESPONSE_BYTES_MAX)
             except OSError as error:
-                # notifications were lost, or none is queued
+                # ENOBUFS: notifications were lost. EAGAIN: none is queued.
                 if error.errno not in (errno.ENOBUFS, errno.EAGAIN):
                     raise
             on_change()
@@ -57,7 +57,7 @@ def watching(groups: int, on_change: Callable[[], None]) -> Iterator[None]:
             loop.remove_reader(events)
 
 
-async def maintain(pods: IPv4Network, ports: PortRules) -> None:
+async def maintain(pods: IPv4Network, rules_by_port: PortRules) -> None:
     """Correct the rules now and whenever any rule changes, until cancelled."""
     changed = asyncio.Event()
     with watching(RTMGRP_IPV4_RULE, changed.set):
@@ -65,7 +65,7 @@ async def maintain(pods: IPv4Network, ports: PortRules) -> None:
             changed.clear()
             try:
                 set_pod_rule(pods)
-                ports.restore()
+                rules_by_port.restore()
             except OSError as error:
                 log.error("cannot restore the routing rules", error=str(error))
             await changed.wait()

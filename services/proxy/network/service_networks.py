@@ -1,9 +1,8 @@
 """Makes additional ServiceCIDRs, and a separate load balancer range, local to this machine.
 
 Each gets a kernel route of type `local`, so that the proxy can listen on all its addresses.
-`own_network` adds such a route, and `disown_network` deletes it. The routes are marked with an
-*owner* number, so that a later proxy process finds them. That number is the address of the
-cluster's first Service network, as an integer.
+`own_network` adds such a route, and `disown_network` deletes it. The routes carry a tag that
+identifies the cluster as their owner, so that a later proxy process finds them.
 
 The firewall keeps other machines from reaching the additional ServiceCIDRs, as it does for the
 first Service network. The load balancer range is public.
@@ -35,17 +34,15 @@ log = get_logger("service-networks")
 class ServiceNetworks:
     """The additional local routes of one cluster. All methods except `run` are blocking."""
 
-    def __init__(self, networks: Networks, firewall: Firewall, rules: PortRules) -> None:
+    def __init__(self, networks: Networks, firewall: Firewall, port_rules: PortRules) -> None:
         self._networks = networks
         self._firewall = firewall
-        self._rules = rules
-        self._owner = int(networks.services.network_address)
+        self._port_rules = port_rules
+        self._cluster_tag = int(networks.services.network_address)
         self._public_networks = {networks.load_balancers} if networks.load_balancers else set()
 
     def restore(self) -> None:
-        """Route and isolate the networks that the previous process routed, until `run` takes
-        over.
-        """
+        """Route and isolate the networks that the previous process routed."""
         try:
             with Netlink() as kernel:
                 self._apply(kernel, self._owned_networks(kernel) - self._public_networks)
@@ -54,10 +51,10 @@ class ServiceNetworks:
 
     def remove(self) -> None:
         """Delete the routes and the port rules. Raises OSError."""
-        self._rules.sweep()
+        self._port_rules.sweep()
         with Netlink() as kernel:
             for network in self._owned_networks(kernel):
-                kernel.disown_network(network, self._owner)
+                kernel.disown_network(network, self._cluster_tag)
 
     async def run(self, synced: asyncio.Event, informers: Informers, events: EventRecorder) -> None:
         """Watch the ServiceCIDRs until cancelled, starting once the routing table is `synced`."""
@@ -70,7 +67,7 @@ class ServiceNetworks:
             changed.clear()
             try:
                 self._sync(cidrs.list(), events)
-                self._rules.sweep()
+                self._port_rules.sweep()
             except OSError as error:
                 log.error("cannot route Service networks, will retry", error=str(error))
                 await asyncio.sleep(RETRY_S)
@@ -90,15 +87,17 @@ class ServiceNetworks:
         with Netlink() as kernel:
             in_use = self._networks_in_use(kernel) if additional else []
             for network, cidr in list(additional.items()):
-                if other := next((used for used in in_use if used.overlaps(network)), None):
+                if overlapping := next((used for used in in_use if used.overlaps(network)), None):
                     del additional[network]
-                    text = f"{network} overlaps {other}, so only Service ports are routed"
+                    text = f"{network} overlaps {overlapping}, so only Service ports are routed"
                     events.event(cidr, "Warning", "NotRouted", text)
             self._apply(kernel, additional)
 
     def _networks_in_use(self, kernel: Netlink) -> list[IPv4Network]:
         """Return the networks in use on the host, which a local route would shadow."""
-        others = [network for network, owner in kernel.local_networks() if owner != self._owner]
+        others = [
+            network for network, owner in kernel.local_networks() if owner != self._cluster_tag
+        ]
         others += [route.network for route in kernel.specific_routes()]
         # `SPECIAL` holds the loopback, link-local, multicast and other reserved ranges.
         in_use = (*SPECIAL, self._networks.pods, *self._public_networks, *others)
@@ -112,10 +111,10 @@ class ServiceNetworks:
         owned = self._owned_networks(kernel)
         desired = {*isolated, *self._public_networks}
         for network in owned - desired:
-            kernel.disown_network(network, self._owner)
+            kernel.disown_network(network, self._cluster_tag)
         self._firewall.protect(isolated)
         for network in desired - owned:
-            kernel.own_network(network, self._owner)
+            kernel.own_network(network, self._cluster_tag)
 
     def _owned_networks(self, kernel: Netlink) -> set[IPv4Network]:
-        return {network for network, owner in kernel.local_networks() if owner == self._owner}
+        return {network for network, owner in kernel.local_networks() if owner == self._cluster_tag}

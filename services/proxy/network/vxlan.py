@@ -39,20 +39,21 @@ MAC_PREFIX: Final = b"\x0a\x59"
 """A locally administered MAC address prefix."""
 
 
-def ensure_device(links: Netlink, pods: IPv4Network, port: int, end: TunnelEnd) -> int:
+def ensure_device(
+    links: Netlink, cluster_cidr: IPv4Network, port: int, local_end: TunnelEnd
+) -> int:
     """Create or correct the device, and return its index. Blocks. Raises OSError.
 
-    `pods` is the pod network, from which the device's name and VXLAN ID are derived. `end.outer` is
-    this machine's own address, and `end.inner` its address inside the tunnel.
+    `local_end.outer` is this machine's own IP, and `local_end.inner` its IP inside the tunnel.
 
     The encapsulated packets lack the "don't fragment" bit. So a router with a smaller MTU fragments
     them, and the tunnel works even where ICMP is blocked.
     """
-    name = firewall.tunnel_device(pods)
-    address = IPv4Interface(end.inner)
+    name = firewall.tunnel_device(cluster_cidr)
+    address = IPv4Interface(local_end.inner)
     settings = {
-        IFLA_VXLAN_ID: struct.pack("=I", firewall.tunnel_id(pods)),
-        IFLA_VXLAN_LOCAL: end.outer.packed,
+        IFLA_VXLAN_ID: struct.pack("=I", firewall.tunnel_id(cluster_cidr)),
+        IFLA_VXLAN_LOCAL: local_end.outer.packed,
         IFLA_VXLAN_LEARNING: b"\0",
         IFLA_VXLAN_PORT: port.to_bytes(2),
     }
@@ -62,10 +63,10 @@ def ensure_device(links: Netlink, pods: IPv4Network, port: int, end: TunnelEnd) 
         links.remove_link(index)
         index = None
     if index is None:
-        links.add_link(name, _mac(end.outer), "vxlan", settings)
+        links.add_link(name, _mac(local_end.outer), "vxlan", settings)
         index = socket.if_nametoindex(name)
         links.omit_ipv6_address(index)
-    links.set_mtu(index, underlay_of(links, end.outer).mtu_bytes - VXLAN_OVERHEAD_BYTES)
+    links.set_mtu(index, underlay_of(links, local_end.outer).mtu_bytes - VXLAN_OVERHEAD_BYTES)
     for stale_address in set(links.addresses(index)) - {address}:
         links.remove_address(index, stale_address)
     with suppress(FileExistsError):
@@ -103,5 +104,5 @@ def _encode_entry(family: int, index: int, address: bytes, mac: bytes) -> bytes:
     return head + attribute(NDA_DST, address) + attribute(NDA_LLADDR, mac)
 
 
-def _mac(machine: IPv4Address) -> bytes:
-    return MAC_PREFIX + machine.packed
+def _mac(machine_ip: IPv4Address) -> bytes:
+    return MAC_PREFIX + machine_ip.packed

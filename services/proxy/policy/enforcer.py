@@ -31,7 +31,7 @@ from pybernetes.machinery.errors import ApiError
 from pybernetes.tasks import TaskGroup
 
 from ..config import Config, has_host_bridge
-from ..core.nodes import MACHINES
+from ..core.nodes import NOT_SIMULATED
 from ..core.policy.model import Key, gateway_fronts, member, node_addresses
 from ..core.policy.state import State, Update
 from ..core.table import Front
@@ -47,7 +47,7 @@ CATCH_UP_S: Final = 2.0
 
 Routes wait this long while it is down.
 """
-WORK_S: Final = 0.01
+TIME_SLICE_S: Final = 0.01
 """The time slice for applying objects, after which the event loop serves connections."""
 
 V = TypeVar("V")
@@ -58,31 +58,34 @@ log = get_logger("policy")
 class _Watched(Generic[T, V]):
     """An informer, and the keys of the objects whose relevant part has changed (`stale`).
 
-    `part` extracts from an object what matters for policies, such as a namespace's labels.
+    `relevant_part` extracts from an object what matters for policies, such as a namespace's labels.
     """
 
     def __init__(
-        self, informer: Informer[T], part: Callable[[T], V | None], changed: Callable[[], None]
+        self,
+        informer: Informer[T],
+        relevant_part: Callable[[T], V | None],
+        on_change: Callable[[], None],
     ) -> None:
         self.informer = informer
         self.stale: set[Key] = set()
-        self._part = part
-        self._changed = changed
+        self._relevant_part = relevant_part
+        self._on_change = on_change
         informer.add_handler(self._on_event)
 
-    def take(self) -> list[tuple[Key, V | None]]:
+    def take_stale(self) -> list[tuple[Key, V | None]]:
         """Return and forget the changed objects' keys, each with its relevant part or None."""
         stale = self.stale
         self.stale = set()
         return [(key, self._part_of(self.informer.get(*key))) for key in stale]
 
     def _part_of(self, obj: T | None) -> V | None:
-        return None if obj is None else self._part(obj)
+        return None if obj is None else self._relevant_part(obj)
 
     def _on_event(self, old: T | None, new: T | None) -> None:
         if self._part_of(old) != self._part_of(new):
             self.stale.update(key_of(obj) for obj in (old, new) if obj is not None)
-            self._changed()
+            self._on_change()
 
 
 class Enforcer:
@@ -97,25 +100,23 @@ class Enforcer:
         network: Network,
         listeners: Listeners,
         nftables: Nftables,
-        path: Path | None,
+        saved_path: Path | None,
     ) -> None:
-        pods = IPv4Network(config.cluster_cidr)
+        pod_cidr = IPv4Network(config.cluster_cidr)
         self._client = client
         self._events = events
         self._network = network
         self._listeners = listeners
-        self._state = State(pods, config.dns_address, is_local_address)
-        self._table = KernelTable(
-            nftables, pods, config.local_bridge if has_host_bridge(config) else ""
-        )
-        self._saved = None if path is None else SavedPolicies(path)
+        self._state = State(pod_cidr, config.dns_address, is_local_address)
+        bridge = config.local_bridge if has_host_bridge(config) else ""
+        self._kernel_table = KernelTable(nftables, pod_cidr, bridge)
+        self._saved = None if saved_path is None else SavedPolicies(saved_path)
         self._changed = asyncio.Event()
-        self._is_written = asyncio.Event()
+        self._table_written = asyncio.Event()
         """Set once the kernel has the table; `_watch_table` then waits for it to disappear."""
-        self._is_synced = False
-        """Whether the caches have been applied to `State` at least once."""
+        self._has_applied_caches = False
         self._is_busy = False
-        self._error = ""
+        self._write_error = ""
         on_change = self._changed.set
         self._policies = _Watched(informers.of(NetworkPolicy), lambda obj: obj.spec, on_change)
         self._namespaces = _Watched(
@@ -123,36 +124,37 @@ class Enforcer:
         )
         # `member` reduces a pod to what policies need; it is None without an IP of its own.
         self._pods = _Watched(informers.of(Pod), member, on_change)
-        # The selector `MACHINES` leaves out simulated nodes.
         self._nodes = _Watched(
-            informers.of(Node, label_selector=MACHINES), node_addresses, on_change
+            informers.of(Node, label_selector=NOT_SIMULATED), node_addresses, on_change
         )
-        self._gateways = _Watched(informers.of(Service), gateway_fronts, on_change)
+        self._gateway_services = _Watched(informers.of(Service), gateway_fronts, on_change)
         self._restore()
-        self._gateways.informer.add_handler(self._service_changed)
+        self._gateway_services.informer.add_handler(self._service_changed)
         listeners.on_change = self._fronts_changed
         self._fronts_changed(listeners.routes)
 
     def left(self) -> Iterator[str]:
         """Yield a description of any change that is not enforced yet."""
-        if self._changed.is_set() or self._is_busy or not self._is_synced:
-            yield self._error or "applying changes"
+        if self._changed.is_set() or self._is_busy or not self._has_applied_caches:
+            yield self._write_error or "applying changes"
 
     async def run(self, routes_synced: asyncio.Event) -> None:
         """Enforce until cancelled."""
         async with TaskGroup() as tasks:
             tasks.create_task(self._watch_table(), name="policy-table")
-            synced = tasks.create_task(self._wait_synced(routes_synced), name="policy-caches")
+            caches_synced = tasks.create_task(
+                self._wait_synced(routes_synced), name="policy-caches"
+            )
             self._changed.set()
             while True:
                 await self._changed.wait()
                 self._changed.clear()
                 self._is_busy = True
-                is_read = True
-                if synced.done():
-                    is_read = await self._apply_changes()
+                is_applied = True
+                if caches_synced.done():
+                    is_applied = await self._apply_changes()
                 is_written = await self._write_table()
-                if not (is_read and is_written):
+                if not (is_applied and is_written):
                     await asyncio.sleep(RETRY_S)
                     self._changed.set()
                 self._is_busy = False
@@ -171,9 +173,9 @@ class Enforcer:
         self._namespaces.stale.update(self._state.namespaces)
         self._pods.stale.update(self._state.pods)
         self._nodes.stale.update(self._state.nodes)
-        self._gateways.stale.update(self._state.gateways)
+        self._gateway_services.stale.update(self._state.gateways)
         with suppress(OSError):  # `_write_table` reports it
-            if self._state.policies or self._table.exists():
+            if self._state.policies or self._kernel_table.exists():
                 self._network.allows = self._state.allows
 
     def _fronts_changed(self, fronts: Iterable[Front]) -> None:
@@ -197,41 +199,46 @@ class Enforcer:
     async def _watch_table(self) -> None:
         """Trigger a write whenever the table disappears from the kernel, until cancelled."""
         while True:
-            await self._is_written.wait()
+            await self._table_written.wait()
             try:
-                await self._table.wait_until_missing()
+                await self._kernel_table.wait_until_missing()
             except OSError as error:
                 log.warning("cannot watch the nftables ruleset", error=str(error))
                 await asyncio.sleep(RETRY_S)
-            self._is_written.clear()
+            self._table_written.clear()
             self._changed.set()
 
     async def _apply_changes(self) -> bool:
         """Apply the changes in the caches; return False if a retry is needed."""
         state = self._state
-        pods = self._pods.take()
+        pods = self._pods.take_stale()
         gets_first_policy = not state.policies and bool(self._policies.stale)
-        is_starting = not self._is_synced or gets_first_policy
+        is_starting = not self._has_applied_caches or gets_first_policy
         unblocks_pod = bool(state.policies) and any(state.is_new(key, pod) for key, pod in pods)
         # A pod must not be unblocked while a policy that isolates it is still on its way.
         if (is_starting or unblocks_pod) and not await self._catch_up():
             self._pods.stale.update(key for key, _ in pods)
             return False
-        policies = self._policies.take()
-        namespaces = self._namespaces.take()
-        update = Update(policies, namespaces, pods, self._nodes.take(), self._gateways.take())
-        pause_at = time.monotonic() + WORK_S
+        update = Update(
+            policies=self._policies.take_stale(),
+            namespaces=self._namespaces.take_stale(),
+            pods=pods,
+            nodes=self._nodes.take_stale(),
+            gateways=self._gateway_services.take_stale(),
+        )
+        pause_at = time.monotonic() + TIME_SLICE_S
         # Each step of this iterator applies one object to the state.
         for key, error in state.steps(update):
             if error:
-                self._report(key, error)
+                self._report_too_large(key, error)
             if time.monotonic() >= pause_at:
                 await asyncio.sleep(0)
-                pause_at = time.monotonic() + WORK_S
+                pause_at = time.monotonic() + TIME_SLICE_S
         self._network.allows = state.allows if state.policies else None
-        if self._saved is not None and (any(update) or not self._is_synced):
+        has_changes = any(update)
+        if self._saved is not None and (has_changes or not self._has_applied_caches):
             self._saved.save(state, update)
-        self._is_synced = True
+        self._has_applied_caches = True
         return True
 
     async def _catch_up(self) -> bool:
@@ -249,7 +256,7 @@ class Enforcer:
             return False
         return True
 
-    def _report(self, key: Key, error: str) -> None:
+    def _report_too_large(self, key: Key, error: str) -> None:
         log.error("NetworkPolicy is too large", policy="/".join(key), error=error)
         if (policy := self._policies.informer.get(*key)) is not None:
             self._events.event(policy, "Warning", "PolicyTooLarge", error)
@@ -260,20 +267,20 @@ class Enforcer:
         self._state.compile_fronts()
         compiler = self._state.compiler
         try:
-            if not self._is_synced and self._table.exists():
-                self._is_written.set()  # keep the last run's table
+            if not self._has_applied_caches and self._kernel_table.exists():
+                self._table_written.set()  # keep the last run's table
             elif self._state.policies:
-                await self._table.write(compiler)
-                self._is_written.set()
-            elif self._is_synced:
+                await self._kernel_table.write(compiler)
+                self._table_written.set()
+            elif self._has_applied_caches:
                 compiler.elements.take_changes()  # discard them: no policies, no table
-                if self._table.exists():
-                    await self._table.remove()
+                if self._kernel_table.exists():
+                    await self._kernel_table.remove()
         except OSError as error:
             text = f"cannot write the nftables table: {error}"
-            if text != self._error:
+            if text != self._write_error:
                 log.error("NetworkPolicies are not up to date in the kernel", error=str(error))
-            self._error = text
+            self._write_error = text
             return False
-        self._error = ""
+        self._write_error = ""
         return True

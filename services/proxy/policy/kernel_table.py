@@ -19,7 +19,7 @@ from ..core.policy.compiler import Compiler, Layout
 from ..core.policy.elements import Changes, Element
 from ..firewall.nftables import Nftables
 
-PART_BYTES_MAX: Final = 200_000
+BATCH_BYTES_MAX: Final = 200_000
 """The maximum batch size, which fits an unprivileged process's send buffer with default sysctls."""
 
 log = get_logger("policy")
@@ -71,12 +71,9 @@ class KernelTable:
         await asyncio.to_thread(self._nftables.remove, self._staging_name)
         await asyncio.to_thread(self._nftables.remove, self._name)
 
-    def _update(self, layout: Layout | None, changes: Changes) -> bool:
-        """Apply changes to the existing table; return False if it has to be replaced instead.
-
-        `layout` is None if it has not changed.
-        """
-        if not (messages := ruleset.update(self._name, self._pod_cidr, layout, changes)):
+    def _update(self, changed_layout: Layout | None, changes: Changes) -> bool:
+        """Apply changes to the existing table; return False if it has to be replaced instead."""
+        if not (messages := ruleset.update(self._name, self._pod_cidr, changed_layout, changes)):
             return self.exists()
         try:
             self._nftables.commit(messages)
@@ -102,18 +99,19 @@ class KernelTable:
             staging = ruleset.creation(
                 self._staging_name, self._pod_cidr, layout, elements, self._bridge
             )
-            for part in (*_parts(staging), *_parts(table)):
-                self._nftables.commit(part)
+            for batch in (*_batches(staging), *_batches(table)):
+                self._nftables.commit(batch)
 
 
-def _parts(messages: Sequence[nft.Message]) -> Iterator[Sequence[nft.Message]]:
-    """Split messages into batches of at most PART_BYTES_MAX."""
-    first = size = 0
+def _batches(messages: Sequence[nft.Message]) -> Iterator[Sequence[nft.Message]]:
+    """Split messages into batches of at most BATCH_BYTES_MAX."""
+    first = 0
+    batch_bytes = 0
     for index, (_, _, content) in enumerate(messages):
-        length = len(nft.encode(content))
-        if size + length > PART_BYTES_MAX:
+        message_bytes = len(nft.encode(content))
+        if batch_bytes + message_bytes > BATCH_BYTES_MAX:
             yield messages[first:index]
             first = index
-            size = 0
-        size += length
+            batch_bytes = 0
+        batch_bytes += message_bytes
     yield messages[first:]

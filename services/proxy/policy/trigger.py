@@ -47,7 +47,7 @@ class Policies:
         self._enforcer: Enforcer | None = None
         if (nftables := network.nftables) is None:
             return  # nothing can be enforced, and `run` returns at once
-        path = None if config.data_dir is None else config.data_dir / FILE_NAME
+        saved_path = None if config.data_dir is None else config.data_dir / FILE_NAME
 
         def create() -> "Enforcer":
             from .enforcer import Enforcer
@@ -60,15 +60,15 @@ class Policies:
                 network=network,
                 listeners=listeners,
                 nftables=nftables,
-                path=path,
+                saved_path=saved_path,
             )
 
-        self._create: Callable[[], Enforcer] = create
+        self._create_enforcer: Callable[[], Enforcer] = create
         self._policies = informers.of(NetworkPolicy)
         # `client.progress` reports the proxy's unfinished work. It reads this object's `name`, and
         # calls `left` to learn what is left to do.
         client.progress.add(self)
-        if (path is not None and path.exists()) or _has_table(nftables, config):
+        if (saved_path is not None and saved_path.exists()) or _has_table(nftables, config):
             self._enforcer = create()
 
     def left(self) -> Iterator[str]:
@@ -84,7 +84,7 @@ class Policies:
             return
         if self._enforcer is None:
             await first_object(self._policies)  # waits until a NetworkPolicy exists
-            self._enforcer = self._create()
+            self._enforcer = self._create_enforcer()
         await self._enforcer.run(routes_synced)
 
 

@@ -36,16 +36,16 @@ log = get_logger("datagrams")
 
 
 class _Flow:
-    """One client's flow: `front` is the listening socket, and `sock` leads to the backend."""
+    """One client's flow. `front` is the listening socket."""
 
-    __slots__ = ("backend", "client", "front", "sock", "used_s")
+    __slots__ = ("backend", "backend_sock", "client", "front", "used_s")
 
     def __init__(
-        self, front: socket.socket, client: Address, sock: socket.socket, backend: Backend
+        self, front: socket.socket, client: Address, backend_sock: socket.socket, backend: Backend
     ) -> None:
         self.front = front
         self.client = client
-        self.sock = sock
+        self.backend_sock = backend_sock
         self.backend = backend
         self.used_s = 0.0
 
@@ -58,20 +58,20 @@ class Datagrams:
         self._loop = asyncio.get_running_loop()
         self._load = load
         self._outliers = outliers
-        self._fronts: dict[socket.socket, Balancer] = {}
+        self._balancers_by_front: dict[socket.socket, Balancer] = {}
         self._flows: OrderedDict[tuple[socket.socket, Address], _Flow] = OrderedDict()
         """The active flows, in LRU order."""
-        self._sweep: asyncio.TimerHandle | None = None
+        self._sweep_timer: asyncio.TimerHandle | None = None
 
     def open(self, sock: socket.socket, balancer: Balancer) -> None:
         """Take ownership of a bound, non-blocking socket and serve it."""
-        self._fronts[sock] = balancer
+        self._balancers_by_front[sock] = balancer
         self._loop.add_reader(sock, self._relay_from_clients, sock)
 
     def close(self, sock: socket.socket) -> None:
         """Close a frontend socket and its flows."""
         self._loop.remove_reader(sock)
-        del self._fronts[sock]
+        del self._balancers_by_front[sock]
         flows = [flow for flow in self._flows.values() if flow.front is sock]
         for flow in flows:
             self._close_flow(flow)
@@ -79,19 +79,19 @@ class Datagrams:
 
     def stop_receiving(self) -> None:
         """Read nothing more from clients; responses are still sent."""
-        for sock in self._fronts:
+        for sock in self._balancers_by_front:
             self._loop.remove_reader(sock)
 
     def stop(self) -> None:
         """Close all sockets."""
-        for sock in list(self._fronts):
+        for sock in list(self._balancers_by_front):
             self.close(sock)
-        if self._sweep is not None:
-            self._sweep.cancel()
+        if self._sweep_timer is not None:
+            self._sweep_timer.cancel()
 
     def balancers(self) -> Iterator[Balancer]:
         """Yield the balancer of each flow."""
-        return (self._fronts[front] for front, _ in self._flows)
+        return (self._balancers_by_front[front] for front, _ in self._flows)
 
     def _relay_from_clients(self, front: socket.socket) -> None:
         for _ in range(DATAGRAMS_MAX):
@@ -106,7 +106,7 @@ class Datagrams:
             if flow is None:
                 continue
             try:
-                flow.sock.send(data)
+                flow.backend_sock.send(data)
             except BlockingIOError:
                 continue
             except OSError:
@@ -116,7 +116,7 @@ class Datagrams:
         self._touch(flow)
         for _ in range(DATAGRAMS_MAX):
             try:
-                data = flow.sock.recv(DATAGRAM_BYTES_MAX)
+                data = flow.backend_sock.recv(DATAGRAM_BYTES_MAX)
             except BlockingIOError:
                 return
             except OSError:
@@ -135,7 +135,7 @@ class Datagrams:
 
     def _get_or_create_flow(self, front: socket.socket, client: Address) -> _Flow | None:
         """Return a client's flow, creating it if needed; None if no backend is available."""
-        balancer = self._fronts[front]
+        balancer = self._balancers_by_front[front]
         flow = self._flows.get((front, client))
         if flow is not None:
             if balancer.has(flow.backend):
@@ -163,11 +163,11 @@ class Datagrams:
         """Mark a flow as just used, and make sure that a check for idle flows is scheduled."""
         flow.used_s = self._loop.time()
         self._flows.move_to_end((flow.front, flow.client))
-        if self._sweep is None:
-            self._sweep = self._loop.call_later(SWEEP_S, self._close_idle_flows)
+        if self._sweep_timer is None:
+            self._sweep_timer = self._loop.call_later(SWEEP_S, self._close_idle_flows)
 
     def _close_idle_flows(self) -> None:
-        self._sweep = None
+        self._sweep_timer = None
         idle_since_s = self._loop.time() - IDLE_S
         while self._flows:
             oldest = next(iter(self._flows.values()))
@@ -175,10 +175,10 @@ class Datagrams:
                 break
             self._close_flow(oldest)
         if self._flows:
-            self._sweep = self._loop.call_later(SWEEP_S, self._close_idle_flows)
+            self._sweep_timer = self._loop.call_later(SWEEP_S, self._close_idle_flows)
 
     def _close_flow(self, flow: _Flow) -> None:
         del self._flows[flow.front, flow.client]
-        self._loop.remove_reader(flow.sock)
-        flow.sock.close()
+        self._loop.remove_reader(flow.backend_sock)
+        flow.backend_sock.close()
         self._load.closed(flow.backend)

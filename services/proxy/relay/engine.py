@@ -54,8 +54,8 @@ ERR = select.EPOLLERR
 HUP = select.EPOLLHUP
 STREAM_EVENTS = IN | OUT | RDHUP | select.EPOLLET
 
-_EXHAUSTED = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
-_LOCAL_ERRORS = _EXHAUSTED | {errno.EADDRNOTAVAIL, errno.EADDRINUSE, errno.EAGAIN}
+_EXHAUSTION_ERRNOS = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
+_LOCAL_ERRNOS = _EXHAUSTION_ERRNOS | {errno.EADDRNOTAVAIL, errno.EADDRINUSE, errno.EAGAIN}
 """Connect errors that are this host's fault, and so do not count against the backend."""
 
 log = get_logger("engine")
@@ -81,7 +81,7 @@ class Engine:
         self._listeners: dict[int, Listener] = {}
         self._streams = Streams(load)
         self._sides = self._streams.sides
-        self._connecting: deque[tuple[float, Side]] = deque()  # backend sides, by deadline
+        self._connect_deadlines: deque[tuple[float, Side]] = deque()  # the earliest first
         self._connect_timer: asyncio.TimerHandle | None = None
         self._next_turn: asyncio.Handle | None = None
         self._crashed: asyncio.Future[None] = self._loop.create_future()
@@ -162,9 +162,8 @@ class Engine:
             return
         if not side.is_connected:
             if events & (ERR | HUP):
-                self._on_connect_failed(
-                    side, side.sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
-                )
+                error_number = side.sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+                self._on_connect_failed(side, error_number)
                 return
             if not events & OUT:
                 return
@@ -189,18 +188,19 @@ class Engine:
             except BlockingIOError:
                 return
             except OSError as error:
-                if error.errno in _EXHAUSTED:
-                    self._pause(listener, error)
+                if error.errno in _EXHAUSTION_ERRNOS:
+                    self._pause_accepting(listener, error)
                     return
                 continue  # the client has already disconnected; see accept(2)
             sock.setblocking(False)
-            side = self._sides[sock.fileno()] = Side(sock, sock.fileno())
-            side.chooser = listener.chooser_of(sock)
-            side.client_ip = client_ip
+            client = Side(sock, sock.fileno())
+            self._sides[client.fd] = client
+            client.chooser = listener.chooser_of(sock)
+            client.client_ip = client_ip
             self._streams.idle.clear()
-            self._connect(side)
+            self._connect(client)
 
-    def _pause(self, listener: Listener, error: OSError) -> None:
+    def _pause_accepting(self, listener: Listener, error: OSError) -> None:
         log.error("cannot accept", error=str(error), sockets=len(self._sides))
         fd = listener.sock.fileno()
         self._epoll.modify(fd, 0)
@@ -236,47 +236,50 @@ class Engine:
             log.error("cannot connect", error=str(error), sockets=len(self._sides))
             self._streams.reset(client)
             return
-        side = self._sides[sock.fileno()] = Side(sock, sock.fileno())
-        side.is_connected = False
-        side.backend = backend
-        side.started_s = now_s
-        side.peer = client
-        client.peer = side
+        backend_side = Side(sock, sock.fileno())
+        self._sides[backend_side.fd] = backend_side
+        backend_side.is_connected = False
+        backend_side.backend = backend
+        backend_side.started_s = now_s
+        backend_side.peer = client
+        client.peer = backend_side
         self._load.opened(backend)
-        code = sock.connect_ex(backend)
-        if code not in (0, errno.EINPROGRESS):
-            self._on_connect_failed(side, code)
+        error_number = sock.connect_ex(backend)
+        if error_number not in (0, errno.EINPROGRESS):
+            self._on_connect_failed(backend_side, error_number)
             return
-        self._epoll.register(side.fd, STREAM_EVENTS)
-        self._connecting.append((now_s + self._connect_timeout_s, side))
+        self._epoll.register(backend_side.fd, STREAM_EVENTS)
+        self._connect_deadlines.append((now_s + self._connect_timeout_s, backend_side))
         if self._connect_timer is None:
             self._connect_timer = self._loop.call_later(
                 self._connect_timeout_s, self._on_connect_timer
             )
 
-    def _on_connected(self, side: Side) -> None:
-        """Start relaying, now that the backend on this side has accepted the connection."""
-        client = side.peer
+    def _on_connected(self, backend_side: Side) -> None:
+        """Start relaying, now that the backend has accepted the connection."""
+        client = backend_side.peer
         assert client is not None
-        assert side.backend is not None
-        side.is_connected = True
-        self._outliers.record_success(side.backend)
-        self._streams.copy(client, side, until_empty=False)
-        if side.peer is not None:  # the copy has not ended the connection
-            side.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
+        assert backend_side.backend is not None
+        backend_side.is_connected = True
+        self._outliers.record_success(backend_side.backend)
+        self._streams.copy(client, backend_side, until_empty=False)
+        if backend_side.peer is not None:  # the copy has not ended the connection
+            backend_side.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
             self._epoll.register(client.fd, STREAM_EVENTS)  # fires at once if data is waiting
 
-    def _on_connect_failed(self, side: Side, code: int) -> None:
-        """Give up on the backend of this side, which failed with errno `code`, and try the next."""
-        client = side.peer
-        backend = side.backend
+    def _on_connect_failed(self, backend_side: Side, error_number: int) -> None:
+        """Give up on a backend, and try the next."""
+        client = backend_side.peer
+        backend = backend_side.backend
         assert client is not None
         assert backend is not None
-        self._streams.close_side(side)
-        if code not in _LOCAL_ERRORS:
+        self._streams.close_side(backend_side)
+        if error_number not in _LOCAL_ERRNOS:
             self._outliers.record_failure(backend, self._loop.time())
         log.debug(
-            "backend refused", backend=f"{backend.address}:{backend.port}", error=os.strerror(code)
+            "backend refused",
+            backend=f"{backend.address}:{backend.port}",
+            error=os.strerror(error_number),
         )
         self._connect(client)
 
@@ -290,27 +293,27 @@ class Engine:
     def _time_out_connects(self) -> None:
         """Fail over from backends whose connect has timed out."""
         now_s = self._loop.time()
-        waiting = self._connecting
-        while waiting:
-            deadline_s, side = waiting[0]
-            is_still_connecting = side.peer is not None and not side.is_connected
+        deadlines = self._connect_deadlines
+        while deadlines:
+            deadline_s, backend_side = deadlines[0]
+            is_still_connecting = backend_side.peer is not None and not backend_side.is_connected
             if is_still_connecting and now_s < deadline_s:
                 break
-            waiting.popleft()
-            if side.peer is None:  # the connection has ended
+            deadlines.popleft()
+            if backend_side.peer is None:  # the connection has ended
                 continue
-            if side.is_connected:
+            if backend_side.is_connected:
                 # Keepalive is enabled only here, since most connections end before it matters.
-                keep_alive(side.sock)
-            elif self._has_alternative(side.peer, now_s):
-                side.peer.timed_out = side.backend
-                self._on_connect_failed(side, errno.ETIMEDOUT)
-            elif now_s - side.started_s >= CONNECT_TIMEOUT_MAX_S:
-                self._on_connect_failed(side, errno.ETIMEDOUT)
+                keep_alive(backend_side.sock)
+            elif self._has_alternative(backend_side.peer, now_s):
+                backend_side.peer.timed_out = backend_side.backend
+                self._on_connect_failed(backend_side, errno.ETIMEDOUT)
+            elif now_s - backend_side.started_s >= CONNECT_TIMEOUT_MAX_S:
+                self._on_connect_failed(backend_side, errno.ETIMEDOUT)
             else:
-                waiting.append((now_s + self._connect_timeout_s, side))
-        if waiting and self._connect_timer is None:
-            next_deadline_s, _ = waiting[0]
+                deadlines.append((now_s + self._connect_timeout_s, backend_side))
+        if deadlines and self._connect_timer is None:
+            next_deadline_s, _ = deadlines[0]
             self._connect_timer = self._loop.call_later(
                 next_deadline_s - now_s, self._on_connect_timer
             )

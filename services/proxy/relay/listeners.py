@@ -56,10 +56,7 @@ class Listeners:
         report: Report,
         rules: PortRules | None = None,
     ) -> None:
-        """`rules` intercepts traffic to foreign addresses.
-
-        Without it, only local ones are served.
-        """
+        """Without `rules`, which intercept traffic, only this machine's addresses are served."""
         self.routes: dict[Front, Route] = {}
         """The routes being served."""
         self.on_change: Callable[[Iterable[Front]], None] = lambda fronts: None
@@ -72,26 +69,25 @@ class Listeners:
         self._load = load
         self._outliers = outliers
         self._rng = rng
-        self._report = report
-        self._rules = rules
+        self._report_bind_error = report
+        self._port_rules = rules
         self._health_checks: HealthChecks | None = None
-        self._backends: Counter[Backend] = Counter()
+        self._route_counts: Counter[Backend] = Counter()
         """How many routes have each backend."""
         self._balancers: dict[Front, Balancer] = {}
-        self._sockets: dict[Front, dict[Place, Callable[[], None]]] = {}
-        """The close function of each socket."""
-        self._unbound: dict[Front, str] = {}
+        self._socket_closers: dict[Front, dict[Place, Callable[[], None]]] = {}
+        self._bind_errors: dict[Front, str] = {}
         """The last error of each frontend that could not be bound."""
-        self._retry: asyncio.TimerHandle | None = None
+        self._retry_timer: asyncio.TimerHandle | None = None
 
     @property
     def unbound(self) -> frozenset[Front]:
         """The frontends in the table that cannot be bound."""
-        return frozenset(self._unbound)
+        return frozenset(self._bind_errors)
 
     def error(self, front: Front) -> str:
         """Return why a frontend cannot be bound; empty if it is served."""
-        return self._unbound.get(front, "")
+        return self._bind_errors.get(front, "")
 
     def connections(self, fronts: Iterable[Front]) -> list[int]:
         """Count the open connections or flows of each given frontend."""
@@ -106,7 +102,7 @@ class Listeners:
             if front in self._balancers:
                 old_settings = _listener_settings(self.routes[front])
                 if _listener_settings(route) != old_settings:
-                    self._close(front)
+                    self._close_front(front)
             self._record_route(front, route)
         for front, route in changes.items():
             if route is None or not route.needs_listener:
@@ -115,21 +111,21 @@ class Listeners:
                 self._balancers[front].swap(route)
             else:
                 self._balancers[front] = Balancer(route, self._load, self._outliers, self._rng)
-                self._open(front)
-        self._outliers.retain(self._backends)
+                self._open_front(front)
+        self._outliers.retain(self._route_counts)
         self._retry_later()
         if changes:
             self.on_change(changes)
             log.info(
                 "table applied",
-                listeners=len(self._sockets),
-                unbound=len(self._unbound),
+                listeners=len(self._socket_closers),
+                unbound=len(self._bind_errors),
                 changes=len(changes),
             )
 
     def freeze(self) -> None:
         """Stop retrying the frontends that could not be bound."""
-        self._unbound.clear()
+        self._bind_errors.clear()
 
     async def drain_datagrams(self, grace_s: float) -> None:
         """Leave new datagrams to the successor proxy, but forward responses for `grace_s`."""
@@ -142,15 +138,15 @@ class Listeners:
         self._datagrams.stop()
         if self._health_checks is not None:
             self._health_checks.stop()
-        if self._retry is not None:
-            self._retry.cancel()
+        if self._retry_timer is not None:
+            self._retry_timer.cancel()
 
     def _record_route(self, front: Front, route: Route | None) -> None:
         """Record a frontend's new route, or its removal, without touching its sockets."""
-        old = self.routes.pop(front, None)
+        old_route = self.routes.pop(front, None)
         if route is not None:
             self.routes[front] = route
-            self._backends.update(route.backends)
+            self._route_counts.update(route.backends)
         else:
             self.on_release(front)
         # Steering is an eBPF program that picks the listener for a Service address. If a route has
@@ -160,26 +156,26 @@ class Listeners:
         if steering is not None and front.protocol != UDP and steering.covers(front.address):
             is_refused = route is not None and not route.needs_listener
             steering.set_refused(front.address, front.port, is_refused=is_refused)
-        if old is None:
+        if old_route is None:
             return
-        for backend in old.backends:
-            self._backends[backend] -= 1
-            if not self._backends[backend]:
-                del self._backends[backend]
+        for backend in old_route.backends:
+            self._route_counts[backend] -= 1
+            if not self._route_counts[backend]:
+                del self._route_counts[backend]
 
-    def _open(self, front: Front) -> None:
+    def _open_front(self, front: Front) -> None:
         """Open the sockets that a frontend lacks; on failure, note it for a retry."""
         try:
             for place in self._engine.network.places(front):
-                if place not in self._sockets.get(front, ()):
+                if place not in self._socket_closers.get(front, ()):
                     self._listen(self.routes[front], place)
         except OSError as error:
             reason = error.strerror or str(error)
-            if self._unbound.get(front) != reason:
-                self._report(self.routes[front], error)
-            self._unbound[front] = reason
+            if self._bind_errors.get(front) != reason:
+                self._report_bind_error(self.routes[front], error)
+            self._bind_errors[front] = reason
             return
-        self._unbound.pop(front, None)
+        self._bind_errors.pop(front, None)
 
     def _listen(self, route: Route, place: Place) -> None:
         """Bind one socket, and hand it to the TCP relay, the UDP relay or the health checks."""
@@ -205,39 +201,38 @@ class Listeners:
                 self._health_checks = health_checks.HealthChecks()
             carrier = self._health_checks
             carrier.open(sock, lambda: self.routes[front])
-        self._sockets.setdefault(front, {})[place] = partial(carrier.close, sock)
+        self._socket_closers.setdefault(front, {})[place] = partial(carrier.close, sock)
 
     def _intercept(self, route: Route, sock: socket.socket) -> None:
         """If a route's address is not local, redirect its port to the socket. Raises OSError."""
-        # A CLUSTER address belongs to the Service network or a node, so it is or will be local. A
-        # HOST address is one that, according to the user, this machine has.
+        # A CLUSTER address belongs to the Service network or a node, so it is or will be local.
         if route.origin is Origin.CLUSTER or is_local_address(route.front.address):
             return
-        if route.origin is Origin.HOST:
+        if route.origin is Origin.HOST:  # the user has said that this machine has the address
             raise OSError(errno.EADDRNOTAVAIL, "this machine does not have the address")
-        if self._rules is None:
+        if self._port_rules is None:
             raise OSError(errno.EADDRNOTAVAIL, "without root, the address must be this machine's")
-        self._rules.add(route.front, sock)
+        self._port_rules.add(route.front, sock)
 
-    def _close(self, front: Front) -> None:
+    def _close_front(self, front: Front) -> None:
         del self._balancers[front]
-        self._unbound.pop(front, None)
-        for close in self._sockets.pop(front, {}).values():
+        self._bind_errors.pop(front, None)
+        for close in self._socket_closers.pop(front, {}).values():
             close()
-        if self._rules is not None:
+        if self._port_rules is not None:
             try:
-                self._rules.discard(front)
+                self._port_rules.discard(front)
             except OSError as error:
                 log.error("cannot remove a routing rule", front=str(front), error=str(error))
 
     def _retry_later(self) -> None:
-        if self._unbound and self._retry is None:
-            self._retry = self._loop.call_later(RETRY_S, self._try_unbound)
+        if self._bind_errors and self._retry_timer is None:
+            self._retry_timer = self._loop.call_later(RETRY_S, self._try_unbound)
 
     def _try_unbound(self) -> None:
-        self._retry = None
-        for front in list(self._unbound):
-            self._open(front)
+        self._retry_timer = None
+        for front in list(self._bind_errors):
+            self._open_front(front)
         self._retry_later()
 
 

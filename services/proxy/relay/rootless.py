@@ -50,7 +50,7 @@ class BothNetworks(Network):
         )
         self.nftables: Nftables = Nftables(self._netfilter_socket)
         self._rootless = rootless
-        self._spare: dict[int, list[socket.socket]] = {}
+        self._spare_sockets: dict[int, list[socket.socket]] = {}
         """Unused sockets of the pod network, by socket type."""
 
     def socket_for(self, address: str, kind: int) -> socket.socket:
@@ -71,9 +71,9 @@ class BothNetworks(Network):
 
     def _pod_network_socket(self, kind: int) -> socket.socket:
         # Another process holds the namespace and creates its sockets, so fetch many at once.
-        if not self._spare.get(kind):
-            self._spare[kind] = self._rootless.sockets(kind, SOCKETS_MAX)
-        return self._spare[kind].pop()
+        if not self._spare_sockets.get(kind):
+            self._spare_sockets[kind] = self._rootless.sockets(kind, SOCKETS_MAX)
+        return self._spare_sockets[kind].pop()
 
     def relay_egress(
         self, engine: Engine, outliers: Outliers, dns_address: str, dns_port: int
@@ -83,7 +83,7 @@ class BothNetworks(Network):
         try:
             listener = self.listen(Place(LOOPBACK, EGRESS_PORT, self._pod_network_socket))
             engine.open_transparent(listener, partial(_OriginalDestination, outliers))
-            self.nftables.commit(_table(self._rootless, dns))
+            self.nftables.commit(_dnat_table(self._rootless, dns))
             # With br_netfilter, a NAT rule can give relayed connections their client's source IP.
             if is_bridge_filtered():
                 self.nftables.commit(firewall.nat(self._rootless.pods, (), keeps_clients=True))
@@ -114,14 +114,14 @@ class _OriginalDestination:
             self._outliers.record_success(*tried)
             return None
         try:
-            raw = self._client.getsockopt(socket.IPPROTO_IP, SO_ORIGINAL_DST, SOCKADDR_IN.size)
+            sockaddr = self._client.getsockopt(socket.IPPROTO_IP, SO_ORIGINAL_DST, SOCKADDR_IN.size)
         except OSError:  # the connection has already closed
             return None
-        port, address = SOCKADDR_IN.unpack(raw)
+        port, address = SOCKADDR_IN.unpack(sockaddr)
         return Backend(socket.inet_ntoa(address), port)
 
 
-def _table(rootless: RootlessNetwork, dns: Backend | None) -> list[nft.Message]:
+def _dnat_table(rootless: RootlessNetwork, dns: Backend | None) -> list[nft.Message]:
     """Return the DNAT table. Queries to other DNS servers go to ours, which forwards them."""
     # A rule is a sequence of nftables expressions, joined with `+`: its matches, then its action.
     to_proxy = nft.protocol(socket.IPPROTO_TCP) + nft.dnat(IPv4Address(LOOPBACK), EGRESS_PORT)

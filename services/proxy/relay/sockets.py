@@ -23,13 +23,11 @@ BACKLOG = 4096
 """The listen backlog; the kernel caps it at net.core.somaxconn."""
 
 
-Create = Callable[[int], socket.socket]
+CreateSocket = Callable[[int], socket.socket]
 """Returns a non-blocking IPv4 socket of a type, in some network namespace."""
 
-Allows = Callable[[str, Backend, str, bool], bool]
-"""The NetworkPolicy check: takes the client IP, backend, protocol, and whether a gateway is in
-between.
-"""
+PolicyCheck = Callable[[str, Backend, str, bool], bool]
+"""Takes the client IP, the backend, the protocol, and whether a gateway is in between."""
 
 
 def host_socket(kind: int) -> socket.socket:
@@ -42,7 +40,7 @@ class Place(NamedTuple):
 
     address: str
     port: int
-    create: Create = host_socket
+    create: CreateSocket = host_socket
 
     def key(self, kind: int = socket.SOCK_STREAM) -> Key:
         """Return the key that identifies the socket in a handover to the next proxy."""
@@ -79,7 +77,7 @@ class Network:
         """Lets backends see their clients' addresses. None where pods share the host's network."""
         self.steering: _Steering | None = None
         """The eBPF socket steering; set only if the proxy may load eBPF programs."""
-        self.allows: Allows | None = None
+        self.allows: PolicyCheck | None = None
         """The NetworkPolicy check; set only while the cluster has policies."""
         self.nftables: Nftables | None = None if clients is None else Nftables()
         """The ruleset of the namespace that has the pod bridge."""
@@ -110,9 +108,7 @@ class Network:
         return chooser.pick(client_ip, now_s, excluded)
 
     def socket_to(self, backend_ip: str, client_ip: str, kind: int) -> socket.socket:
-        """Like `socket_for`, but let the backend see the client's address where that is
-        possible.
-        """
+        """Like `socket_for`, but let the backend see the client's address if possible."""
         sock = self.socket_for(backend_ip, kind)
         if self.clients is not None:
             self.clients.preserve(sock, client_ip, backend_ip)
@@ -125,17 +121,16 @@ class Network:
     def listen(self, place: Place) -> socket.socket:
         """Return a non-blocking TCP listener. Raises OSError."""
 
-        def make(inherited: socket.socket | None) -> socket.socket:
+        def reuse_or_create(inherited: socket.socket | None) -> socket.socket:
             if self.steering is not None and self.steering.covers(place.address):
                 return self.steering.listen(place.address, place.port, inherited)
-            if inherited is not None and inherited.getsockname() == (place.address, place.port):
-                return inherited
-            # the previous proxy used eBPF steering, but this one does not
             if inherited is not None:
-                inherited.close()
+                if inherited.getsockname() == (place.address, place.port):
+                    return inherited
+                inherited.close()  # the previous proxy used eBPF steering, but this one does not
             return listening_socket(*place)
 
-        return self.bound.claim(place.key(), make)
+        return self.bound.claim(place.key(), reuse_or_create)
 
     def listen_directly(self, place: Place) -> socket.socket:
         """Like `listen`, but always bind the port, without eBPF steering. Raises OSError."""
@@ -160,26 +155,27 @@ class HighPorts(Network):
 
     def __init__(self, ports: high_ports.Ports, services: IPv4Network, bound: Bound) -> None:
         super().__init__(None, bound)
-        self._ports = ports
-        self._services = services
+        self._port_mapping = ports
+        self._service_cidr = services
 
     def socket_for(self, address: str, kind: int) -> socket.socket:
-        return high_ports.Socket(self._ports, kind | socket.SOCK_NONBLOCK)
+        return high_ports.Socket(self._port_mapping, kind | socket.SOCK_NONBLOCK)
 
     def places(self, front: Front) -> list[Place]:
         """Return a frontend's address, with the higher port if its own has been moved."""
         address, port, protocol = front
-        # `real` returns the host port that stands for a port. `divert_if_taken` also picks a spare
-        # one if that is in use, which must not happen to a NodePort.
-        if protocol == TCP and IPv4Address(address) in self._services:
-            return [Place(address, self._ports.divert_if_taken(address, port))]
-        return [Place(address, self._ports.real(address, port, is_tcp=protocol == TCP))]
+        # A cluster IP's port may move to a spare one if it is in use. A NodePort must not.
+        if protocol == TCP and IPv4Address(address) in self._service_cidr:
+            host_port = self._port_mapping.divert_if_taken(address, port)
+        else:
+            host_port = self._port_mapping.real(address, port, is_tcp=protocol == TCP)
+        return [Place(address, host_port)]
 
 
 HOST = Network()
 
 
-def listening_socket(address: str, port: int, create: Create = host_socket) -> socket.socket:
+def listening_socket(address: str, port: int, create: CreateSocket = host_socket) -> socket.socket:
     """Return a non-blocking TCP listener; its connections inherit the stream options.
 
     The address may still be missing on this host. Raises OSError when the port is taken.
@@ -198,7 +194,7 @@ def listening_socket(address: str, port: int, create: Create = host_socket) -> s
 
 
 def datagram_socket(
-    address: str, port: int, create: Create = host_socket, *, receive_bytes: int
+    address: str, port: int, create: CreateSocket = host_socket, *, receive_bytes: int
 ) -> socket.socket:
     """Return a non-blocking UDP socket; like `listening_socket` otherwise."""
     sock = create(socket.SOCK_DGRAM)

@@ -67,21 +67,21 @@ _EXIT = 0x95
 
 # eBPF registers. A call takes its arguments in R1 to R3, returns in R0, and preserves R6 and R7.
 _R0, _R1, _R2, _R3 = range(4)
-_CONTEXT = 6
-_SOCKET = 7
-_STACK = 10
+_R_CONTEXT = 6
+_R_SOCKET = 7
+_R_STACK = 10
 _MAP_DESCRIPTOR = 1  # as the source of _LOAD_WIDE: the value is a map's file descriptor
 
 # Offsets in the program's context, `struct bpf_sk_lookup`.
-_FAMILY = 8
-_PROTOCOL = 12
-_LOCAL_IP4 = 40
-_LOCAL_PORT = 60
+_FAMILY_OFFSET = 8
+_PROTOCOL_OFFSET = 12
+_LOCAL_IP4_OFFSET = 40
+_LOCAL_PORT_OFFSET = 60
 
 # The kernel functions that the program calls, and the results that it can return.
-_MAP_LOOKUP = 1
-_SK_ASSIGN = 124
-_SK_RELEASE = 86
+_FUNC_MAP_LOOKUP = 1
+_FUNC_SK_ASSIGN = 124
+_FUNC_SK_RELEASE = 86
 _SK_DROP = 0
 _SK_PASS = 1
 
@@ -103,18 +103,18 @@ class Steering:
         self, services: IPv4Network, listener_map: int, refused_map: int, port: int
     ) -> None:
         """Take the descriptors of the two eBPF maps, and the port that all listeners bind."""
-        self._services = services
+        self._service_cidr = services
         self._listener_map = listener_map
         self._refused_map = refused_map
-        self._port = port
-        self._numbers = itertools.count(1)
+        self._bind_port = port
+        self._listener_numbers = itertools.count(1)
 
     def covers(self, address: str) -> bool:
         """Return whether an address is in the Service network, and is therefore steered.
 
         Node addresses are not: a node port is meant to conflict with a host server on that port.
         """
-        return IPv4Address(address) in self._services
+        return IPv4Address(address) in self._service_cidr
 
     def listen(self, address: str, port: int, sock: socket.socket | None = None) -> socket.socket:
         """Return a non-blocking listener for the connections to an address. Raises OSError.
@@ -122,8 +122,10 @@ class Steering:
         `sock` is a listener that the previous proxy process has handed over, if any. That process's
         program and ours then select the same socket.
         """
-        sock = sock or listening_socket(str(UNROUTED + next(self._numbers)), self._port)
-        key = _key(address, port)
+        sock = sock or listening_socket(
+            str(UNROUTED + next(self._listener_numbers)), self._bind_port
+        )
+        key = _map_key(address, port)
         value = ctypes.c_uint64(sock.fileno())
         try:
             _map_update(self._listener_map, key, value, flags=NOEXIST)
@@ -138,7 +140,7 @@ class Steering:
 
     def set_refused(self, address: str, port: int, *, is_refused: bool) -> None:
         """Start or stop refusing the connections to an address that has no listener of ours."""
-        key = _key(address, port)
+        key = _map_key(address, port)
         value = ctypes.c_uint8()  # unused: only the presence of the key matters
         try:
             if is_refused:
@@ -150,7 +152,7 @@ class Steering:
                 log.warning("cannot refuse connections", address=address, error=str(error))
 
 
-def _key(address: str, port: int) -> ctypes.Array[ctypes.c_char]:
+def _map_key(address: str, port: int) -> ctypes.Array[ctypes.c_char]:
     return ctypes.create_string_buffer(KEY.pack(socket.inet_aton(address), port))
 
 
@@ -159,17 +161,17 @@ def attached(services: IPv4Network) -> Iterator[Steering | None]:
     """Attach the program to this network namespace; yield None where that is not possible."""
     with ExitStack() as cleanup:
 
-        def hold(descriptor: int) -> int:
+        def close_on_exit(descriptor: int) -> int:
             cleanup.callback(os.close, descriptor)
             return descriptor
 
         steering = None
         try:
-            listener_map = hold(_map_create(MAP_SOCKHASH, value_bytes=8))
-            refused_map = hold(_map_create(MAP_HASH, value_bytes=1, flags=NO_PREALLOC))
-            program = hold(_load(_program(listener_map, refused_map)))
-            namespace = hold(os.open("/proc/thread-self/ns/net", os.O_RDONLY))
-            hold(_bpf(LINK_CREATE, "3I", program, namespace, ATTACH_SK_LOOKUP))
+            listener_map = close_on_exit(_map_create(MAP_SOCKHASH, value_bytes=8))
+            refused_map = close_on_exit(_map_create(MAP_HASH, value_bytes=1, flags=NO_PREALLOC))
+            program = close_on_exit(_load_program(_assemble_program(listener_map, refused_map)))
+            namespace = close_on_exit(os.open("/proc/thread-self/ns/net", os.O_RDONLY))
+            close_on_exit(_bpf(LINK_CREATE, "3I", program, namespace, ATTACH_SK_LOOKUP))
             # The kernel picks a free port for all listeners, and this socket keeps it reserved.
             reserved = cleanup.enter_context(listening_socket(str(UNROUTED), 0))
             _, port = reserved.getsockname()
@@ -183,31 +185,31 @@ def attached(services: IPv4Network) -> Iterator[Steering | None]:
         yield steering
 
 
-def _program(listener_map: int, refused_map: int) -> bytes:
+def _assemble_program(listener_map: int, refused_map: int) -> bytes:
     """Return eBPF code that assigns a TCP connection to its destination's socket, or refuses it."""
     assign_socket = [
-        _instruction(_MOVE, _SOCKET, _R0),
+        _instruction(_MOVE, _R_SOCKET, _R0),
         # bpf_sk_assign(context, socket, 0)
-        _instruction(_MOVE, _R1, _CONTEXT),
-        _instruction(_MOVE, _R2, _SOCKET),
+        _instruction(_MOVE, _R1, _R_CONTEXT),
+        _instruction(_MOVE, _R2, _R_SOCKET),
         _instruction(_MOVE_VALUE, _R3, value=0),
-        _instruction(_CALL, value=_SK_ASSIGN),
+        _instruction(_CALL, value=_FUNC_SK_ASSIGN),
         # bpf_sk_release(socket)
-        _instruction(_MOVE, _R1, _SOCKET),
-        _instruction(_CALL, value=_SK_RELEASE),
+        _instruction(_MOVE, _R1, _R_SOCKET),
+        _instruction(_CALL, value=_FUNC_SK_RELEASE),
     ]
     look_up = [
         # Build the key in the last 8 bytes of the stack.
-        _instruction(_LOAD, _R2, _CONTEXT, offset=_LOCAL_IP4),
-        _instruction(_STORE, _STACK, _R2, offset=-8),
-        _instruction(_LOAD, _R2, _CONTEXT, offset=_LOCAL_PORT),
-        _instruction(_STORE, _STACK, _R2, offset=-4),
+        _instruction(_LOAD, _R2, _R_CONTEXT, offset=_LOCAL_IP4_OFFSET),
+        _instruction(_STORE, _R_STACK, _R2, offset=-8),
+        _instruction(_LOAD, _R2, _R_CONTEXT, offset=_LOCAL_PORT_OFFSET),
+        _instruction(_STORE, _R_STACK, _R2, offset=-4),
         *_if_in_map(listener_map, assign_socket + _return(_SK_PASS)),
         *_if_in_map(refused_map, _return(_SK_DROP)),
     ]
-    if_tcp = _if_field_equals(_PROTOCOL, socket.IPPROTO_TCP, look_up)
-    if_ipv4_tcp = _if_field_equals(_FAMILY, socket.AF_INET, if_tcp)
-    return b"".join((_instruction(_MOVE, _CONTEXT, _R1), *if_ipv4_tcp, *_return(_SK_PASS)))
+    if_tcp = _if_field_equals(_PROTOCOL_OFFSET, socket.IPPROTO_TCP, look_up)
+    if_ipv4_tcp = _if_field_equals(_FAMILY_OFFSET, socket.AF_INET, if_tcp)
+    return b"".join((_instruction(_MOVE, _R_CONTEXT, _R1), *if_ipv4_tcp, *_return(_SK_PASS)))
 
 
 def _instruction(
@@ -216,10 +218,10 @@ def _instruction(
     return _INSTRUCTION.pack(opcode, destination | (source << 4), offset, value)
 
 
-def _if_field_equals(field: int, value: int, body: list[bytes]) -> list[bytes]:
+def _if_field_equals(field_offset: int, value: int, body: list[bytes]) -> list[bytes]:
     """Return code that runs `body` if a field of the context has this value."""
     return [
-        _instruction(_LOAD, _R2, _CONTEXT, offset=field),
+        _instruction(_LOAD, _R2, _R_CONTEXT, offset=field_offset),
         _instruction(_SKIP_UNLESS_EQUAL, _R2, offset=len(body), value=value),
         *body,
     ]
@@ -230,9 +232,9 @@ def _if_in_map(descriptor: int, body: list[bytes]) -> list[bytes]:
     return [
         _instruction(_LOAD_WIDE, _R1, _MAP_DESCRIPTOR, value=descriptor),
         _instruction(0),  # the second half of the wide instruction
-        _instruction(_MOVE, _R2, _STACK),
+        _instruction(_MOVE, _R2, _R_STACK),
         _instruction(_ADD_VALUE, _R2, value=-KEY.size),
-        _instruction(_CALL, value=_MAP_LOOKUP),
+        _instruction(_CALL, value=_FUNC_MAP_LOOKUP),
         _instruction(_SKIP_IF_EQUAL, _R0, offset=len(body), value=0),
         *body,
     ]
@@ -242,7 +244,7 @@ def _return(value: int) -> list[bytes]:
     return [_instruction(_MOVE_VALUE, _R0, value=value), _instruction(_EXIT)]
 
 
-def _load(code: bytes) -> int:
+def _load_program(code: bytes) -> int:
     """Load a program into the kernel, and return its descriptor."""
     code_buffer = ctypes.create_string_buffer(code)
     license_buffer = ctypes.create_string_buffer(b"Apache-2.0")

@@ -3,7 +3,7 @@
 The module `engine` sets the connections up: it adds to `sides`, and clears `idle`. It calls these
 methods for each batch of epoll events, a *turn*.
 
-- Events are edge-triggered. If reading stops after ROUNDS_MAX reads, the data that is left causes
+- Events are edge-triggered. If reading stops after READS_MAX reads, the data that is left causes
   no further event. So the side is noted in `unfinished`, and the engine comes back to it.
 - EOF, resets and backpressure pass through in both directions. Unsent bytes for one side
   (`pending`, or bytes in a pipe) stop reading from the other.
@@ -29,7 +29,7 @@ BUFFER_BYTES = 256 << 10
 BULK_BYTES = 64 << 10
 """A read of this size switches to splice(2); a splice of under a quarter of it switches back."""
 
-ROUNDS_MAX = 8
+READS_MAX = 8
 """Maximum reads from one socket per event loop iteration, for fairness."""
 
 MORE = int(socket.MSG_MORE)
@@ -52,7 +52,7 @@ class Streams:
         self.idle.set()
         self._load = load  # counts the open connections of each backend
         self._to_close: list[socket.socket] = []
-        self._view = memoryview(mmap(-1, BUFFER_BYTES))  # pages are allocated on first use
+        self._buffer = memoryview(mmap(-1, BUFFER_BYTES))  # pages are allocated on first use
 
     # -- data transfer
 
@@ -71,10 +71,10 @@ class Streams:
 
     def copy(self, src: Side, dst: Side, *, until_empty: bool) -> None:
         """Relay data through the shared buffer. What `dst` does not take becomes its `pending`."""
-        view = self._view
-        for _ in range(ROUNDS_MAX):
+        buffer = self._buffer
+        for _ in range(READS_MAX):
             try:
-                received = src.sock.recv_into(view)
+                received = src.sock.recv_into(buffer)
             except BlockingIOError:
                 return
             except OSError:
@@ -85,14 +85,14 @@ class Streams:
                 return
             try:
                 # `is_ending` means that the FIN of `src` has arrived, behind these bytes.
-                sent = dst.sock.send(view[:received], MORE if src.is_ending else 0)
+                sent = dst.sock.send(buffer[:received], MORE if src.is_ending else 0)
             except BlockingIOError:
                 sent = 0
             except OSError:
                 self._on_write_error(dst, src)
                 return
             if sent < received:
-                dst.pending = memoryview(bytes(view[sent:received]))
+                dst.pending = memoryview(bytes(buffer[sent:received]))
                 return
             if received >= BULK_BYTES:
                 src.is_bulk = True
@@ -109,34 +109,35 @@ class Streams:
             src.is_bulk = False
             self.unfinished[src] = None
             return
-        piped = dst.piped_bytes
-        reader, writer = dst.pipe = pipe
-        for _ in range(ROUNDS_MAX):
-            if not piped:
+        piped_bytes = dst.piped_bytes
+        dst.pipe = pipe
+        read_fd, write_fd = pipe
+        for _ in range(READS_MAX):
+            if not piped_bytes:
                 try:
-                    piped = os.splice(src.fd, writer, PIPE_BYTES, flags=_SPLICE_FLAGS)
+                    piped_bytes = os.splice(src.fd, write_fd, PIPE_BYTES, flags=_SPLICE_FLAGS)
                 except BlockingIOError:
                     break
                 except OSError:
                     self.reset(src)
                     return
-                if not piped:
+                if not piped_bytes:
                     self._release_pipe(dst)
                     self._relay_eof(src, dst)
                     return
-                src.is_bulk = piped >= BULK_BYTES // 4
-            while piped:
+                src.is_bulk = piped_bytes >= BULK_BYTES // 4
+            while piped_bytes:
                 try:
-                    piped -= os.splice(reader, dst.fd, piped, flags=_SPLICE_FLAGS)
+                    piped_bytes -= os.splice(read_fd, dst.fd, piped_bytes, flags=_SPLICE_FLAGS)
                 except BlockingIOError:
-                    dst.piped_bytes = piped
+                    dst.piped_bytes = piped_bytes
                     return
                 except OSError:
-                    dst.piped_bytes = piped
+                    dst.piped_bytes = piped_bytes
                     self._on_write_error(dst, src)
                     return
             dst.piped_bytes = 0
-        else:  # all rounds are used up, and `src` may have more data
+        else:  # READS_MAX is reached, and `src` may have more data
             self.unfinished[src] = None
         self._release_pipe(dst)
 
@@ -178,10 +179,10 @@ class Streams:
         a direct connection too.
         """
         if not side.is_at_eof and peer.pending is None and not peer.piped_bytes:
-            for _ in range(ROUNDS_MAX):
+            for _ in range(READS_MAX):
                 try:
-                    received = side.sock.recv_into(self._view)
-                    if not received or peer.sock.send(self._view[:received]) < received:
+                    received = side.sock.recv_into(self._buffer)
+                    if not received or peer.sock.send(self._buffer[:received]) < received:
                         break
                 except OSError:
                     break  # no more data, or the peer is closed too
@@ -204,7 +205,8 @@ class Streams:
         del self.sides[side.fd]
         self._to_close.append(side.sock)
         self._release_pipe(side)
-        side.peer = side.pending = None
+        side.peer = None
+        side.pending = None
         if side.backend is not None:
             self._load.closed(side.backend)
 

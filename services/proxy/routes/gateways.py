@@ -13,10 +13,11 @@ routes first, then their Gateways. It works with these collaborators:
 """
 
 from functools import partial
+from typing import NamedTuple
 
 from pybernetes.api.core_v1 import Namespace
 from pybernetes.component.clock import cluster_clock
-from pybernetes.contracts.ingress_annotations import CLASS
+from pybernetes.contracts.ingress_annotations import CLASS as BUILTIN_CLASS_NAME
 from pybernetes.machinery.resource import Json
 
 from ..core.routes import addresses, gateway, status
@@ -28,7 +29,14 @@ from .publisher import Publisher
 from .wiring import Proxy
 from .writer import Writer
 
-BUILTIN_CLASS: Key = ("GatewayClass", "", CLASS)
+BUILTIN_CLASS_KEY: Key = ("GatewayClass", "", BUILTIN_CLASS_NAME)
+
+
+class _DesiredStatus(NamedTuple):
+    """The status of a Gateway, and the `_spec_version` that it was compiled from."""
+
+    spec_version: object
+    status: Json
 
 
 class Gateways:
@@ -41,14 +49,14 @@ class Gateways:
         self._publisher = publisher
         self._writer = writer
         self._clock = cluster_clock()
-        self._routes: dict[Key, Route] = {}
+        self._compiled_routes: dict[Key, Route] = {}
         self._routes_by_gateway: dict[Key, dict[Key, Route]] = {}
         """The routes that reference each Gateway, whether or not the Gateway exists."""
-        self._route_statuses: dict[Key, dict[Key, list[Json]]] = {}
+        self._parent_statuses: dict[Key, dict[Key, list[Json]]] = {}
         """By Gateway and then by route, the entries that belong in the route's `status.parents`."""
-        self._statuses: dict[Key, tuple[object, Json]] = {}
-        """For each of our Gateways, its compiled `_spec_version` and its desired status."""
-        self._namespaces = lookups.namespaces = proxy.informers.of(Namespace)
+        self._gateway_statuses: dict[Key, _DesiredStatus] = {}
+        self._namespaces = proxy.informers.of(Namespace)
+        lookups.namespaces = self._namespaces
         lookups.follow(self._namespaces, lookups.mark_dependents)
         self._kinds = Kinds(proxy, lookups, writer, self._on_change)
 
@@ -58,22 +66,22 @@ class Gateways:
         if not (self._kinds.is_synced and self._namespaces.synced.is_set()):
             return
         lookups.reference_grants = self._kinds.informers.get("ReferenceGrant")
-        classes = lookups.take("GatewayClass")
+        class_keys = lookups.take("GatewayClass")
         if lookups.take("CRD"):  # the GatewayClass CRD may be new, so that ours can be created
-            classes = classes | {BUILTIN_CLASS}
+            class_keys = class_keys | {BUILTIN_CLASS_KEY}
         routes_to_write = {key for kind in ROUTE_KINDS for key in lookups.take(kind)}
         for key in routes_to_write:
             self._compile_route(key)
         for key in lookups.take("Gateway"):
-            before = self._route_statuses.pop(key, {})
+            before = self._parent_statuses.pop(key, {})
             with lookups.reading(key):
                 self._compile_gateway(key)
-            after = self._route_statuses.get(key, {})
+            after = self._parent_statuses.get(key, {})
             for route_key in before.keys() | after.keys():
                 if before.get(route_key) != after.get(route_key):
                     routes_to_write.add(route_key)
             self._writer.add(key, partial(self._write_gateway, key))
-        for key in classes:
+        for key in class_keys:
             self._writer.add(key, partial(self._write_class, key))
         for key in routes_to_write:
             self._writer.add(key, partial(self._write_route, key))
@@ -91,27 +99,26 @@ class Gateways:
 
     def _is_compiled_gateway(self, key: Key) -> bool:
         """Return whether this is one of our Gateways, and its current spec has been compiled."""
-        if key not in self._statuses:
+        if key not in self._gateway_statuses:
             return False
-        compiled_version, _ = self._statuses[key]
-        return compiled_version == _spec_version(self._kinds.get(key))
+        return self._gateway_statuses[key].spec_version == _spec_version(self._kinds.get(key))
 
     def _compile_route(self, key: Key) -> None:
         """Recompile a route. If the result differs, mark its old and new Gateways as stale."""
         route_object = self._kinds.get(key)
         with self._lookups.reading(key):
-            new = None if route_object is None else compile_route(route_object, self._lookups)
-        if new == self._routes.get(key):
+            route = None if route_object is None else compile_route(route_object, self._lookups)
+        if route == self._compiled_routes.get(key):
             return
-        for parent in _parent_keys(self._routes.pop(key, None)):
+        for parent in _parent_keys(self._compiled_routes.pop(key, None)):
             del self._routes_by_gateway[parent][key]
             if not self._routes_by_gateway[parent]:
                 del self._routes_by_gateway[parent]
             self._lookups.mark(parent)
-        if new is not None:
-            self._routes[key] = new
-            for parent in _parent_keys(new):
-                self._routes_by_gateway.setdefault(parent, {})[key] = new
+        if route is not None:
+            self._compiled_routes[key] = route
+            for parent in _parent_keys(route):
+                self._routes_by_gateway.setdefault(parent, {})[key] = route
                 self._lookups.mark(parent)
 
     def _compile_gateway(self, key: Key) -> None:
@@ -119,7 +126,7 @@ class Gateways:
         _, namespace, name = key
         owner = gateway.owner_of(namespace, name)
         gateway_object = self._kinds.get(key)
-        self._statuses.pop(key, None)
+        self._gateway_statuses.pop(key, None)
         gateway_class = None
         if gateway_object and not gateway_object.metadata.deletion_timestamp:
             gateway_class = self._class_of(gateway_object)
@@ -129,7 +136,7 @@ class Gateways:
             return
         routes = self._routes_by_gateway.get(key, {}).values()
         compiled = gateway.compile_gateway(gateway_object, gateway_class, routes, self._lookups)
-        self._route_statuses[key] = compiled.parents
+        self._parent_statuses[key] = compiled.parents
         if compiled.ports:
             metadata = addresses.gateway_metadata(
                 gateway_object, gateway_object.resource.api_version, compiled.spec.infrastructure
@@ -139,7 +146,7 @@ class Gateways:
             self._publisher.withdraw(owner)  # an invalid Gateway keeps its Service and address
             published = addresses.Published()
         desired_status = gateway.gateway_status(compiled, published)
-        self._statuses[key] = (_spec_version(gateway_object), desired_status)
+        self._gateway_statuses[key] = _DesiredStatus(_spec_version(gateway_object), desired_status)
 
     def _class_of(self, gateway_object: Object) -> Object | None:
         """Return a Gateway's GatewayClass, if this controller manages it."""
@@ -154,9 +161,12 @@ class Gateways:
         """Create the built-in GatewayClass if it is missing, or write the status of one of ours."""
         gateway_class = self._kinds.get(key)
         informer = self._kinds.informers.get("GatewayClass")
-        if gateway_class is None and key == BUILTIN_CLASS and informer is not None:
-            tree = {"metadata": {"name": CLASS}, "spec": {"controllerName": CONTROLLER}}
-            await self._writer.client.create(informer.kind, tree)
+        if gateway_class is None and key == BUILTIN_CLASS_KEY and informer is not None:
+            manifest = {
+                "metadata": {"name": BUILTIN_CLASS_NAME},
+                "spec": {"controllerName": CONTROLLER},
+            }
+            await self._writer.client.create(informer.kind, manifest)
         elif gateway_class is not None and gateway_class.spec.get("controllerName") == CONTROLLER:
             patch = status.status_patch(
                 gateway_class.status, gateway.class_status(gateway_class), self._clock.now()
@@ -166,19 +176,19 @@ class Gateways:
     async def _write_gateway(self, key: Key) -> None:
         """Write a Gateway's desired status, unless its spec has changed since it was compiled."""
         gateway_object = self._kinds.get(key)
-        version, desired = self._statuses.get(key, ("", {}))
-        if gateway_object is not None and _spec_version(gateway_object) == version:
+        if gateway_object is not None and self._is_compiled_gateway(key):
+            desired = self._gateway_statuses[key].status
             patch = status.status_patch(gateway_object.status, desired, self._clock.now())
             await self._writer.patch_status(gateway_object, patch)
 
     async def _write_route(self, key: Key) -> None:
         route_object = self._kinds.get(key)
-        if route_object is not None and key in self._routes:
-            parents = _parent_keys(self._routes[key])
+        if route_object is not None and key in self._compiled_routes:
+            parents = _parent_keys(self._compiled_routes[key])
             entries = [
                 entry
                 for parent in parents
-                for entry in self._route_statuses.get(parent, {}).get(key, ())
+                for entry in self._parent_statuses.get(parent, {}).get(key, ())
             ]
             patch = status.parents_patch(route_object.status, entries, self._clock.now())
             await self._writer.patch_status(route_object, patch)

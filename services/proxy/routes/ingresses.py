@@ -18,7 +18,8 @@ from pybernetes.api.networking_v1 import Ingress, IngressClass
 from pybernetes.client.informer import Informers
 from pybernetes.component.clock import SystemClock
 from pybernetes.contracts import ingress_ports
-from pybernetes.contracts.ingress_annotations import CLASS, CONTROLLER
+from pybernetes.contracts.ingress_annotations import CLASS as BUILTIN_CLASS
+from pybernetes.contracts.ingress_annotations import CONTROLLER
 from pybernetes.contracts.ingress_ports import CONTROLLER_NAME
 
 from ..core.gateway.model import Certificate, Port
@@ -33,12 +34,12 @@ from .wiring import Proxy
 from .writer import Writer
 
 PORTS_KIND = "Ingress ports"
-PORTS: Key = (PORTS_KIND, "", "")
+PORTS_KEY: Key = (PORTS_KIND, "", "")
 """The key, of no real object, that is marked stale when the Ingress ports must be republished."""
 SERVING = "Serving"
 """The reason of the Event that gives an Ingress's URLs."""
-REPEAT_S = 300.0
-"""The shortest interval between two Events about the requests of one Ingress."""
+FORBIDDEN_EVENT_INTERVAL_S = 300.0
+"""The shortest interval between two ForbiddenAddress Events of one Ingress."""
 
 
 class Ingresses:
@@ -52,11 +53,13 @@ class Ingresses:
         self._publisher = publisher
         self._writer = writer
         self._compiled: dict[Key, Compiled] = {}
-        self._hosts: dict[str, Host] = {}  # the cache of `ingress.merge`
+        self._host_cache: dict[str, Host] = {}  # the cache of `ingress.merge`
         self._conflicts: dict[tuple[str, str], list[Problem]] = {}  # by namespace and name
         self._reported: dict[Key, tuple[str, set[Problem]]] = {}
         """Each Ingress's UID and what its Events have said, so that no Event is repeated."""
-        self._warned_s: dict[Key, float] = {}  # the time of the last ForbiddenAddress Event
+        self._forbidden_warned_s: dict[
+            Key, float
+        ] = {}  # the time of the last ForbiddenAddress Event
         self._default_certificate: Certificate | None = None
         self._ports: tuple[Port, ...] = ()
         self._published = Published()
@@ -67,10 +70,9 @@ class Ingresses:
         lookups.follow(self._ingresses, lookups.mark)
         lookups.follow(self._classes, self._class_changed)
         with_managers.start()
-        # `CLASS` is the name of the built-in IngressClass. This call has it created if it is
-        # missing.
-        self._class_changed(("IngressClass", "", CLASS))
-        lookups.mark(PORTS)
+        # This has the built-in class created if it is missing.
+        self._class_changed(("IngressClass", "", BUILTIN_CLASS))
+        lookups.mark(PORTS_KEY)
         publisher.server.on_forbidden(self._warn_forbidden)
 
     def sync(self) -> None:
@@ -78,7 +80,7 @@ class Ingresses:
         if not self._lookups.is_synced(self._ingresses, self._classes):
             return
         stale = self._lookups.take("Ingress")
-        changed_keys = [key for key in stale if self._compile(key)]
+        changed_keys = [key for key in stale if self._recompile(key)]
         if changed_keys:
             # A change can also start or end a conflict of another Ingress, which then needs new
             # Events.
@@ -88,7 +90,8 @@ class Ingresses:
             for namespaced_name in {*before, *after}:
                 if before.get(namespaced_name) != after.get(namespaced_name):
                     stale.add(("Ingress", *namespaced_name))
-        if self._lookups.take(PORTS_KIND) or changed_keys:
+        are_ports_stale = bool(self._lookups.take(PORTS_KIND))
+        if are_ports_stale or changed_keys:
             previously_published = self._published
             self._published = self._publish()
             if previously_published != self._published:
@@ -106,12 +109,12 @@ class Ingresses:
         for obj in self._ingresses.list():
             self._lookups.mark(("Ingress", obj.metadata.namespace, obj.metadata.name))
         _, _, class_name = key
-        if class_name == CLASS:
+        if class_name == BUILTIN_CLASS:
             self._writer.add(key, self._create_class)
 
-    def _compile(self, key: Key) -> bool:
+    def _recompile(self, key: Key) -> bool:
         """Recompile one Ingress; return whether the result differs."""
-        self._warned_s.pop(key, None)
+        self._forbidden_warned_s.pop(key, None)
         old = self._compiled.pop(key, None)
         obj = self._get_ingress(key)
         with self._lookups.reading(key):
@@ -130,17 +133,17 @@ class Ingresses:
             if self._default_certificate is None:
                 self._default_certificate = default_certificate(data_dir, SystemClock().now())
             self._ports, self._conflicts = ingress.merge(
-                compiled, self._default_certificate, self._hosts
+                compiled, self._default_certificate, self._host_cache
             )
         else:
-            self._hosts.clear()
+            self._host_cache.clear()
 
     def _publish(self) -> Published:
         """Publish the ports, or release them if no Ingress is served.
 
         The controller's Service is not deleted with the ports, so it keeps its address.
         """
-        with self._lookups.reading(PORTS):
+        with self._lookups.reading(PORTS_KEY):
             service_metadata = addresses.ingress_metadata()
             if not self._ports:
                 self._publisher.withdraw(ingress.OWNER)
@@ -148,7 +151,7 @@ class Ingresses:
                 return Published()
             localhost_ports = ingress_ports.parse(self._proxy.config.ingress)
             return self._publisher.publish(
-                ingress.OWNER, PORTS, service_metadata, self._ports, localhost_ports
+                ingress.OWNER, PORTS_KEY, service_metadata, self._ports, localhost_ports
             )
 
     def _record_events(self, key: Key) -> None:
@@ -166,13 +169,14 @@ class Ingresses:
             if published.error:
                 notes.append(Problem("FailedService", published.error))
             if published.urls:
-                # The URLs are no problem; the type is reused because it is only a reason and a
-                # message.
+                # `Problem` is only a reason and a message, so it serves for good news too.
                 notes.append(Problem(SERVING, ingress.access_hint(obj, published.urls)))
         for note in notes:
             if note not in reported_notes or reported_uid != obj.metadata.uid:
-                type_ = "Normal" if note.reason == SERVING else "Warning"
-                self._proxy.events.event(obj, type_, *note, component=CONTROLLER_NAME)
+                event_type = "Normal" if note.reason == SERVING else "Warning"
+                self._proxy.events.event(
+                    obj, event_type, note.reason, note.message, component=CONTROLLER_NAME
+                )
         self._reported[key] = (obj.metadata.uid, set(notes))
 
     def _warn_forbidden(self, owner: str, message: str) -> None:
@@ -180,8 +184,11 @@ class Ingresses:
         namespace, name = ingress.parse_rule_owner(owner)
         key = ("Ingress", namespace, name)
         obj = self._ingresses.get(namespace, name)
-        if obj is not None and monotonic() >= self._warned_s.get(key, -inf) + REPEAT_S:
-            self._warned_s[key] = monotonic()
+        if (
+            obj is not None
+            and monotonic() >= self._forbidden_warned_s.get(key, -inf) + FORBIDDEN_EVENT_INTERVAL_S
+        ):
+            self._forbidden_warned_s[key] = monotonic()
             reason = "ForbiddenAddress"
             self._proxy.events.event(obj, "Warning", reason, message, component=CONTROLLER_NAME)
 
@@ -207,6 +214,6 @@ class Ingresses:
 
         It is not marked as the default, or admission would take Ingresses from other controllers.
         """
-        if self._classes.get("", CLASS) is None:
-            tree = {"metadata": {"name": CLASS}, "spec": {"controller": CONTROLLER}}
-            await self._writer.client.create(IngressClass, tree)
+        if self._classes.get("", BUILTIN_CLASS) is None:
+            manifest = {"metadata": {"name": BUILTIN_CLASS}, "spec": {"controller": CONTROLLER}}
+            await self._writer.client.create(IngressClass, manifest)

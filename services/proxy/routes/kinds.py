@@ -67,14 +67,16 @@ class Kinds:
         self._lookups = lookups
         self._writer = writer
         self._on_object_change = changed
-        self._unread: set[str] = set()  # the CRDs that have changed since they were last fetched
+        self._unfetched_crds: set[str] = set()  # changed since they were last fetched
         self._crds = proxy.informers.of(CrdMetadata)
         lookups.follow(self._crds, self._crd_changed)
 
     @property
     def is_synced(self) -> bool:
         """Whether the cache of every installed kind has synced."""
-        return not self._unread and self._lookups.is_synced(self._crds, *self.informers.values())
+        return not self._unfetched_crds and self._lookups.is_synced(
+            self._crds, *self.informers.values()
+        )
 
     def get(self, key: Key) -> Object | None:
         """Return an object; None also if its kind is not installed."""
@@ -85,7 +87,7 @@ class Kinds:
     def _crd_changed(self, key: Key) -> None:
         _, _, name = key
         if name in KINDS:
-            self._unread.add(name)
+            self._unfetched_crds.add(name)
             # The writer's queue retries failures.
             self._writer.add(key, partial(self._update_informer, name))
 
@@ -95,7 +97,7 @@ class Kinds:
             resource = _served_resource(await self._proxy.client.get(_Crd, name))
         except errors.NotFound:
             resource = None
-        self._unread.discard(name)
+        self._unfetched_crds.discard(name)
         kind = KINDS[name]
         old_informer = self.informers.get(kind)
         if old_informer is not None and old_informer.kind.resource != resource:

@@ -1,7 +1,7 @@
 """Looks up the objects that Ingresses and routes refer to, and tracks who depends on which.
 
-A controller compiles each object inside `reading(key)`, which makes that object the *reader* of
-everything looked up meanwhile. When one of those changes, its readers are marked as stale. The
+A controller compiles each object inside `reading(key)`, which makes that object depend on
+everything looked up meanwhile. When one of those changes, its dependents are marked as stale. The
 controller then calls `take`, and recompiles only them.
 """
 
@@ -39,13 +39,11 @@ class Lookups:
         self._tasks = tasks
         self._wake = wake
         self._stale: dict[str, set[Key]] = {}  # by kind
-        self._current_reader: Key | None = None
-        self._reads: dict[Key, set[Key]] = {}  # what each reader has looked up
-        self._readers: dict[Key, set[Key]] = {}  # the reverse: who has looked up each object
-        self._unsynced: dict[Informer[Any], asyncio.Task[None]] = {}
-        """The informers that have not finished their first list, each with a task that waits for
-        it.
-        """
+        self._compiling: Key | None = None
+        self._dependencies: dict[Key, set[Key]] = {}  # what each object has looked up
+        self._dependents: dict[Key, set[Key]] = {}  # the reverse: who has looked up each object
+        self._sync_waiters: dict[Informer[Any], asyncio.Task[None]] = {}
+        """A task for each informer that has not finished its first list."""
         self._parsed_tls_secrets: dict[Key, TlsSecret | str] = {}
         self._informers = informers
         self._auth_secrets: dict[Key, Informer[Secret]] = {}
@@ -58,35 +56,37 @@ class Lookups:
         self.follow(self.services, self.mark_dependents)
         self.follow(self._tls_secrets, self._secret_changed)
 
-    def follow(self, informer: Informer[Any], changed: Callable[[Key], None]) -> None:
-        """Call `changed` for each changed object, and wake the controller after the first list."""
+    def follow(self, informer: Informer[Any], on_change: Callable[[Key], None]) -> None:
+        """Call `on_change` for each changed object; wake the controller after the first list."""
         kind = informer.kind.resource.kind
 
-        def on_change(old: Any, new: Any) -> None:
+        def handle_event(old: Any, new: Any) -> None:
             meta = (new or old).metadata
-            changed((kind, meta.namespace, meta.name))
+            on_change((kind, meta.namespace, meta.name))
 
-        async def synced() -> None:
+        async def wait_for_sync() -> None:
             await informer.synced.wait()
-            del self._unsynced[informer]
+            del self._sync_waiters[informer]
             for key, secret_informer in self._auth_secrets.items():
                 if secret_informer is informer:  # until now, `secret` raised Unread for it
                     self.mark_dependents(key)
             self._wake()
 
-        informer.add_handler(on_change)
-        self._unsynced[informer] = self._tasks.create_task(synced(), name=f"synced-{kind}")
+        informer.add_handler(handle_event)
+        self._sync_waiters[informer] = self._tasks.create_task(
+            wait_for_sync(), name=f"synced-{kind}"
+        )
 
     def unfollow(self, informer: Informer[Any]) -> None:
         """Stop waiting for an informer that was dropped."""
-        if task := self._unsynced.pop(informer, None):
+        if task := self._sync_waiters.pop(informer, None):
             task.cancel()
         self._wake()
 
     @property
     def is_loading(self) -> bool:
         """Whether any informer has yet to sync."""
-        return bool(self._unsynced)
+        return bool(self._sync_waiters)
 
     def is_synced(self, *informers: Informer[Any]) -> bool:
         """Return whether these informers, and those of Services and Secrets, have synced."""
@@ -105,34 +105,34 @@ class Lookups:
 
     def mark_dependents(self, key: Key) -> None:
         """Mark every object that depends on `key`."""
-        for reader in self._readers.get(key, ()):
-            self.mark(reader)
+        for dependent in self._dependents.get(key, ()):
+            self.mark(dependent)
 
     @contextmanager
-    def reading(self, reader: Key) -> Iterator[None]:
-        """Make the lookups in the block the only dependencies of `reader`."""
-        old_reads = self._reads.pop(reader, set())
-        for key in old_reads:
-            self._readers[key].discard(reader)
-            if not self._readers[key]:
-                del self._readers[key]
-        self._current_reader = reader
+    def reading(self, dependent: Key) -> Iterator[None]:
+        """Make the lookups in the block the only dependencies of `dependent`."""
+        old_dependencies = self._dependencies.pop(dependent, set())
+        for key in old_dependencies:
+            self._dependents[key].discard(dependent)
+            if not self._dependents[key]:
+                del self._dependents[key]
+        self._compiling = dependent
         try:
             yield
         finally:
-            self._current_reader = None
-            for key in old_reads:
-                # Stop watching a Secret that has lost its last reader.
-                if key not in self._readers and key in self._auth_secrets:
+            self._compiling = None
+            for key in old_dependencies:
+                # Stop watching a Secret that has lost its last dependent.
+                if key not in self._dependents and key in self._auth_secrets:
                     informer = self._auth_secrets.pop(key)
                     self._informers.drop(informer)
                     self.unfollow(informer)
 
     def depend_on(self, key: Key) -> None:
         """Record that the object being compiled depends on the object `key`."""
-        assert self._current_reader is not None
-        self._reads.setdefault(self._current_reader, set()).add(key)
-        self._readers.setdefault(key, set()).add(self._current_reader)
+        assert self._compiling is not None
+        self._dependencies.setdefault(self._compiling, set()).add(key)
+        self._dependents.setdefault(key, set()).add(self._compiling)
 
     def service(self, namespace: str, name: str) -> Service | None:
         """Return a Service, or None if it does not exist."""
@@ -155,7 +155,7 @@ class Lookups:
         """Return the data of a Secret of any type, or None if it does not exist.
 
         The first call starts an informer for this Secret. Until that has synced, this raises
-        Unread, and afterwards the reader is marked for recompilation.
+        Unread, and afterwards the dependent is marked for recompilation.
         """
         key = ("Secret", namespace, name)
         self.depend_on(key)

@@ -56,6 +56,8 @@ from .writer import Writer
 
 FALLBACK_PORTS_MAX = 200
 """How many ports after the first fallback are tried."""
+_NOBODY = ""
+"""The winner of a port that no owner claims."""
 
 log = get_logger("routes")
 
@@ -73,25 +75,25 @@ class _Owner:
 
     key: Key
     """The key that is marked stale when the owner must be republished."""
-    ports: tuple[Port, ...] = ()
+    served_ports: tuple[Port, ...] = ()
     """The ports that the gateway server has been given, with their addresses."""
     localhost_ports: dict[int, int] = field(default_factory=dict)
     """The port on 127.0.0.1 for each port number."""
-    is_fixed: bool = False
+    has_fixed_ports: bool = False
     """Whether the user chose the localhost ports, so that they must not move."""
     service: Service | None = None
     claimed_numbers: tuple[int, ...] = ()
     """The numbers that the owner claims at the machine's address."""
-    machine_ports: tuple[int, ...] = ()
+    won_numbers: tuple[int, ...] = ()
     """The subset of `claimed_numbers` that the owner has won, and that nothing else uses."""
     warnings: frozenset[str] = frozenset()
     """The current warnings, kept so that each causes only one Event."""
     urls: tuple[str, ...] = ()
     bind_errors: dict[tuple[str, int], str] = field(default_factory=dict)
     """The error for each IP and port at which the server cannot listen."""
-    applied: Json | None = None
+    applied_service: Json | None = None
     """The Service as it was last written."""
-    error: str = ""
+    service_error: str = ""
     """Why the last write of the Service failed."""
 
 
@@ -106,7 +108,7 @@ class Publisher:
         self._lookups = lookups
         self._writer = writer
         self._machine_ip = proxy.config.ingress_address
-        self._reserved = reserved_fronts(proxy.config)
+        self._reserved_fronts = reserved_fronts(proxy.config)
         self._owners: dict[str, _Owner] = {}
         self._claimants: dict[int, dict[str, _Claim]] = {}
         """For each port of the machine's address, the claims to it, by the owner's name."""
@@ -126,37 +128,37 @@ class Publisher:
 
     def publish(
         self,
-        name: str,
+        owner_name: str,
         key: Key,
         metadata: Json,
         ports: Sequence[Port],
-        fixed: dict[int, int] | None = None,
+        fixed_localhost_ports: dict[int, int] | None = None,
     ) -> Published:
         """Serve an owner's ports at the addresses of the Service that `metadata` describes.
 
-        `name` and `key` identify the owner, to the server and to `Lookups`. `fixed` holds the
-        localhost ports that the user chose, by number. Call this method within
+        `fixed_localhost_ports` are the user's choice, by number. Call this method within
         `Lookups.reading(key)`, which records the objects read here as the owner's dependencies.
         """
-        owner = self._owners.setdefault(name, _Owner(key))
+        owner = self._owners.setdefault(owner_name, _Owner(key))
         service = self._lookups.service(metadata["namespace"], metadata["name"])
         subject = f"Service {metadata['namespace']}/{metadata['name']}"
         if service is not None and not addresses.is_managed(service):
-            self.withdraw(name)
+            self.withdraw(owner_name)
             return Published(error=f"{subject} already exists, and is not managed by Pybernetes")
 
         # Choose the port that stands for each number, at each of the three kinds of address.
         numbers = [port.number for port in ports]
-        owner.is_fixed = bool(fixed)
-        owner.localhost_ports = fixed or self._choose_localhost_ports(owner, numbers, service)
+        owner.has_fixed_ports = bool(fixed_localhost_ports)
+        owner.localhost_ports = fixed_localhost_ports or self._choose_localhost_ports(
+            owner, numbers, service
+        )
         owner.service = service
         service_ips = addresses.addresses_of(service)
-        owner.machine_ports = self._claim_machine_ports(name, owner, numbers if service else [])
-        service_ports, host_aliases = self._service_ports(service_ips, numbers)
+        owner.won_numbers = self._claim_machine_ports(owner_name, owner, numbers if service else [])
+        service_ports, host_aliases = self._choose_service_ports(service_ips, numbers)
         hosts = addresses.localhost_hosts(ports)  # such as "shop.localhost"
 
-        # Listen there. `with_addresses` copies each `Port`, and fills in the given IPs and the real
-        # port that stands for its number.
+        # Listen there.
         listening_ports = list(
             addresses.with_addresses(ports, service_ips, service_ports, aliases=host_aliases)
         )
@@ -165,20 +167,19 @@ class Publisher:
                 _ports_for_pods(ports, service_ips, owner.localhost_ports, service_ports)
             )
         listening_ports.extend(self._ports_on_this_machine(ports, owner))
-        self._serve(name, owner, tuple(listening_ports))
+        self._serve(owner_name, owner, tuple(listening_ports))
         self._update_urls(owner, ports)
 
         # Queue the writes of the Service and its Endpoints.
-        desired = addresses.service_for(
-            metadata, numbers, None if self._machine_ip else owner.localhost_ports, hosts
-        )
+        ports_to_annotate = None if self._machine_ip else owner.localhost_ports
+        desired = addresses.service_for(metadata, numbers, ports_to_annotate, hosts)
         self._writer.add(_service_key(metadata), partial(self._apply_service, owner, desired))
         if endpoints := addresses.endpoints_for(service, ports, service_ports):
-            self._set_endpoints(metadata["namespace"], metadata["name"], endpoints)
+            self._queue_endpoints_write(metadata["namespace"], metadata["name"], endpoints)
 
         # Tell the caller what to put into the owner's status.
         address = service_ips[0] if service_ips else ""
-        error = f"cannot write {subject}: {owner.error}" if owner.error else ""
+        error = f"cannot write {subject}: {owner.service_error}" if owner.service_error else ""
         if self._machine_ip:
             self._warn_of_unserved_ports(owner)
             return Published(address=address, error=error)
@@ -188,18 +189,18 @@ class Publisher:
     def _ports_on_this_machine(self, ports: Sequence[Port], owner: _Owner) -> Iterator[Port]:
         """Yield the ports as they listen on 127.0.0.1, and at the machine's address."""
         yield from addresses.with_addresses(ports, [LOOPBACK], owner.localhost_ports, aliases={})
-        same_numbers = {number: number for number in owner.machine_ports}
+        same_numbers = {number: number for number in owner.won_numbers}
         yield from addresses.with_addresses(ports, [self._machine_ip], same_numbers, aliases={})
 
-    def _serve(self, name: str, owner: _Owner, ports: tuple[Port, ...]) -> None:
+    def _serve(self, owner_name: str, owner: _Owner, ports: tuple[Port, ...]) -> None:
         """Pass changed ports to the server, and forget the errors of addresses no longer wanted."""
         wanted = {address for port in ports for address in port.addresses}
         owner.bind_errors = {
             address: error for address, error in owner.bind_errors.items() if address in wanted
         }
-        if ports != owner.ports:
-            owner.ports = ports
-            self.server.apply(name, ports)
+        if ports != owner.served_ports:
+            owner.served_ports = ports
+            self.server.apply(owner_name, ports)
 
     def _update_urls(self, owner: _Owner, ports: Sequence[Port]) -> None:
         urls = tuple(addresses.urls(ports, _bound_localhost_ports(owner)))
@@ -207,13 +208,13 @@ class Publisher:
             owner.urls = urls
             self._save_urls()
 
-    def withdraw(self, name: str) -> None:
+    def withdraw(self, owner_name: str) -> None:
         """Close an owner's ports."""
-        if (owner := self._owners.pop(name, None)) is not None:
-            self._claim_machine_ports(name, owner, [])
-            self.server.apply(name, ())
+        if (owner := self._owners.pop(owner_name, None)) is not None:
+            self._claim_machine_ports(owner_name, owner, [])
+            self.server.apply(owner_name, ())
             if owner.service is not None:
-                self._set_endpoints(*key_of(owner.service), None)
+                self._queue_endpoints_write(*key_of(owner.service), None)
             self._save_urls()
 
     def clear_hosts(self, metadata: Json) -> None:
@@ -245,8 +246,8 @@ class Publisher:
         The owner is only marked here. Its next `publish` avoids the ports in `_used_by_others`.
         """
         for owner in self._owners.values():
-            movable = [Front(self._machine_ip, port) for port in owner.machine_ports]
-            if not owner.is_fixed:
+            movable = [Front(self._machine_ip, port) for port in owner.won_numbers]
+            if not owner.has_fixed_ports:
                 movable.extend(Front(LOOPBACK, port) for port in owner.localhost_ports.values())
             if front in movable and (front.address, front.port) not in owner.bind_errors:
                 self._lookups.mark(owner.key)
@@ -256,11 +257,13 @@ class Publisher:
     def on_port_released(self, front: Front) -> None:
         """Republish the owner that waits for a port which a Service or pod has released."""
         if front.address == self._machine_ip and front.port in self._claimants:
-            self._lookups.mark(self._owners[_oldest(self._claimants[front.port])].key)
+            self._lookups.mark(self._owners[_oldest_claimant(self._claimants[front.port])].key)
 
-    def _on_bind_result(self, name: str, address: tuple[str, int], error: OSError | None) -> None:
+    def _on_bind_result(
+        self, owner_name: str, address: tuple[str, int], error: OSError | None
+    ) -> None:
         """Record whether the server could listen at an address, and republish its owner."""
-        if (owner := self._owners.get(name)) is None:
+        if (owner := self._owners.get(owner_name)) is None:
             return
         if error is None:
             owner.bind_errors.pop(address, None)
@@ -269,7 +272,9 @@ class Publisher:
             owner.bind_errors[address] = f"cannot listen on {ip}:{port}: {error.strerror}"
         self._lookups.mark(owner.key)
 
-    def _claim_machine_ports(self, name: str, owner: _Owner, numbers: list[int]) -> tuple[int, ...]:
+    def _claim_machine_ports(
+        self, owner_name: str, owner: _Owner, numbers: list[int]
+    ) -> tuple[int, ...]:
         """Replace an owner's claims at the machine's address, and return the ports that it gets.
 
         The owner with the oldest Service wins. Others that gain or lose a port are republished.
@@ -279,28 +284,30 @@ class Publisher:
         service_created = str(owner.service.metadata.creation_timestamp) if owner.service else ""
         for number in {*owner.claimed_numbers, *numbers}:
             claimants = self._claimants.setdefault(number, {})
-            old_winner = _oldest(claimants)
-            claimants.pop(name, None)
+            old_winner = _oldest_claimant(claimants)
+            claimants.pop(owner_name, None)
             if number in numbers:
-                claimants[name] = _Claim(service_created, name)
-            new_winner = _oldest(claimants)
+                claimants[owner_name] = _Claim(service_created, owner_name)
+            new_winner = _oldest_claimant(claimants)
             if old_winner != new_winner:
-                for other in {old_winner, new_winner} - {"", name}:
-                    self._lookups.mark(self._owners[other].key)
+                for winner in {old_winner, new_winner} - {_NOBODY, owner_name}:
+                    self._lookups.mark(self._owners[winner].key)
             if not claimants:
                 del self._claimants[number]
         owner.claimed_numbers = tuple(numbers)
-        won = [number for number in numbers if _oldest(self._claimants[number]) == name]
+        won = [
+            number for number in numbers if _oldest_claimant(self._claimants[number]) == owner_name
+        ]
         fronts = [Front(self._machine_ip, number) for number in won]
         return tuple(
             front.port
             for front in fronts
-            if front not in self._used_by_others and front not in self._reserved
+            if front not in self._used_by_others and front not in self._reserved_fronts
         )
 
     def _warn_of_unserved_ports(self, owner: _Owner) -> None:
         """Record an event on the Service for each new port that this machine does not serve."""
-        missing = (port for port in owner.claimed_numbers if port not in owner.machine_ports)
+        missing = (port for port in owner.claimed_numbers if port not in owner.won_numbers)
         reason = "it belongs to an older Gateway, to the Ingresses, or to another Service or pod"
         warnings = {f"cannot listen on {self._machine_ip}:{port}: {reason}" for port in missing}
         warnings.update(f"on {self._machine_ip}: {error}" for error in owner.bind_errors.values())
@@ -320,22 +327,28 @@ class Publisher:
         remembered = addresses.localhost_ports(service)
         assigned = dict[int, int]()
         bound_ports = set(_bound_localhost_ports(owner).values())
-        reserved = ingress_ports.parse(self._proxy.config.ingress).values()
+        ingress_fixed_ports = ingress_ports.parse(self._proxy.config.ingress).values()
         # Sockets handed over by the previous proxy in an upgrade are bound, but usable.
         inherited = self._proxy.engine.network.bound.inherited
         for number in numbers:
             previous_port = remembered.get(number) or owner.localhost_ports.get(number)
-            for port in _candidates(number, previous_port):
-                is_taken = port in assigned.values() or port in reserved
-                if is_taken or Front(LOOPBACK, port) in self._used_by_others:
+            for localhost_port in _localhost_candidates(number, previous_port):
+                is_taken = (
+                    localhost_port in assigned.values() or localhost_port in ingress_fixed_ports
+                )
+                if is_taken or Front(LOOPBACK, localhost_port) in self._used_by_others:
                     continue
-                place = Place(LOOPBACK, port)
-                if port in bound_ports or place.key() in inherited or _bind_error(place) is None:
-                    assigned[number] = port
+                place = Place(LOOPBACK, localhost_port)
+                if (
+                    localhost_port in bound_ports
+                    or place.key() in inherited
+                    or _probe_bind(place) is None
+                ):
+                    assigned[number] = localhost_port
                     break
         return assigned
 
-    def _service_ports(
+    def _choose_service_ports(
         self, ips: list[str], numbers: list[int]
     ) -> tuple[dict[int, int], dict[int, int]]:
         """Return two maps by number: the port to listen on at a Service's IP, and the host's alias.
@@ -355,7 +368,7 @@ class Publisher:
             place_for_pods = places[0]
             place_for_host = places[-1]  # the same, unless pods have a rootless network
             is_privileged = port_on_host(number) != number
-            is_denied = is_privileged and isinstance(_bind_error(place_for_pods), PermissionError)
+            is_denied = is_privileged and isinstance(_probe_bind(place_for_pods), PermissionError)
             listening[number] = port_on_host(number) if is_denied else number
             if place_for_host.port != number:
                 from_host[number] = place_for_host.port
@@ -366,19 +379,19 @@ class Publisher:
         service = self._lookups.services.get(meta["namespace"], meta["name"])
         if (
             service is not None
-            and desired == owner.applied
+            and desired == owner.applied_service
             and addresses.is_up_to_date(service, desired)
         ):
             return
         try:
             await self._writer.client.apply(Service, desired, force=True)
         except (errors.Invalid, errors.Forbidden, errors.BadRequest) as error:
-            self._set_error(owner, error.message)
+            self._set_service_error(owner, error.message)
             raise
-        owner.applied = desired
-        self._set_error(owner, "")
+        owner.applied_service = desired
+        self._set_service_error(owner, "")
 
-    def _set_endpoints(self, namespace: str, name: str, desired: Endpoints | None) -> None:
+    def _queue_endpoints_write(self, namespace: str, name: str, desired: Endpoints | None) -> None:
         """Write or delete a Service's Endpoints, which are mirrored to an EndpointSlice."""
 
         async def write() -> None:
@@ -394,9 +407,9 @@ class Publisher:
             self._lookups.depend_on(key)
         self._writer.add(key, write)
 
-    def _set_error(self, owner: _Owner, error: str) -> None:
-        if error != owner.error:
-            owner.error = error
+    def _set_service_error(self, owner: _Owner, error: str) -> None:
+        if error != owner.service_error:
+            owner.service_error = error
             self._lookups.mark(owner.key)
 
     def _save_urls(self) -> None:
@@ -422,12 +435,12 @@ def _ports_for_pods(
     Pods resolve `.localhost` hosts to the ClusterIP, and use the same ports as the browser.
     """
     cluster_ips = ips[-1:]  # the ClusterIP comes last
-    numbers = {
+    free_localhost_ports = {
         number: port
         for number, port in localhost_ports.items()
         if port not in service_ports.values()
     }
-    for port in addresses.with_addresses(ports, cluster_ips, numbers, aliases={}):
+    for port in addresses.with_addresses(ports, cluster_ips, free_localhost_ports, aliases={}):
         yield replace(port, is_for_pods=True)
 
 
@@ -454,16 +467,16 @@ def _bind_errors_by_number(
     return bind_errors
 
 
-def _oldest(claimants: dict[str, _Claim]) -> str:
-    """Return the name of the owner with the oldest claim, or "" if there is none."""
-    return min(claimants.values()).owner_name if claimants else ""
+def _oldest_claimant(claimants: dict[str, _Claim]) -> str:
+    """Return the name of the owner with the oldest claim."""
+    return min(claimants.values()).owner_name if claimants else _NOBODY
 
 
 def _service_key(metadata: Json) -> Key:
     return "Service", metadata["namespace"], metadata["name"]
 
 
-def _candidates(number: int, remembered: int | None) -> Iterator[int]:
+def _localhost_candidates(number: int, remembered: int | None) -> Iterator[int]:
     """Yield the localhost ports to try: the remembered one, the port's own, then fallbacks."""
     first_fallback = port_on_host(number)
     ports = (
@@ -474,7 +487,7 @@ def _candidates(number: int, remembered: int | None) -> Iterator[int]:
     return (port for port in dict.fromkeys(ports) if port <= PORT_MAX)
 
 
-def _bind_error(place: Place) -> OSError | None:
+def _probe_bind(place: Place) -> OSError | None:
     """Try to bind an address; return the error, or None if it is free."""
     try:
         with place.create(socket.SOCK_STREAM) as sock:

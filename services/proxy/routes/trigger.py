@@ -37,12 +37,12 @@ class Trigger:
 
     def __init__(self, proxy: Proxy) -> None:
         self._proxy = proxy
-        self._claimed: Container[Front] = ()
+        self._l4_fronts: Container[Front] = ()
         self._controller: Controller | None = None
 
-    def start(self, claimed: Container[Front]) -> None:
-        """Start watching. `claimed` are the L4 proxy's addresses, which the gateway avoids."""
-        self._claimed = claimed
+    def start(self, l4_fronts: Container[Front]) -> None:
+        """Start watching. The gateway will keep off the L4 proxy's addresses."""
+        self._l4_fronts = l4_fronts
         config = self._proxy.config
         # Remove the file with the Ingress URLs that an earlier run may have left.
         if config.data_dir is not None:
@@ -74,16 +74,15 @@ class Trigger:
         if self._controller is not None:
             self._controller.publisher.server.freeze()
 
-    async def drain_with(self, others: Awaitable[None], *, keeps_idle: bool = False) -> None:
-        """Finish the gateway's requests while awaiting `others`, which drains the rest of the
-        proxy.
+    async def drain_with(self, rest_of_proxy: Awaitable[None], *, keeps_idle: bool = False) -> None:
+        """Finish the gateway's requests, while the rest of the proxy drains.
 
         With `keeps_idle`, an idle HTTP/1 connection is closed only after its next response.
         """
         async with TaskGroup() as tasks:
             if self._controller is not None:
                 tasks.create_task(self._controller.publisher.server.drain(keeps_idle=keeps_idle))
-            await others
+            await rest_of_proxy
 
     def metrics(self) -> "Iterator[Metric]":
         """Yield the gateway's metrics, if it runs."""
@@ -130,5 +129,5 @@ class Trigger:
             informer.add_handler(warn)
             return None
         self._proxy.informers.drop(informer)
-        self._controller = self._controller or Controller(self._proxy, self._claimed)
+        self._controller = self._controller or Controller(self._proxy, self._l4_fronts)
         return self._controller

@@ -5,11 +5,11 @@ objects from the caches, so its cost does not depend on the size of the cluster.
 
 The work has three stages:
 
-1. The informers' handlers fill `_dirty` and `_are_nodes_dirty`, and set `_changed`.
-2. `run` calls `sync`, which reads those objects into an `Update` (`_observe`) and applies it
-   (`_serve`). An `Entry` is a Service with its EndpointSlices; `_served` has all of them.
-3. `save` writes the entries in `_unsaved` to disk. After a restart, `restore` serves them before
-   the API server has answered.
+1. The informers' handlers mark objects as dirty.
+2. `sync` reads those into an `Update`, and applies it. An `Entry` is a Service with its
+   EndpointSlices.
+3. `save` writes the changed entries to disk. After a restart, `restore` serves them before the API
+   server has answered.
 
 A node's "claims" are the host ports of its pods, which it lists in an annotation. A "machine" is a
 host, which can run several nodes. A `Key` is a Service's (namespace, name).
@@ -36,7 +36,7 @@ from ..core import host_address
 from ..core.compiler import Compiler, Key
 from ..core.host_ports import NodeClaims
 from ..core.machines import external_ip, node_ip, nodes_with_valid_ip
-from ..core.nodes import MACHINES, NodeInfo
+from ..core.nodes import NOT_SIMULATED, NodeInfo
 from ..core.table import LOOPBACK, Refusal
 from ..core.zone import Zone
 from ..relay.listeners import Listeners
@@ -58,7 +58,7 @@ SAVE_PAUSE_FACTOR = 50
 SAVE_RETRY_S = 2.0
 """The pause after a failed write; also the maximum pause."""
 
-HOSTS = Path("/etc/hosts")
+HOSTS_FILE = Path("/etc/hosts")
 
 BY_SERVICE = "proxy-service"
 """Index of EndpointSlices by namespace/name of their Service."""
@@ -90,28 +90,27 @@ class Follower:
         """Set once a table built from fully synced informers is being served."""
         self._services: Informer[Service] = informers.of(Service)
         self._slices: Informer[EndpointSlice] = informers.of(EndpointSlice)
-        # The selector `MACHINES` leaves out simulated nodes, which receive no traffic.
-        self._nodes: Informer[Node] = informers.of(Node, label_selector=MACHINES)
+        # Simulated nodes receive no traffic.
+        self._nodes: Informer[Node] = informers.of(Node, label_selector=NOT_SIMULATED)
         self._compiler = compiler
         self._zone = zone
         self._host_address_override = _read_host_address()
         self._listeners = listeners
         self._report_refusal = refused
         self._data_dir = data_dir
-        self._served: dict[Key, Entry] = {}
+        self._served_entries: dict[Key, Entry] = {}
         self._served_nodes = Observed()
         """The node state in use. `save` detects a new one by its identity."""
         self._synced_claims: list[NodeClaims] = []
         """This machine's host ports at the last node sync, served or rejected."""
-        self._dirty: set[Key] = set()
+        self._dirty_services: set[Key] = set()
         self._are_nodes_dirty = True
-        self._unsaved: dict[Key, Entry] = {}
+        self._unsaved_entries: dict[Key, Entry] = {}
         self._changed = asyncio.Event()
-        self._to_save = asyncio.Event()
-        self._syncs = syncs
-        """The metrics of syncs."""
+        self._save_needed = asyncio.Event()
+        self._sync_metrics = syncs
         self._slices.add_index(
-            BY_SERVICE, lambda endpoint_slice: map("/".join, _service_of(endpoint_slice))
+            BY_SERVICE, lambda endpoint_slice: map("/".join, _service_keys_of(endpoint_slice))
         )
         self._services.add_handler(self._service_changed)
         self._slices.add_handler(self._slice_changed)
@@ -129,8 +128,8 @@ class Follower:
         saved = None if self._data_dir is None else snapshot.load(self._data_dir)
         if saved is not None:
             self._serve(saved)
-            self._dirty.update(self._served)  # some may have been deleted since
-            log.info("serving the last known table", services=len(self._served))
+            self._dirty_services.update(self._served_entries)  # some may have been deleted since
+            log.info("serving the last known table", services=len(self._served_entries))
 
     async def run(self) -> None:
         """Sync on every change, until cancelled."""
@@ -147,15 +146,15 @@ class Follower:
     def sync(self) -> None:
         """Apply the changes in the informer caches."""
         self._changed.clear()
-        self._syncs.begin()
+        self._sync_metrics.begin()
         update = self._observe()
         self._serve(update)
-        self._syncs.end()
+        self._sync_metrics.end()
         self.synced.set()
         self._progress.moved()  # wakes the tasks that wait for pending work to finish
         if self._data_dir is not None:
-            self._unsaved.update((entry.key, entry) for entry in update.entries)
-            self._to_save.set()
+            self._unsaved_entries.update((entry.key, entry) for entry in update.entries)
+            self._save_needed.set()
 
     async def save(self) -> None:
         """Persist the served table until cancelled; does nothing without a data directory."""
@@ -166,38 +165,42 @@ class Follower:
         writer = snapshot.Writer(self._data_dir)
         saved_nodes = self._served_nodes
         while True:
-            await self._to_save.wait()
-            self._to_save.clear()
+            await self._save_needed.wait()
+            self._save_needed.clear()
             started_s = loop.time()
             nodes = self._served_nodes
             changed_nodes = None if nodes is saved_nodes else nodes
-            update = Update(tuple(self._unsaved.values()), changed_nodes)
-            self._unsaved = {}
+            update = Update(tuple(self._unsaved_entries.values()), changed_nodes)
+            self._unsaved_entries = {}
             saved_nodes = nodes
             try:
                 if writer.can_append:
                     await asyncio.to_thread(writer.append, update)
                 else:  # the file is new or too large, or a failed write may have damaged it
-                    await asyncio.to_thread(writer.rewrite, list(self._served.values()), nodes)
+                    await asyncio.to_thread(
+                        writer.rewrite, list(self._served_entries.values()), nodes
+                    )
             except OSError as error:
                 if str(error) != last_error:
                     log.warning("cannot save the table, will retry", error=str(error))
                 last_error = str(error)
                 pause_s = SAVE_RETRY_S
-                self._to_save.set()
+                self._save_needed.set()
             else:
                 last_error = ""
                 pause_s = SAVE_PAUSE_FACTOR * (loop.time() - started_s)
             await asyncio.sleep(min(max(SAVE_PAUSE_MIN_S, pause_s), SAVE_RETRY_S))
 
     def _service_changed(self, old: Service | None, new: Service | None) -> None:
-        self._syncs.record_change(self._syncs.services)
-        self._dirty.update(key_of(service) for service in (old, new) if service is not None)
+        self._sync_metrics.record_change(self._sync_metrics.services)
+        self._dirty_services.update(
+            key_of(service) for service in (old, new) if service is not None
+        )
         self._changed.set()
 
     def _slice_changed(self, old: EndpointSlice | None, new: EndpointSlice | None) -> None:
-        self._syncs.record_slice_change(old, new)
-        self._dirty.update(_service_of(old), _service_of(new))
+        self._sync_metrics.record_slice_change(old, new)
+        self._dirty_services.update(_service_keys_of(old), _service_keys_of(new))
         self._changed.set()
 
     def _node_changed(self, old: Node | None, new: Node | None) -> None:
@@ -220,43 +223,43 @@ class Follower:
 
     def _observe(self) -> Update:
         """Read the dirty objects from the caches, and mark them as clean."""
-        dirty = self._dirty
-        self._dirty = set()
+        dirty = self._dirty_services
+        self._dirty_services = set()
         are_nodes_dirty = self._are_nodes_dirty
         self._are_nodes_dirty = False
         nodes = None
         if are_nodes_dirty:
             self._synced_claims = list(local_claims(self._nodes.list()))
             nodes = _observe_nodes(self._nodes.list(), self._compiler.networks.pods)
-        return Update(tuple(map(self._entry, dirty)), nodes)
+        return Update(tuple(map(self._read_entry, dirty)), nodes)
 
-    def _entry(self, key: Key) -> Entry:
+    def _read_entry(self, key: Key) -> Entry:
         slices = sorted(self._slices.by_index(BY_SERVICE, "/".join(key)), key=key_of)
         return Entry(key, self._services.get(*key), tuple(slices))
 
     def _serve(self, update: Update) -> None:
         """Apply an update to the routing table, the DNS zone and the listeners."""
-        if (nodes := update.nodes) is not None:
-            self._served_nodes = nodes
+        if (observed := update.nodes) is not None:
+            self._served_nodes = observed
             # A table that an earlier release saved has only each node's address, as a string.
             infos = {
                 name: NodeInfo(info) if isinstance(info, str) else info
-                for name, info in nodes.nodes.items()
+                for name, info in observed.nodes.items()
             }
             pods = self._compiler.networks.pods
             if self._compiler.networks.services.is_loopback:  # a rootless cluster
                 infos = {name: _in_pod_network(info, pods) for name, info in infos.items()}
-            self._compiler.update_nodes(infos, nodes.host_ports, nodes.machine)
+            self._compiler.update_nodes(infos, observed.host_ports, observed.machine)
             # DNS resolves host.docker.internal to this address.
-            host = self._host_address_override or host_address.of_nodes(
-                infos.values(), nodes.machine, pods
+            host_ip = self._host_address_override or host_address.of_nodes(
+                infos.values(), observed.machine, pods
             )
-            self._zone.update_nodes({name: info.address for name, info in infos.items()}, host)
+            self._zone.update_nodes({name: info.address for name, info in infos.items()}, host_ip)
         for entry in update.entries:
             if entry.service is None and not entry.slices:
-                self._served.pop(entry.key, None)
+                self._served_entries.pop(entry.key, None)
             else:
-                self._served[entry.key] = entry
+                self._served_entries[entry.key] = entry
             self._compiler.update(entry.key, entry.service, entry.slices)
         self._zone.update((entry.key, entry.service, entry.slices) for entry in update.entries)
         changes = self._compiler.table.commit()
@@ -268,13 +271,13 @@ class Follower:
 def _read_host_address() -> str:
     """Return the address of host.docker.internal in /etc/hosts, or ""."""
     try:
-        return host_address.in_hosts_file(HOSTS.read_text(errors="replace"))
+        return host_address.in_hosts_file(HOSTS_FILE.read_text(errors="replace"))
     except OSError as error:
         log.warning("cannot read the hosts file", error=str(error))
         return ""
 
 
-def _service_of(endpoint_slice: EndpointSlice | None) -> list[Key]:
+def _service_keys_of(endpoint_slice: EndpointSlice | None) -> list[Key]:
     """Return the key of a slice's Service as a list, which is empty if there is none."""
     if endpoint_slice is None:
         return []
@@ -287,7 +290,7 @@ def _observe_nodes(nodes: list[Node], pods: IPv4Network) -> Observed:
     return Observed(
         nodes={name: info for name, info in infos.items() if info.address},
         host_ports=tuple(local_claims(nodes_with_valid_ip(nodes, pods))),
-        machine=machine(nodes),
+        machine=machine_ips(nodes),
     )
 
 
@@ -317,7 +320,7 @@ def node_addresses(nodes: Iterable[Node]) -> dict[str, str]:
     return {node.metadata.name: ip for node in nodes if (ip := node_ip(node))}
 
 
-def machine(nodes: Iterable[Node]) -> tuple[str, ...]:
+def machine_ips(nodes: Iterable[Node]) -> tuple[str, ...]:
     """Return the IPs that serve node ports here: loopback, and the local ExternalIPs of nodes."""
     external_ips = sorted({external_ip(node) for node in nodes} - {""})
     return (LOOPBACK, *(ip for ip in external_ips if is_local_address(ip)))

@@ -66,11 +66,11 @@ def credentials(auth: BasicAuth, request: Request) -> tuple[bytes, bytes]:
 
 def without(headers: Fields, names: Iterable[bytes]) -> Fields:
     """Remove headers. As in CGI and WSGI, `-` and `_` are the same."""
-    removed = {_canonical(name) for name in names}
-    return [(name, value) for name, value in headers if _canonical(name) not in removed]
+    removed = {_canonical_name(name) for name in names}
+    return [(name, value) for name, value in headers if _canonical_name(name) not in removed]
 
 
-def _canonical(name: bytes) -> bytes:
+def _canonical_name(name: bytes) -> bytes:
     return name.lower().replace(b"_", b"-")
 
 
@@ -117,15 +117,15 @@ def identity(auth: ExternalAuth, response: Response, routed: Routed) -> Fields:
     raise Denied(401, "authentication is required", challenges)
 
 
-def backend_headers(access: Access, headers: Fields, granted: Fields) -> Fields:
-    """Return the headers for the backend, with those that the auth server has `granted`.
+def backend_headers(access: Access, headers: Fields, identity_headers: Fields) -> Fields:
+    """Return the headers for the backend, with the auth server's `identity_headers`.
 
     The client's password is removed, and so is any header by which it claims an identity itself.
     """
     removed = _identity_header_names(access.external) if access.external else []
     if access.basic is not None:
         removed = [*removed, b"authorization"]
-    return without(headers, removed) + granted
+    return without(headers, removed) + identity_headers
 
 
 def _identity_header_names(auth: ExternalAuth) -> list[bytes]:

@@ -42,29 +42,31 @@ def changed_target(change: PathChange | None, match: Match, path: str, query: st
     """
     if change is None:
         return path + query
-    value = paths.escape(change.value)
+    new_path = paths.escape(change.value)
     if change.kind == "prefix":
         matched = paths.rule_path(match.path).rstrip("/")
-        value = value.rstrip("/") + path[len(matched) :]
+        new_path = new_path.rstrip("/") + path[len(matched) :]
     elif change.kind == "template":
         groups = path_groups(match, path) if match.path_type == "regex" else None
         padded = (*(groups or ()), *[None] * _GROUPS_MAX)  # a missing group is empty
-        value = _GROUP_REFERENCE.sub(lambda reference: padded[int(reference[1]) - 1] or "", value)
-        paths.check_length(value)
+        new_path = _GROUP_REFERENCE.sub(
+            lambda reference: padded[int(reference[1]) - 1] or "", new_path
+        )
+        paths.check_length(new_path)
         # A group may begin or end within a segment, and so create a `..` segment. The following
         # call is only a check: it raises HttpError for such a segment.
-        paths.lenient_reading(value.partition("?")[0])
-    if "?" in value and query:
+        paths.lenient_reading(new_path.partition("?")[0])
+    if "?" in new_path and query:
         query = "&" + query[1:]
-    return (value if value.startswith("/") else "/" + value) + query
+    return (new_path if new_path.startswith("/") else "/" + new_path) + query
 
 
 def redirect_response(
-    redirect: Redirect, request: Request, origin: Origin, port: int, target: str
+    redirect: Redirect, request: Request, origin: Origin, port: int, path_and_query: str
 ) -> Response:
-    """Return a redirect to `target` (path and query); `port` is the listener's."""
+    """Return a redirect to a path; `port` is the listener's."""
     if redirect.location:  # a template for the whole URL, with variables taken from the request
-        path, mark, query = target.partition("?")
+        path, mark, query = path_and_query.partition("?")
         routed = variables.Routed(request, origin, path, mark + query)
         location = variables.expand_url(redirect.location, routed).decode()
     else:
@@ -75,7 +77,7 @@ def redirect_response(
         if not host:
             host, _ = parse_authority(request.authority)
         suffix = "" if port == _DEFAULT_PORTS.get(scheme) else f":{port}"
-        location = f"{scheme}://{host}{suffix}{target}"
+        location = f"{scheme}://{host}{suffix}{path_and_query}"
     return Response(redirect.status, [(b"Location", location.encode("latin-1"))], length=0)
 
 

@@ -35,7 +35,7 @@ def parse_request(block: Block) -> Request:
         consumed.get(b":path", b""),
         authority,
         headers,
-        None if length is None else _length(length),
+        None if length is None else _parse_length(length),
     )
     read_options(request, consumed)  # applies the Expect and TE headers to the request
     return request
@@ -48,13 +48,13 @@ def parse_response(block: Block) -> Response:
         if name == b":status":
             response.status = int(value)
         elif name == b"content-length":
-            response.length = _length(value)
+            response.length = _parse_length(value)
         elif name not in HOP_BY_HOP:
             response.headers.append((name, value))
     return response
 
 
-def _length(value: bytes) -> int:
+def _parse_length(value: bytes) -> int:
     try:
         return int(value)
     except ValueError:  # too many digits for `int`: libnghttp2 allows any number of leading zeros

@@ -87,8 +87,8 @@ class Request:
     @property
     def is_grpc(self) -> bool:
         """Whether the client expects errors as gRPC statuses."""
-        kind = value_of(self.headers, b"content-type") or b""
-        return kind == b"application/grpc" or kind.startswith(
+        content_type = value_of(self.headers, b"content-type") or b""
+        return content_type == b"application/grpc" or content_type.startswith(
             (b"application/grpc+", b"application/grpc;")
         )
 

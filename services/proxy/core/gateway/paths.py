@@ -23,7 +23,9 @@ is_plain: Final = re.compile(r"(?:/[\w~-][\w.~-]*)*/?", re.ASCII).fullmatch
 Their segments have only letters, digits and `-._~`, and do not start with a dot: `/img/a.png`.
 """
 
-_MALFORMED: Final = re.compile(r"%(?![0-9A-Fa-f]{2})|%00")  # "%" without two hex digits, or NUL
+_MALFORMED_ESCAPE: Final = re.compile(
+    r"%(?![0-9A-Fa-f]{2})|%00"
+)  # "%" without two hex digits, or NUL
 _ESCAPE_OR_RAW: Final = re.compile(r"%[0-9A-Fa-f]{2}|[^!-~]")  # %XX, or not visible ASCII
 _UNRESERVED: Final = re.compile(r"[\w.~-]", re.ASCII)
 _PARAMETERS: Final = re.compile(rb";[^/]*")  # as in /cart;jsessionid=1
@@ -43,9 +45,9 @@ def normalize(path: str) -> str:
 
     Each character of `path` stands for one byte. Escapes that change the meaning, like %2F, stay.
     """
-    if _MALFORMED.search(path):
+    if _MALFORMED_ESCAPE.search(path):
         raise HttpError(400, "malformed percent-encoding in the path")
-    return _resolve_dot_segments(_ESCAPE_OR_RAW.sub(_canonical, path))
+    return _resolve_dot_segments(_ESCAPE_OR_RAW.sub(_normalize_character, path))
 
 
 def nginx_reading(path: str) -> str:
@@ -72,7 +74,7 @@ def _resolve_dot_segments(path: str) -> str:
     return "/" + "/".join(resolved)
 
 
-def _canonical(match: re.Match[str]) -> str:
+def _normalize_character(match: re.Match[str]) -> str:
     """Return an escape or a raw byte in normal form: plain if unreserved, or else as %XX."""
     text = match[0]
     code = ord(text) if len(text) == 1 else int(text[1:], 16)
@@ -101,7 +103,7 @@ def rule_path(path: str) -> str:
     """Normalize the path of a routing rule, so that it can be compared with normalized requests."""
     one_character_per_byte = path.encode().decode("latin-1")
     # A "%" that starts no valid escape stands for itself.
-    escaped = _MALFORMED.sub(
+    escaped = _MALFORMED_ESCAPE.sub(
         lambda match: "%25" + match[0].removeprefix("%"), one_character_per_byte
     )
     return normalize(escaped)

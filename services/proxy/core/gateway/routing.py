@@ -40,7 +40,7 @@ _IPV4: Final = re.compile(r"[0-9.]+")
 _NOT_IN_TARGET: Final = re.compile(rb"[\x00-\x20\x7f#]")
 
 
-class _Regex:
+class _LazyRegex:
     """A regular expression that is anchored at the start, and compiled on first use."""
 
     def __init__(self, pattern: str) -> None:
@@ -51,21 +51,21 @@ class _Regex:
         return regexps.compile(f"^(?:{self._pattern})")
 
 
-_IN_USE: Final = WeakValueDictionary[str, _Regex]()
+_REGEX_CACHE: Final = WeakValueDictionary[str, _LazyRegex]()
 """The cache of regexes in use; routers keep theirs alive, so none is evicted or recompiled."""
 
 
-def _regex(pattern: str) -> _Regex:
-    return _IN_USE.get(pattern) or _IN_USE.setdefault(pattern, _Regex(pattern))
+def _shared_regex(pattern: str) -> _LazyRegex:
+    return _REGEX_CACHE.get(pattern) or _REGEX_CACHE.setdefault(pattern, _LazyRegex(pattern))
 
 
-def _value_regex(condition: ValueMatch) -> _Regex:
-    return _regex(f"(?:{condition.value})$")
+def _value_regex(condition: ValueMatch) -> _LazyRegex:
+    return _shared_regex(f"(?:{condition.value})$")
 
 
-def _regexes(match: Match) -> Iterator[_Regex]:
+def _regexes_of(match: Match) -> Iterator[_LazyRegex]:
     if match.path_type == "regex":
-        yield _regex(match.path)
+        yield _shared_regex(match.path)
     yield from (
         _value_regex(condition)
         for condition in (*match.headers, *match.query)
@@ -77,15 +77,21 @@ class _IndexedListener:
     """A listener, indexed by host name."""
 
     def __init__(self, listener: Listener) -> None:
-        self.hosts = HostTable((host.hostname, host) for host in listener.hosts)
+        self.hosts = HostTable(
+            (virtual_host.hostname, virtual_host) for virtual_host in listener.hosts
+        )
         self.passthrough = HostTable(listener.passthrough)
         self.certificates = HostTable(listener.certificates)
         self.first_certificate = next(
             (certificate for _, certificate in listener.certificates), None
         )
-        matches = (rule.match for host in listener.hosts for rule in host.rules + host.locations)
-        # `_IN_USE` holds its regexes weakly, so this list keeps ours in it.
-        self._regexes = [regex for match in matches for regex in _regexes(match)]
+        matches = (
+            rule.match
+            for virtual_host in listener.hosts
+            for rule in virtual_host.rules + virtual_host.locations
+        )
+        # `_REGEX_CACHE` holds its regexes weakly, so this list keeps ours in it.
+        self._kept_regexes = [regex for match in matches for regex in _regexes_of(match)]
 
     def rule_for(self, host: str, path: str, query: str, request: Request) -> Rule | None:
         """Return the rule for one reading of a path, or None if no rule matches."""
@@ -122,38 +128,39 @@ class _IndexedListener:
         The path is forwarded as the client spelled it only if no backend could take that spelling
         for a path of another rule.
         """
-        path = paths.normalize(sent_path)
-        paths.check_length(path)
-        lenient = paths.lenient_reading(path)
-        rule = self.rule_for(host, path, query, request)
+        normal_path = paths.normalize(sent_path)
+        paths.check_length(normal_path)
+        lenient_path = paths.lenient_reading(normal_path)
+        normal_rule = self.rule_for(host, normal_path, query, request)
 
         # nginx decodes "%2F" before it resolves dot segments, and may end up at another rule.
         if "%2f" in sent_path.lower() and paths.has_dot_segment(sent_path):
             nginx_rule = self.rule_for(host, sent_path, query, request)
-            if nginx_rule is not None and nginx_rule is not rule and nginx_rule.is_protected:
+            if nginx_rule is not None and nginx_rule is not normal_rule and nginx_rule.is_protected:
                 raise HttpError(400, "ambiguous dot segment in the path")
 
         # If the lenient reading has a closed or protected rule, that rule gets the request.
-        lenient_rule = self.rule_for(host, lenient, query, request) if lenient != path else None
+        lenient_rule = None
+        if lenient_path != normal_path:
+            lenient_rule = self.rule_for(host, lenient_path, query, request)
         if lenient_rule is not None and (lenient_rule.status or lenient_rule.is_protected):
             reaches_backend = not (lenient_rule.status or lenient_rule.redirect)
             # If the two readings are protected differently, passing the check of one rule could
             # give access to the path of the other.
             if (
                 reaches_backend
-                and rule
-                and rule.is_protected
-                and _access_settings(rule) != _access_settings(lenient_rule)
+                and normal_rule
+                and normal_rule.is_protected
+                and _access_settings(normal_rule) != _access_settings(lenient_rule)
             ):
                 raise HttpError(400, "the path could belong to two protected routes")
-            if lenient_rule is not rule or _lacks_groups(lenient_rule, path):
-                return lenient_rule, lenient
+            if lenient_rule is not normal_rule or _lacks_rewrite_groups(lenient_rule, normal_path):
+                return lenient_rule, lenient_path
 
-        if rule is None or not self._may_forward_as_sent(
-            rule, host, sent_path, path, query, request
-        ):
-            return rule, path
-        return rule, sent_path
+        keeps_spelling = normal_rule is not None and self._may_forward_as_sent(
+            normal_rule, host, sent_path, normal_path, query, request
+        )
+        return normal_rule, sent_path if keeps_spelling else normal_path
 
     def _may_forward_as_sent(
         self, rule: Rule, host: str, sent_path: str, normal_path: str, query: str, request: Request
@@ -270,7 +277,7 @@ def _access_settings(rule: Rule) -> object:
     return rule.status, rule.policy and rule.policy.access
 
 
-def _lacks_groups(rule: Rule, path: str) -> bool:
+def _lacks_rewrite_groups(rule: Rule, path: str) -> bool:
     """Return whether a rule's rewrite needs regex groups that this spelling does not provide.
 
     That happens if the regex matches only the decoded path.
@@ -297,7 +304,7 @@ def _split_absolute(request: Request) -> tuple[bytes, bytes]:
 
 def path_groups(match: Match, path: str) -> tuple[str | None, ...] | None:
     """Return the groups of a regex path, or None if it does not match."""
-    regex_match = _regex(match.path).compiled.search(path)
+    regex_match = _shared_regex(match.path).compiled.search(path)
     return None if regex_match is None else tuple(regex_match.groups())
 
 

@@ -68,10 +68,10 @@ def unknown(template: str) -> list[str]:
 
 def expand(template: str, routed: Routed) -> str:
     """Return a template with the values of a request. Raises HttpError."""
-    room = EXPANDED_BYTES_MAX
+    remaining_bytes = EXPANDED_BYTES_MAX
 
-    def value(match: re.Match[str]) -> str:
-        nonlocal room
+    def substitute(match: re.Match[str]) -> str:
+        nonlocal remaining_bytes
         braced_name, plain_name = match.groups()
         name = braced_name or plain_name
         if name in _VALUES:
@@ -79,12 +79,12 @@ def expand(template: str, routed: Routed) -> str:
         else:
             header = name.removeprefix("http_").replace("_", "-").lower().encode()
             text = (value_of(routed.request.headers, header) or b"").decode("latin-1")
-        room -= len(text)
-        if room < 0:
+        remaining_bytes -= len(text)
+        if remaining_bytes < 0:
             raise HttpError(414, "the request is too long for the route's nginx variables")
         return text
 
-    return _VARIABLE.sub(value, template)
+    return _VARIABLE.sub(substitute, template)
 
 
 def expand_url(template: str, routed: Routed) -> bytes:

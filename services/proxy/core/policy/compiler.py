@@ -36,7 +36,7 @@ from pybernetes.machinery.labels import EVERYTHING, Selector
 from pybernetes.primitives.dataclass import dataclass
 
 from ..table import Backend, Front
-from . import elements
+from . import elements as encode
 from .elements import (
     ALL_PORTS,
     BACKENDS_MAX,
@@ -116,20 +116,20 @@ class _Grant(NamedTuple):
     direction: str
     group: int
     ports: tuple[PortKey, ...]
-    names: frozenset[tuple[str, str]] = frozenset()
+    named_ports: frozenset[tuple[str, str]] = frozenset()
     """Named egress ports as (name, protocol), resolved separately for each peer."""
     within: tuple[Prefix, ...] | None = None
     """If set, only peers in these networks get the grant."""
 
     def elements_for(self, peer: Endpoint) -> Iterator[Element]:
-        named_ports = [port for port in peer.ports if (port.name, port.protocol) in self.names]
+        resolved = [port for port in peer.ports if (port.name, port.protocol) in self.named_ports]
         ports = [
             *self.ports,
-            *(elements.port_key(port.protocol, port.number) for port in named_ports),
+            *(encode.port_key(port.protocol, port.number) for port in resolved),
         ]
         if ports and (self.within is None or covers(self.within, peer.address)):
-            peer_prefix = elements.host(peer.address)
-            yield from elements.grants(self.direction, self.group, peer_prefix, ports)
+            peer_prefix = encode.host(peer.address)
+            yield from encode.grants(self.direction, self.group, peer_prefix, ports)
 
 
 class Compiler:
@@ -140,12 +140,11 @@ class Compiler:
         self.policies: dict[str, Policy] = {}
         self.backends: dict[Front, tuple[Backend, ...]] = {}
         self._index = Index()
-        """Which pods each selector matches (`members`), and the reverse (`matching`)."""
         self._selections: dict[str, dict[Selector, _Selection]] = {INGRESS: {}, EGRESS: {}}
         self._grants: dict[Selector, Counter[_Grant]] = {}  # by the selector of their peers
         self._memberships: dict[tuple[str, str], _Membership] = {}
         """Group memberships by (direction, pod IP)."""
-        self._ids = count(FIRST_GROUP)
+        self._group_ids = count(FIRST_GROUP)
         self._list_lengths: Counter[int] = Counter()
         """How many memberships have each `list_length`."""
         self._backends_per_front = 1
@@ -180,10 +179,10 @@ class Compiler:
     def put_front(self, front: Front, backends: tuple[Backend, ...]) -> None:
         """Set the distinct backends of a proxy frontend."""
         old_backends = self.backends.pop(front, ())
-        self.elements.count(elements.backends_of(front, old_backends), REMOVE)
+        self.elements.count(encode.backends_of(front, old_backends), REMOVE)
         if backends:
             self.backends[front] = backends
-            self.elements.count(elements.backends_of(front, backends), ADD)
+            self.elements.count(encode.backends_of(front, backends), ADD)
             # A larger frontend does not affect the layout. Its backends are not listed:
             # `backends_of` only puts it into the set of large frontends.
             if len(backends) <= BACKENDS_MAX:
@@ -220,21 +219,22 @@ class Compiler:
                 for version, step in ((old, REMOVE), (policy, ADD))
                 if version is not None and direction in version.rules
             ]
-            old_groupings = {
-                version.pods: self._grouping(direction, version.pods) for version, _ in versions
+            old_port_names = {
+                version.pods: self._group_port_names(direction, version.pods)
+                for version, _ in versions
             }
             for version, step in versions:
                 self._count_policy(direction, version, step)
-            for selector, grouping in old_groupings.items():
-                self._update_selection(direction, selector, grouping)
+            for selector, before in old_port_names.items():
+                self._update_selection(direction, selector, before)
 
     def _count_pod(self, pod: Endpoint, step: int) -> None:
         """Count a pod's own elements, and those of the grants that have it as a peer."""
         # Our built-in servers count as pods without a UID. They can be peers, but no policy
         # isolates them.
         if pod.uid:
-            self.elements.count(elements.pod_elements(pod), step)
-        for selector in self._index.matching[pod.address]:
+            self.elements.count(encode.pod_elements(pod), step)
+        for selector in self._index.selectors_by_address[pod.address]:
             for grant in self._grants.get(selector, ()):
                 self.elements.count(grant.elements_for(pod), step)
 
@@ -242,7 +242,7 @@ class Compiler:
         """Add or remove a policy in its selection, and its rules in that selection's groups."""
         self._index.add_selector(policy.pods)
         selection = self._selections[direction].setdefault(policy.pods, _Selection())
-        if step > 0:
+        if step == ADD:
             selection.policies[policy.name] = policy
         else:
             del selection.policies[policy.name]
@@ -252,7 +252,7 @@ class Compiler:
             for group in selection.groups.values():
                 self._count_rule(group, rule, step)
 
-    def _grouping(self, direction: str, selector: Selector) -> frozenset[PortName] | None:
+    def _group_port_names(self, direction: str, selector: Selector) -> frozenset[PortName] | None:
         """Return the port names that determine a selection's groups; None if it has no policy."""
         selection = self._selections[direction].get(selector)
         if selection is None or not selection.policies:
@@ -262,21 +262,22 @@ class Compiler:
     def _update_selection(
         self, direction: str, selector: Selector, before: frozenset[PortName] | None
     ) -> None:
-        """Regroup a selection's pods if its `_grouping` has changed, and drop it if it is empty."""
-        after = self._grouping(direction, selector)
+        """Regroup a selection's pods if it needs other groups, and drop it if it is empty."""
+        after = self._group_port_names(direction, selector)
         if after != before:
-            for address in self._index.members[selector]:
+            for address in self._index.addresses_by_selector[selector]:
                 self._regroup(direction, address)
         if after is None:
             del self._selections[direction][selector]
-            self._release(selector)
+            self._release_selector(selector)
 
     def _regroup(self, direction: str, address: str) -> None:
         """Put a pod into its groups. It joins before it leaves, so unchanged groups survive."""
         old = self._memberships.pop((direction, address), None)
         pod = self.pod(address)
         if pod is not None and pod.uid:  # a built-in server has no UID, and joins no group
-            new = self._memberships[direction, address] = self._join_all(direction, pod)
+            new = self._join_all(direction, pod)
+            self._memberships[direction, address] = new
             add_count(self._list_lengths, new.list_length, ADD)
             self.elements.count(new.elements, ADD)
         if old is not None:
@@ -288,8 +289,10 @@ class Compiler:
     def _join_all(self, direction: str, pod: Endpoint) -> _Membership:
         """Add a pod to the groups of all selections that match it."""
         groups = list[_Group]()
-        named_ports = list[Element]()
-        for selector in [*self._index.matching[pod.address]]:  # joining can add selectors
+        named_port_elements = list[Element]()
+        for selector in [
+            *self._index.selectors_by_address[pod.address]
+        ]:  # joining can add selectors
             selection = self._selections[direction].get(selector)
             if selection is None or not selection.policies:
                 continue
@@ -299,18 +302,21 @@ class Compiler:
                 if port_name in selection.port_names:
                     port_group = self._join(direction, selection, port_name)
                     groups.append(port_group)
-                    named_ports.append(elements.named_port(pod.address, port_group.id, port))
+                    named_port_elements.append(encode.named_port(pod.address, port_group.id, port))
         # Groups without rules are left out of the list, so that they do not lengthen the chains.
-        ids = sorted({group.id for group in groups if group.selection.port_names})
-        if groups and not ids:
-            ids = [EMPTY_GROUP]  # the pod is isolated all the same
-        group_elements = elements.groups_of(direction, pod.address, ids)
-        return _Membership(groups, [*group_elements, *named_ports], list_length=len(ids) or 1)
+        group_ids = sorted({group.id for group in groups if group.selection.port_names})
+        if groups and not group_ids:
+            group_ids = [EMPTY_GROUP]  # the pod is isolated all the same
+        group_elements = encode.groups_of(direction, pod.address, group_ids)
+        return _Membership(
+            groups, [*group_elements, *named_port_elements], list_length=len(group_ids) or 1
+        )
 
-    def _join(self, direction: str, selection: _Selection, name: PortName) -> _Group:
+    def _join(self, direction: str, selection: _Selection, port_name: PortName) -> _Group:
         """Count one more pod in a group, which is created for its first pod."""
-        if (group := selection.groups.get(name)) is None:
-            group = selection.groups[name] = _Group(next(self._ids), direction, selection, name)
+        if (group := selection.groups.get(port_name)) is None:
+            group = _Group(next(self._group_ids), direction, selection, port_name)
+            selection.groups[port_name] = group
             self._count_group(group, ADD)
         group.pod_count += 1
         return group
@@ -332,7 +338,7 @@ class Compiler:
         named_ports = frozenset((port.name, port.protocol) for port in rule.ports if port.name)
         if group.port_name == UNNAMED:
             numbered = (port for port in rule.ports if not port.name)
-            ports = [key for port in numbered for key in elements.port_keys(port)]
+            ports = [key for port in numbered for key in encode.port_keys(port)]
         elif group.port_name in named_ports:
             # This key has no port number. The kernel looks the number up for each pod, in the
             # elements that `_join_all` adds.
@@ -344,29 +350,32 @@ class Compiler:
         if group.direction == INGRESS:
             named_ports = frozenset()  # they name ports of the group's own pods, not of the peers
         for network in rule.networks:
-            self.elements.count(elements.grants(group.direction, group.id, network, ports), step)
+            self.elements.count(encode.grants(group.direction, group.id, network, ports), step)
         for selector in rule.selectors:
             grant = _Grant(group.direction, group.id, tuple(ports), named_ports)
             self._count_grant(selector, grant, step)
         if named_ports and rule.networks:
             # Only pods have named ports, so an ipBlock grants them for each pod within it.
-            grant = _Grant(EGRESS, group.id, ports=(), names=named_ports, within=rule.networks)
+            grant = _Grant(
+                EGRESS, group.id, ports=(), named_ports=named_ports, within=rule.networks
+            )
             self._count_grant(EVERYTHING, grant, step)
 
-    def _count_grant(self, peers: Selector, grant: _Grant, step: int) -> None:
+    def _count_grant(self, peer_selector: Selector, grant: _Grant, step: int) -> None:
         """Count a grant. Its elements change only when it first appears or finally disappears."""
-        self._index.add_selector(peers)
-        grants = self._grants.setdefault(peers, Counter())
+        self._index.add_selector(peer_selector)
+        grants = self._grants.setdefault(peer_selector, Counter())
         was_granted = grant in grants
         add_count(grants, grant, step)
-        if was_granted != (grant in grants):
-            for address in self._index.members[peers]:
+        is_granted = grant in grants
+        if was_granted != is_granted:
+            for address in self._index.addresses_by_selector[peer_selector]:
                 self.elements.count(grant.elements_for(self._index.pods[address]), step)
         if not grants:
-            del self._grants[peers]
-            self._release(peers)
+            del self._grants[peer_selector]
+            self._release_selector(peer_selector)
 
-    def _release(self, selector: Selector) -> None:
+    def _release_selector(self, selector: Selector) -> None:
         """Stop tracking a selector, unless a selection or a grant still uses it."""
         has_selection = any(selector in selections for selections in self._selections.values())
         if not has_selection and selector not in self._grants:

@@ -61,6 +61,10 @@ class Shape(NamedTuple):
     port_bits: int
     """The length of the port prefix; or ANY_PROTOCOL or BY_NAME, if the key has no port."""
 
+    @property
+    def has_port_in_key(self) -> bool:
+        return self.port_bits not in (ANY_PROTOCOL, BY_NAME)
+
 
 ANY_PROTOCOL: Final = -1
 BY_NAME: Final = -2

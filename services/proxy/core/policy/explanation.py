@@ -57,13 +57,13 @@ def examine(client: End, server: End, protocol: str, port: int) -> Finding:
         policies = client.policies if pod is client.endpoint else server.policies
         return [policy for policy in policies or () if verdicts.selects(policy, pod)]
 
-    sides = {
+    explanations = {
         EGRESS: _explain_verdict(EGRESS, verdicts.egress(selecting, connection), client, server),
         INGRESS: _explain_verdict(INGRESS, verdicts.ingress(selecting, connection), server, client),
     }
-    outcomes = [outcome for outcome, _ in sides.values()]
+    outcomes = [outcome for outcome, _ in explanations.values()]
     outcome = next(worst for worst in (DENIED, UNKNOWN, ALLOWED) if worst in outcomes)
-    reasons = tuple(f"{direction}: {text}" for direction, (_, text) in sides.items())
+    reasons = tuple(f"{direction}: {text}" for direction, (_, text) in explanations.items())
     return Finding(server.name, protocol, port, outcome, reasons)
 
 

@@ -30,64 +30,63 @@ class Index:
     def __init__(self) -> None:
         self.pods: dict[str, Endpoint] = {}
         """Pods by IP address."""
-        self.members: dict[Selector, set[str]] = {}
-        """The addresses that each selector matches."""
-        self.matching: dict[str, set[Selector]] = {}
-        """The selectors that match each address."""
-        self._pods_with: dict[Term, set[str]] = {}
-        self._selectors_at: dict[Term, set[Selector]] = {}
+        self.addresses_by_selector: dict[Selector, set[str]] = {}
+        self.selectors_by_address: dict[str, set[Selector]] = {}
+        self._addresses_by_term: dict[Term, set[str]] = {}
+        self._selectors_by_term: dict[Term, set[Selector]] = {}
 
     def add_pod(self, pod: Endpoint) -> None:
         """Add a pod whose IP is not in the index yet."""
         labels = pod.labels or {}
         matching = set[Selector]()
         for term in _terms(labels):
-            self._pods_with.setdefault(term, set()).add(pod.address)
+            self._addresses_by_term.setdefault(term, set()).add(pod.address)
             matching.update(
                 candidate
-                for candidate in self._selectors_at.get(term, ())
+                for candidate in self._selectors_by_term.get(term, ())
                 if candidate.matches(labels)
             )
         self.pods[pod.address] = pod
-        self.matching[pod.address] = matching
+        self.selectors_by_address[pod.address] = matching
         for selector in matching:
-            self.members[selector].add(pod.address)
+            self.addresses_by_selector[selector].add(pod.address)
 
     def remove_pod(self, address: str) -> None:
         """Undo `add_pod`."""
         for term in _terms(self.pods.pop(address).labels or {}):
-            discard(self._pods_with, term, address)
-        for selector in self.matching.pop(address):
-            self.members[selector].remove(address)
+            discard(self._addresses_by_term, term, address)
+        for selector in self.selectors_by_address.pop(address):
+            self.addresses_by_selector[selector].remove(address)
 
     def add_selector(self, selector: Selector) -> None:
         """Start to track a selector, unless that is done already."""
-        if selector in self.members:
+        if selector in self.addresses_by_selector:
             return
         # Any one requirement would do, so take the cheapest for each purpose: the selector is filed
         # where the fewest selectors are, and its pods are searched where the fewest pods are.
         choices = list(_required_terms(selector)) or [[_EVERY_POD]]
-        filing_terms = min(choices, key=lambda terms: _size(self._selectors_at, terms))
-        search_terms = min(choices, key=lambda terms: _size(self._pods_with, terms))
+        filing_terms = min(choices, key=lambda terms: _count_filed(self._selectors_by_term, terms))
+        search_terms = min(choices, key=lambda terms: _count_filed(self._addresses_by_term, terms))
         for term in filing_terms:
-            self._selectors_at.setdefault(term, set()).add(selector)
-        addresses = self.members[selector] = {
+            self._selectors_by_term.setdefault(term, set()).add(selector)
+        addresses = {
             address
             for term in search_terms
-            for address in self._pods_with.get(term, ())
+            for address in self._addresses_by_term.get(term, ())
             if selector.matches(self.pods[address].labels or {})
         }
+        self.addresses_by_selector[selector] = addresses
         for address in addresses:
-            self.matching[address].add(selector)
+            self.selectors_by_address[address].add(selector)
 
     def remove_selector(self, selector: Selector) -> None:
         """Undo `add_selector`."""
         # The terms that `add_selector` chose are not recorded, so all candidates are tried.
         for terms in (*_required_terms(selector), [_EVERY_POD]):
             for term in terms:
-                discard(self._selectors_at, term, selector)
-        for address in self.members.pop(selector):
-            self.matching[address].remove(selector)
+                discard(self._selectors_by_term, term, selector)
+        for address in self.addresses_by_selector.pop(selector):
+            self.selectors_by_address[address].remove(selector)
 
 
 def add_count(counts: Counter[K], key: K, step: int) -> None:
@@ -120,5 +119,5 @@ def _required_terms(selector: Selector) -> Iterator[list[Term]]:
             yield [(requirement.key, None)]
 
 
-def _size(groups: Mapping[Term, set[V]], terms: list[Term]) -> int:
+def _count_filed(groups: Mapping[Term, set[V]], terms: list[Term]) -> int:
     return sum(len(groups.get(term, ())) for term in terms)

@@ -108,7 +108,7 @@ class Member:
         return Endpoint(self.address, merged, self.ports, self.uid)
 
 
-GATEWAY: Final = Member("kube-system", {"k8s-app": _GATEWAY_NAME}, "0.0.0.1")
+GATEWAY: Final = Member("kube-system", labels={"k8s-app": _GATEWAY_NAME}, address="0.0.0.1")
 """The built-in Ingress and Gateway controller. Its address is only a key; no packet has it."""
 
 
@@ -136,7 +136,14 @@ def member(pod: Pod) -> Member | None:
         if port.name
     )
     precedence = (meta.deletion_timestamp is None, str(meta.creation_timestamp))
-    return Member(meta.namespace, meta.labels, status.pod_ip, ports, meta.uid, precedence)
+    return Member(
+        namespace=meta.namespace,
+        labels=meta.labels,
+        address=status.pod_ip,
+        ports=ports,
+        uid=meta.uid,
+        precedence=precedence,
+    )
 
 
 def node_addresses(node: Node) -> tuple[str, ...]:
@@ -207,27 +214,29 @@ def parse(key: Key, spec: NetworkPolicySpec, error: str = "") -> Policy:
     namespace, _ = key
     name = "/".join(key)
     entries = 0
-    pods = _selector(namespace, NetworkPolicyPeer(pod_selector=spec.pod_selector))
-    by_direction = {
+    pod_selector = _peer_selector(namespace, NetworkPolicyPeer(pod_selector=spec.pod_selector))
+    rule_specs = {
         INGRESS: ((rule.from_, rule.ports) for rule in spec.ingress),
         EGRESS: ((rule.to, rule.ports) for rule in spec.egress),
     }
     rules: dict[str, list[Rule]] = {
-        direction: [] for direction in by_direction if direction.title() in spec.policy_types
+        direction: [] for direction in rule_specs if direction.title() in spec.policy_types
     }
     if error:
-        return Policy(name, pods, dict.fromkeys(rules, ()), error)
+        return Policy(name, pod_selector, dict.fromkeys(rules, ()), error)
     try:
-        for direction, parsed in rules.items():
-            for peers, ports in by_direction[direction]:
-                rule, size = _parse_rule(namespace, peers, ports, ENTRIES_MAX - entries)
-                parsed.append(rule)
-                entries += size
+        for direction, direction_rules in rules.items():
+            for peers, ports in rule_specs[direction]:
+                rule, rule_entries = _parse_rule(namespace, peers, ports, ENTRIES_MAX - entries)
+                direction_rules.append(rule)
+                entries += rule_entries
     except _TooLarge:
         error = f"it allows nothing: it has too many peers times ports; the limit is {ENTRIES_MAX}"
         return parse(key, spec, error)
-    frozen_rules = {direction: tuple(parsed) for direction, parsed in rules.items()}
-    return Policy(name, pods, frozen_rules, entries=entries)
+    frozen_rules = {
+        direction: tuple(direction_rules) for direction, direction_rules in rules.items()
+    }
+    return Policy(name, pod_selector, frozen_rules, entries=entries)
 
 
 def port_names(policy: Policy, direction: str) -> set[PortName]:
@@ -274,30 +283,30 @@ def _parse_rule(
     namespace: str,
     peers: tuple[NetworkPolicyPeer, ...],
     listed_ports: tuple[NetworkPolicyPort, ...],
-    budget: int,
+    entries_left: int,
 ) -> tuple[Rule, int]:
-    """Return a rule and its number of entries. Raises _TooLarge if that exceeds `budget`."""
+    """Return a rule and its number of entries. Raises _TooLarge if that exceeds `entries_left`."""
     ports = tuple(map(_parse_ports, listed_ports))
-    # `islice` stops each expansion just beyond the budget, so that a huge rule costs little.
+    # `islice` stops each expansion just beyond the limit, so that a huge rule costs little.
     port_prefixes = (
         prefix for port in ports for prefix in prefixes(port.first, port.last, PORT_BITS)
     )
-    port_count = sum(1 for _ in islice(port_prefixes, budget + 1)) or 1
-    selectors = tuple(_selector(namespace, peer) for peer in peers if peer.ip_block is None)
+    port_count = sum(1 for _ in islice(port_prefixes, entries_left + 1)) or 1
+    selectors = tuple(_peer_selector(namespace, peer) for peer in peers if peer.ip_block is None)
     if peers:
         blocks = (peer.ip_block for peer in peers if peer.ip_block is not None)
-        block_networks = (network for block in blocks for network in _networks(block))
-        networks = tuple(islice(block_networks, budget // port_count + 1))
+        block_networks = (network for block in blocks for network in _block_prefixes(block))
+        networks = tuple(islice(block_networks, entries_left // port_count + 1))
     else:
         networks = (Prefix(value=0, length=0),)  # every address
     peer_count = len(networks) + ENTRIES_PER_SELECTOR * len(selectors)
     entries = port_count * max(peer_count, 1)
-    if entries > budget:
+    if entries > entries_left:
         raise _TooLarge
     return Rule(selectors, networks, ports, is_any_peer=not peers), entries
 
 
-def _selector(namespace: str, peer: NetworkPolicyPeer) -> Selector:
+def _peer_selector(namespace: str, peer: NetworkPolicyPeer) -> Selector:
     """Merge a peer's pod and namespace selectors; `namespace` is that of the policy."""
     if peer.namespace_selector is None:
         scope = [Requirement(NAMESPACE, "=", (namespace,))]
@@ -309,7 +318,7 @@ def _selector(namespace: str, peer: NetworkPolicyPeer) -> Selector:
     return Selector((*labels.from_label_selector(peer.pod_selector).requirements, *scope))
 
 
-def _networks(block: IPBlock) -> Iterator[Prefix]:
+def _block_prefixes(block: IPBlock) -> Iterator[Prefix]:
     """Yield the prefixes that cover an ipBlock without its exceptions; none for IPv6."""
     cidr = ip_network(block.cidr, strict=False)
     if not isinstance(cidr, IPv4Network):

@@ -12,7 +12,8 @@ from pybernetes.api.networking_v1 import NetworkPolicySpec
 from pybernetes.machinery.labels import Selector
 
 from .index import add_count
-from .model import Key, Policy, PortName, parse, port_names
+from .model import Key, Policy, PortName, port_names
+from .model import parse as parse_policy
 
 NAMESPACE_ENTRIES_MAX: Final = 500_000
 """The limit on entries. An entry is one combination of a peer and a port in a rule."""
@@ -87,9 +88,11 @@ def parse_namespace(specs: Mapping[Key, NetworkPolicySpec]) -> Iterable[Policy]:
     """Return all policies of a namespace as they are enforced."""
     quota = Quota()
     for key, spec in specs.items():
-        quota.put(key, parse(key, spec))
+        quota.put(key, parse_policy(key, spec))
     quota.decide()
-    return (parse(key, spec, error=quota.refused.get(key, "")) for key, spec in specs.items())
+    return (
+        parse_policy(key, spec, error=quota.refused.get(key, "")) for key, spec in specs.items()
+    )
 
 
 def _limit_message(limit: int, unit: str) -> str:

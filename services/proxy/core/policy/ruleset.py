@@ -72,9 +72,9 @@ SET_IS_MAP = 0x8
 
 FIELD_BYTES: Final = 4
 """The size of a register, and so of each field of a key."""
-FIRST_FIELD: Final = 8
+FIRST_KEY_REGISTER: Final = 8
 """NFT_REG32_00, which overlaps `nft.REGISTER`. The fields of a key are in consecutive registers."""
-RESULT: Final = FIRST_FIELD + 8
+RESULT_REGISTER: Final = FIRST_KEY_REGISTER + 8
 """The register for a value that is about to be stored; it lies beyond the longest key."""
 PRIORITY: Final = -199
 """The chain's hook priority: right after conntrack, before marks are set and before DNAT."""
@@ -146,7 +146,7 @@ class _Field(NamedTuple):
 
     def set(self, value: int) -> bytes:
         """Set the field to a constant. `cursor` encodes any number as a register's four bytes."""
-        return nft.constant(cursor(value), RESULT) + self.store(RESULT)
+        return nft.constant(cursor(value), RESULT_REGISTER) + self.store(RESULT_REGISTER)
 
     def prefix(self, length: int, bits: int) -> "_Field":
         """Return this field of `bits` bits, masked to the first `length` of them."""
@@ -160,47 +160,46 @@ class _Field(NamedTuple):
 
 
 _PAYLOAD_LOADERS: Final = (nft.source, nft.destination, nft.destination_port)
-_SOURCE = _Field("payload", 0)
-_DESTINATION = _Field("payload", 1)
-_DESTINATION_PORT = _Field("payload", 2)
+_SOURCE = _Field("payload", _PAYLOAD_LOADERS.index(nft.source))
+_DESTINATION = _Field("payload", _PAYLOAD_LOADERS.index(nft.destination))
+_DESTINATION_PORT = _Field("payload", _PAYLOAD_LOADERS.index(nft.destination_port))
 _L4PROTO = _Field("meta", nft.META_L4PROTO)
 # The three borrowed fields: the cursor's position, and the backend that is being checked.
 _CURSOR = _Field("meta", nft.META_PRIORITY)
-_BACKEND = _Field("meta", META_MARK)
+_BACKEND_ADDRESS = _Field("meta", META_MARK)
 _BACKEND_PORT = _Field("ct", CT_MARK)
 _IS_ALLOWED: Final = _CURSOR.load() + nft.compare(cursor(ALLOWED))
-_IS_DENIED: Final = _CURSOR.load() + nft.compare(cursor(ALLOWED), nft.NOT_EQUAL)
+_IS_NOT_ALLOWED: Final = _CURSOR.load() + nft.compare(cursor(ALLOWED), nft.NOT_EQUAL)
 
 
 def creation(
-    table: str, pods: IPv4Network, layout: Layout, elements: Iterable[Element], bridge: str = ""
+    table: str, pod_cidr: IPv4Network, layout: Layout, elements: Iterable[Element], bridge: str = ""
 ) -> list[nft.Message]:
     """Return the messages that replace the table. It filters only once the last is applied.
 
-    `pods` is the pod network. `bridge` names the pods' network bridge if the cluster is isolated
-    from other machines, and is empty otherwise.
+    `bridge` names the pods' bridge if the cluster is isolated from other machines; else it is "".
     """
     return [
         *nft.empty_table(table),
-        *_definitions(table, pods, layout),
+        *_definitions(table, pod_cidr, layout),
         *_element_messages(table, NEW_ELEMENTS, elements),
-        *_hooks(table, pods, bridge),
+        *_hooks(table, pod_cidr, bridge),
     ]
 
 
 def update(
-    table: str, pods: IPv4Network, layout: Layout | None, changes: Changes
+    table: str, pod_cidr: IPv4Network, layout: Layout | None, changes: Changes
 ) -> list[nft.Message]:
     """Return the messages that update the table. `layout` is None if that has not changed."""
     removed = ((name, key, b"") for name, key, _ in changes.removed)
     return [
-        *(() if layout is None else _definitions(table, pods, layout)),
+        *(() if layout is None else _definitions(table, pod_cidr, layout)),
         *_element_messages(table, DELETE_ELEMENTS, removed),
         *_element_messages(table, NEW_ELEMENTS, changes.added),
     ]
 
 
-def _hooks(table: str, pods: IPv4Network, bridge: str) -> Iterator[nft.Message]:
+def _hooks(table: str, pod_cidr: IPv4Network, bridge: str) -> Iterator[nft.Message]:
     """Yield the base chains, through which new connections enter the other chains."""
     accept = nft.verdict(nft.ACCEPT)
     accept_established = nft.conntrack_state(nft.CT_ESTABLISHED | nft.CT_RELATED) + accept
@@ -209,7 +208,7 @@ def _hooks(table: str, pods: IPv4Network, bridge: str) -> Iterator[nft.Message]:
     prerouting = [accept_established, from_loopback + accept]
     if bridge:  # other packets to pod IPs are for another bridge, such as kind's, or get dropped
         prerouting += [match + check_connection for match in firewall.arrives_locally(bridge)]
-        prerouting.append(nft.destination() + nft.within(pods) + accept)
+        prerouting.append(nft.destination() + nft.within(pod_cidr) + accept)
     prerouting.append(check_connection)
     yield from nft.base_chain(table, "prerouting", "filter", nft.PREROUTING, PRIORITY, prerouting)
 
@@ -220,18 +219,17 @@ def _hooks(table: str, pods: IPv4Network, bridge: str) -> Iterator[nft.Message]:
     yield from nft.base_chain(table, "forward", "filter", nft.FORWARD, PRIORITY, forward)
 
 
-def _definitions(table: str, pods: IPv4Network, layout: Layout) -> Iterator[nft.Message]:
+def _definitions(table: str, pod_cidr: IPv4Network, layout: Layout) -> Iterator[nft.Message]:
     """Yield the sets and chains; sets that exist are kept, and chains are rewritten."""
     yield from _set_definitions(table, layout)
-    yield from _chain_definitions(table, pods, layout)
+    yield from _chain_definitions(table, pod_cidr, layout)
 
 
 def _set_definitions(table: str, layout: Layout) -> Iterator[nft.Message]:
     """Yield the messages that create the fixed sets, and a set of grants for each shape."""
     sets = dict(_SETS)
     for shape in sorted(layout.shapes):
-        has_port_in_key = shape.port_bits >= 0  # ANY_PROTOCOL and BY_NAME are negative
-        ports = (_PROTOCOL_TYPE, _PORT_TYPE) if has_port_in_key else ()
+        ports = (_PROTOCOL_TYPE, _PORT_TYPE) if shape.has_port_in_key else ()
         sets[_set_name(shape)] = _SetType(key=(_CURSOR_TYPE, _ADDRESS_TYPE, *ports))
     for set_id, (name, (field_types, value_type)) in enumerate(sets.items()):
         key_type = 0
@@ -251,9 +249,9 @@ def _set_definitions(table: str, layout: Layout) -> Iterator[nft.Message]:
         yield NEW_SET, nft.CREATE, definition
 
 
-def _chain_definitions(table: str, pods: IPv4Network, layout: Layout) -> Iterator[nft.Message]:
+def _chain_definitions(table: str, pod_cidr: IPv4Network, layout: Layout) -> Iterator[nft.Message]:
     """Yield the messages that create the chains and replace their rules."""
-    chains = _chains(pods, layout)
+    chains = _chains(pod_cidr, layout)
     for name in chains:  # all are created and emptied first, as their rules jump to each other
         yield nft.NEW_CHAIN, nft.CREATE, {nfta.CHAIN_TABLE: table, nfta.CHAIN_NAME: name}
         yield DELETE_RULE, 0, {nfta.RULE_TABLE: table, nfta.RULE_CHAIN: name}
@@ -261,15 +259,15 @@ def _chain_definitions(table: str, pods: IPv4Network, layout: Layout) -> Iterato
         yield from (nft.rule(table, name, rule) for rule in rules)
 
 
-def _chains(pods: IPv4Network, layout: Layout) -> dict[str, list[bytes]]:
+def _chains(pod_cidr: IPv4Network, layout: Layout) -> dict[str, list[bytes]]:
     """Return the rules of each chain, by its name."""
     accept = nft.verdict(nft.ACCEPT)
     drop = nft.verdict(nft.DROP)
     front = (_DESTINATION, _L4PROTO, _DESTINATION_PORT)
-    clear_backend = _BACKEND.set(0) + _BACKEND_PORT.set(0)
+    clear_backend = _BACKEND_ADDRESS.set(0) + _BACKEND_PORT.set(0)
     next_backend = (
-        _load_key(*front, _BACKEND, _BACKEND_PORT)
-        + _map_into(NEXT_ADDRESS, _BACKEND)
+        _load_key(*front, _BACKEND_ADDRESS, _BACKEND_PORT)
+        + _map_into(NEXT_ADDRESS, _BACKEND_ADDRESS)
         + _map_into(NEXT_PORT, _BACKEND_PORT)
     )
     chains = {
@@ -278,14 +276,14 @@ def _chains(pods: IPv4Network, layout: Layout) -> dict[str, list[bytes]]:
             _is_in_set(FRONTS, *front) + nft.verdict(GOTO, "service"),
             _is_in_set(LARGE_FRONTS, *front) + accept,
             nft.verdict(JUMP, "direct_egress"),
-            _IS_DENIED + drop,
+            _IS_NOT_ALLOWED + drop,
             nft.verdict(GOTO, "to"),
         ],
         # Check the ingress of the packet's destination. Nodes may reach every pod.
         "to": [
             _is_in_set(NODES, _SOURCE) + accept,
             nft.verdict(JUMP, "direct_ingress"),
-            _IS_DENIED + drop,
+            _IS_NOT_ALLOWED + drop,
         ],
         # Try each backend of a frontend, and drop the packet if none has accepted it.
         "service": [
@@ -295,16 +293,19 @@ def _chains(pods: IPv4Network, layout: Layout) -> dict[str, list[bytes]]:
         ],
         # Accept the packet if the client may reach the current backend.
         "backend": [
-            _is_in_set(SELF, _SOURCE, _BACKEND) + _CURSOR.set(ALLOWED) + clear_backend + accept,
+            _is_in_set(SELF, _SOURCE, _BACKEND_ADDRESS)
+            + _CURSOR.set(ALLOWED)
+            + clear_backend
+            + accept,
             nft.verdict(JUMP, "backend_egress"),
             _IS_ALLOWED + nft.verdict(JUMP, "backend_ingress"),
             _IS_ALLOWED + clear_backend + accept,
         ],
     }
-    return chains | _policy_chains(pods, layout)
+    return chains | _policy_chains(pod_cidr, layout)
 
 
-def _policy_chains(pods: IPv4Network, layout: Layout) -> dict[str, list[bytes]]:
+def _policy_chains(pod_cidr: IPv4Network, layout: Layout) -> dict[str, list[bytes]]:
     """Return the chains that check one direction, such as `direct_egress` and `backend_ingress`.
 
     In the `direct` chains the server is the packet's destination. In the `backend` chains it is the
@@ -313,57 +314,58 @@ def _policy_chains(pods: IPv4Network, layout: Layout) -> dict[str, list[bytes]]:
     chains: dict[str, list[bytes]] = {}
     for kind, server, port in (
         ("direct", _DESTINATION, _DESTINATION_PORT),
-        ("backend", _BACKEND, _BACKEND_PORT),
+        ("backend", _BACKEND_ADDRESS, _BACKEND_PORT),
     ):
         for direction, pod, peer in ((EGRESS, _SOURCE, server), (INGRESS, server, _SOURCE)):
             name = f"{kind}_{direction}"
             shapes = sorted(shape for shape in layout.shapes if shape.direction == direction)
             chains[name] = _walk_groups(
-                direction, pod, pods, f"{name}_grants", layout.groups_per_pod
+                direction, pod, pod_cidr, f"{name}_grants", layout.groups_per_pod
             )
             chains[f"{name}_grants"] = [_grant_rule(shape, pod, peer, port) for shape in shapes]
     return chains
 
 
 def _walk_groups(
-    direction: str, pod: _Field, pods: IPv4Network, grants: str, steps: int
+    direction: str, pod: _Field, pod_cidr: IPv4Network, grants_chain: str, groups_max: int
 ) -> list[bytes]:
     """Return a chain that leaves the cursor at ALLOWED if `pod` allows the connection.
 
-    It calls the chain `grants` for each of the pod's groups, of which there are at most `steps`.
-    In Python, the loop would be:
+    It calls `grants_chain` for each of the pod's groups. In Python, the loop would be:
 
         cursor = START
-        for _ in range(steps):
+        for _ in range(groups_max):
             if (pod, cursor) in next_group:
                 cursor = next_group[pod, cursor]
                 if cursor != ALLOWED:
-                    grants()  # sets the cursor to ALLOWED on a match
+                    grants_chain()  # sets the cursor to ALLOWED on a match
             if cursor == ALLOWED:
                 return
     """
     return_verdict = nft.verdict(RETURN)
-    network = pod.prefix(pods.prefixlen, ADDRESS_BITS)
+    network = pod.prefix(pod_cidr.prefixlen, ADDRESS_BITS)
     step = (
         _load_key(pod, _CURSOR)
         + _map_into(direction, _CURSOR)
-        + _IS_DENIED
-        + nft.verdict(JUMP, grants)
+        + _IS_NOT_ALLOWED
+        + nft.verdict(JUMP, grants_chain)
     )
     return [
         # Addresses outside the pod network, and those of nodes, have no policies.
         _CURSOR.set(ALLOWED),
-        network.load() + nft.compare(pods.network_address.packed, nft.NOT_EQUAL) + return_verdict,
+        network.load()
+        + nft.compare(pod_cidr.network_address.packed, nft.NOT_EQUAL)
+        + return_verdict,
         _is_in_set(NODES, pod) + return_verdict,
         _CURSOR.set(START),
-        *[step, _IS_ALLOWED + return_verdict] * steps,
+        *[step, _IS_ALLOWED + return_verdict] * groups_max,
     ]
 
 
 def _grant_rule(shape: Shape, pod: _Field, peer: _Field, port: _Field) -> bytes:
     """Return the rule that sets the cursor to ALLOWED if the set of this shape has a match."""
     fields = [_CURSOR, peer.prefix(shape.address_bits, ADDRESS_BITS)]
-    if shape.port_bits >= 0:  # a port prefix, rather than ANY_PROTOCOL or BY_NAME
+    if shape.has_port_in_key:
         fields += [_L4PROTO, port.prefix(shape.port_bits, PORT_BITS)]
     # A named port has a different number in each pod, so it needs a lookup of its own.
     named_port_match = (
@@ -377,47 +379,51 @@ def _grant_rule(shape: Shape, pod: _Field, peer: _Field, port: _Field) -> bytes:
     )
 
 
-def _set_name(name: Shape | str) -> str:
+def _set_name(set_id: Shape | str) -> str:
     """Return a set's name in nftables, such as `ingress_24_16` for a shape."""
-    if isinstance(name, str):
-        return name
-    ports = {ANY_PROTOCOL: "any", BY_NAME: "named"}.get(name.port_bits, name.port_bits)
-    return f"{name.direction}_{name.address_bits}_{ports}"
+    if isinstance(set_id, str):
+        return set_id
+    ports = {ANY_PROTOCOL: "any", BY_NAME: "named"}.get(set_id.port_bits, set_id.port_bits)
+    return f"{set_id.direction}_{set_id.address_bits}_{ports}"
 
 
 def _load_key(*fields: _Field) -> bytes:
     """Load the fields into consecutive registers, as the key for a lookup."""
-    return b"".join(field.load(register) for register, field in enumerate(fields, FIRST_FIELD))
+    return b"".join(
+        field.load(register) for register, field in enumerate(fields, FIRST_KEY_REGISTER)
+    )
 
 
 def _is_in_set(name: str, *fields: _Field) -> bytes:
     """Match if the set has an element that consists of these fields."""
-    return _load_key(*fields) + nft.in_set(name, FIRST_FIELD)
+    return _load_key(*fields) + nft.in_set(name, FIRST_KEY_REGISTER)
 
 
-def _map_into(name: str, to: _Field) -> bytes:
+def _map_into(name: str, field: _Field) -> bytes:
     """Look up the last loaded key in a map; on a match, store the value."""
     operands: nft.Attributes = {
         nfta.LOOKUP_SET: name,
-        nfta.LOOKUP_SREG: FIRST_FIELD,
-        nfta.LOOKUP_DREG: RESULT,
+        nfta.LOOKUP_SREG: FIRST_KEY_REGISTER,
+        nfta.LOOKUP_DREG: RESULT_REGISTER,
     }
-    return nft.expression("lookup", operands) + to.store(RESULT)
+    return nft.expression("lookup", operands) + field.store(RESULT_REGISTER)
 
 
-def _element_messages(table: str, kind: int, elements: Iterable[Element]) -> Iterator[nft.Message]:
-    """Yield the messages that add or delete elements; `kind` is their message type."""
+def _element_messages(
+    table: str, message_type: int, elements: Iterable[Element]
+) -> Iterator[nft.Message]:
+    """Yield the messages that add or delete elements."""
     by_set: dict[Shape | str, list[tuple[bytes, bytes]]] = {}
     for name, key, value in elements:
         by_set.setdefault(name, []).append((key, value))
-    flags = nft.CREATE if kind == NEW_ELEMENTS else 0
+    flags = nft.CREATE if message_type == NEW_ELEMENTS else 0
     for name, pairs in by_set.items():
         for first in range(0, len(pairs), ELEMENTS_PER_MESSAGE):
-            encoded = _encode(pairs[first : first + ELEMENTS_PER_MESSAGE])
-            yield kind, flags, nft.element_list(table, _set_name(name), encoded)
+            encoded = _encode_elements(pairs[first : first + ELEMENTS_PER_MESSAGE])
+            yield message_type, flags, nft.element_list(table, _set_name(name), encoded)
 
 
-def _encode(pairs: Sequence[tuple[bytes, bytes]]) -> bytes:
+def _encode_elements(pairs: Sequence[tuple[bytes, bytes]]) -> bytes:
     """Encode the keys and values of one set.
 
     All its elements have the same headers. For speed, these are cut out of the first and reused.

@@ -19,9 +19,10 @@ from pybernetes.api.networking_v1 import NetworkPolicySpec
 
 from ..table import UDP, Backend, Front
 from . import verdicts
-from .compiler import Compiler
+from .compiler import ADD, REMOVE, Compiler
 from .index import discard
-from .model import EGRESS, GATEWAY, Endpoint, Key, Member, Prefix, cluster_dns, covers, parse
+from .model import EGRESS, GATEWAY, Endpoint, Key, Member, Prefix, cluster_dns, covers
+from .model import parse as parse_policy
 from .quota import Quota
 
 DECISIONS_MAX: Final = 16_384
@@ -57,30 +58,27 @@ class State:
         """The fronts that have changed since `compile_fronts`."""
         self._quotas: dict[str, Quota] = {}
         """The size limits of policies, by namespace."""
-        self._gateways_at: dict[Front, set[Key]] = {}
+        self._gateways_by_front: dict[Front, set[Key]] = {}
         self._pod_network = [Prefix(int(pod_network.network_address), pod_network.prefixlen)]
         self._is_local = is_local
         self._built_in_servers = [GATEWAY]
-        """The gateway and the cluster's DNS server, as `Member`s that policies can name as
-        peers.
-        """
+        """The gateway and cluster DNS, which policies can name as peers."""
         if dns_address:
             self._built_in_servers.append(cluster_dns(dns_address))
         self._pods_in_namespace: dict[str, set[Key]] = {}
-        self._pods_at: dict[str, set[Key]] = {}
-        """The pods that report each IP address. `_nodes_at` is the same for nodes."""
-        self._nodes_at: dict[str, set[Key]] = {}
+        self._pods_by_address: dict[str, set[Key]] = {}
+        self._nodes_by_address: dict[str, set[Key]] = {}
         self._decisions: dict[tuple[str, Backend, str, bool], bool] = {}
         """The results of `allows`, by its arguments. Every change clears them."""
 
     def as_update(self) -> Update:
         """Return the update that gives an empty state the same objects."""
         return Update(
-            [*self.policies.items()],
-            [*self.namespaces.items()],
-            [*self.pods.items()],
-            [*self.nodes.items()],
-            [*self.gateways.items()],
+            policies=[*self.policies.items()],
+            namespaces=[*self.namespaces.items()],
+            pods=[*self.pods.items()],
+            nodes=[*self.nodes.items()],
+            gateways=[*self.gateways.items()],
         )
 
     def apply(self, update: Update) -> dict[Key, str]:
@@ -92,7 +90,7 @@ class State:
 
         Each step yields the object's key, and the error of a refused policy or else "".
         """
-        for step in self._steps(update):
+        for step in self._apply_each_object(update):
             self._decisions.clear()
             yield step
 
@@ -119,11 +117,11 @@ class State:
         self._decisions.clear()
         old = self.gateways.pop(key, ())
         for front in old:
-            discard(self._gateways_at, front, key)
+            discard(self._gateways_by_front, front, key)
         if fronts is not None:
             self.gateways[key] = fronts
             for front in fronts:
-                self._gateways_at.setdefault(front, set()).add(key)
+                self._gateways_by_front.setdefault(front, set()).add(key)
         self._stale_fronts.update(old, fronts or ())
 
     def compile_fronts(self) -> None:
@@ -131,18 +129,19 @@ class State:
         fronts = self._stale_fronts
         self._stale_fronts = set()
         for front in fronts:
-            self.compiler.put_front(front, self._backends(front))
+            self.compiler.put_front(front, self._backends_of(front))
 
     def allows(self, client_ip: str, backend: Backend, protocol: str, via_gateway: bool) -> bool:
         """Return whether the proxy may connect a client to a backend."""
-        key = (client_ip, backend, protocol, via_gateway)
-        if (is_allowed := self._decisions.get(key)) is None:
+        arguments = (client_ip, backend, protocol, via_gateway)
+        if (is_allowed := self._decisions.get(arguments)) is None:
             if len(self._decisions) >= DECISIONS_MAX:
                 self._decisions.clear()
-            is_allowed = self._decisions[key] = self._decide(*key)
+            is_allowed = self._decide(*arguments)
+            self._decisions[arguments] = is_allowed
         return is_allowed
 
-    def _steps(self, update: Update) -> Iterator[tuple[Key, str]]:
+    def _apply_each_object(self, update: Update) -> Iterator[tuple[Key, str]]:
         for key, addresses in update.nodes:
             self._put_node(key, addresses)
             yield key, ""
@@ -173,7 +172,7 @@ class State:
                     self.policies[key] = spec
                 namespace, _ = key
                 quota = self._quotas.setdefault(namespace, Quota())
-                quota.put(key, None if spec is None else parse(key, spec))
+                quota.put(key, None if spec is None else parse_policy(key, spec))
                 yield key, ""
         for namespace in sorted({namespace for namespace, _ in changed}):
             # A change may push other policies over the quota or back under it; `decide` returns
@@ -181,13 +180,13 @@ class State:
             changed |= self._quotas[namespace].decide()
             if not self._quotas[namespace].sizes:  # the namespace has no policies left
                 del self._quotas[namespace]
-        deleted_last = sorted(changed, key=lambda key: (key not in self.policies, key))
-        for key in deleted_last:
+        deleted = {key for key in changed if key not in self.policies}
+        for key in (*sorted(changed - deleted), *sorted(deleted)):
             policy = None
             if key in self.policies:
                 namespace, _ = key
                 quota_error = self._quotas[namespace].refused.get(key, "")
-                policy = parse(key, self.policies[key], quota_error)
+                policy = parse_policy(key, self.policies[key], quota_error)
             self.compiler.put_policy("/".join(key), policy)
             yield key, "" if policy is None else policy.error
 
@@ -208,41 +207,41 @@ class State:
         addresses = set()
         if (old := self.pods.pop(key, None)) is not None:
             discard(self._pods_in_namespace, old.namespace, key)
-            discard(self._pods_at, old.address, key)
+            discard(self._pods_by_address, old.address, key)
             addresses.add(old.address)
         if pod is not None and covers(self._pod_network, pod.address):
             self.pods[key] = pod
             self._pods_in_namespace.setdefault(pod.namespace, set()).add(key)
-            self._pods_at.setdefault(pod.address, set()).add(key)
+            self._pods_by_address.setdefault(pod.address, set()).add(key)
             addresses.add(pod.address)
         for address in addresses:
             self._assign_address(address)
 
     def _put_node(self, key: Key, addresses: tuple[str, ...] | None) -> None:
         for address in self.nodes.pop(key, ()):
-            discard(self._nodes_at, address, key)
-            self.compiler.count_node(address, -1)
+            discard(self._nodes_by_address, address, key)
+            self.compiler.count_node(address, REMOVE)
         if addresses is not None:
             self.nodes[key] = addresses
             for address in addresses:
-                self._nodes_at.setdefault(address, set()).add(key)
-                self.compiler.count_node(address, 1)
+                self._nodes_by_address.setdefault(address, set()).add(key)
+                self.compiler.count_node(address, ADD)
 
-    def _backends(self, front: Front) -> tuple[Backend, ...]:
+    def _backends_of(self, front: Front) -> tuple[Backend, ...]:
         """Return where a front leads; nothing if the address is not one of the proxy's."""
         backends = self._routes.get(front, ())
-        if not backends and front in self._gateways_at:
+        if not backends and front in self._gateways_by_front:
             # An egress rule may name the gateway by its label or by its address.
             backends = (Backend(GATEWAY.address, front.port), Backend(front.address, front.port))
         return backends
 
     def _decide(self, client_ip: str, backend: Backend, protocol: str, via_gateway: bool) -> bool:
         """Compute the result of `allows`, without its cache."""
-        client = self._endpoint(client_ip)
+        client = self._endpoint_at(client_ip)
         if client is None:
             return False
-        # An endpoint without labels is not a pod.
-        if not via_gateway and client.labels is None and self._is_local(client_ip):
+        is_pod = client.labels is not None
+        if not via_gateway and not is_pod and self._is_local(client_ip):
             return True  # policies do not apply from the host
         if protocol == UDP and Front(*backend, UDP) in self._routes:
             # The backend is another front of the proxy. A UDP flow would go on to any backends
@@ -265,7 +264,7 @@ class State:
         pending = [backend]
         while pending:
             current = pending.pop()
-            next_hops = self._backends(Front(*current, protocol))
+            next_hops = self._backends_of(Front(*current, protocol))
             if not next_hops:
                 destinations.add(current)
             pending += (hop for hop in next_hops if hop not in seen)
@@ -280,7 +279,7 @@ class State:
         # The gateway cannot apply the client's egress policies, so a client with any is refused.
         if backend.address == GATEWAY.address:
             return not any(EGRESS in policy.rules for policy in selecting(client))
-        if (server := self._endpoint(backend.address)) is None:
+        if (server := self._endpoint_at(backend.address)) is None:
             return False
         connection = verdicts.Connection(client, server, protocol, backend.port)
         return (
@@ -288,9 +287,9 @@ class State:
             and verdicts.ingress(selecting, connection, gateway).is_allowed
         )
 
-    def _endpoint(self, address: str) -> Endpoint | None:
+    def _endpoint_at(self, address: str) -> Endpoint | None:
         """Return the endpoint at an address; None for a pod that is not known yet."""
-        if address in self._nodes_at:
+        if address in self._nodes_by_address:
             return Endpoint(address)
         endpoint = self.compiler.pod(address)
         if endpoint is None and not covers(self._pod_network, address):
@@ -299,7 +298,7 @@ class State:
 
     def _assign_address(self, address: str) -> None:
         """Tell the compiler which pod has an address. Several pods may report the same one."""
-        candidates = [self.pods[key] for key in self._pods_at.get(address, ())]
+        candidates = [self.pods[key] for key in self._pods_by_address.get(address, ())]
         # The highest precedence goes to a pod that is not being deleted, and then to the newest.
         pod = max(
             candidates, key=lambda candidate: (candidate.precedence, candidate.uid), default=None

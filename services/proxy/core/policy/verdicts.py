@@ -69,12 +69,12 @@ def _verdict(
     isolating = tuple(policy for policy in policies if direction in policy.rules)
     for policy in isolating:
         for index, rule in enumerate(policy.rules[direction]):
-            if _has_port(rule, connection) and any(_has_peer(rule, peer) for peer in peers):
+            if _allows_port(rule, connection) and any(_allows_peer(rule, peer) for peer in peers):
                 return Verdict(isolating, (policy, index))
     return Verdict(isolating)
 
 
-def _has_port(rule: Rule, connection: Connection) -> bool:
+def _allows_port(rule: Rule, connection: Connection) -> bool:
     _, server, protocol, port = connection
     if not rule.ports:
         return True
@@ -89,7 +89,7 @@ def _has_port(rule: Rule, connection: Connection) -> bool:
     return False
 
 
-def _has_peer(rule: Rule, peer: Endpoint) -> bool:
+def _allows_peer(rule: Rule, peer: Endpoint) -> bool:
     if rule.is_any_peer:
         return True
     # An endpoint outside any pod has None as its labels, so only an ipBlock can match it.

@@ -2,7 +2,7 @@
 
 Each gets a LoadBalancer Service, at whose IPs the proxy's HTTP gateway listens itself. Each also
 gets ports on the host's 127.0.0.1, so that a browser can reach it. These may have other numbers:
-`on_host` maps the number of a listener, such as 80, to its port there, such as 8080.
+`host_ports` maps the number of a listener, such as 80, to its port there, such as 8080.
 
 The routing model is a tree: a `Port` has listeners, a listener has virtual hosts, and a virtual
 host has rules. Its `locations` are a second list of rules, in the manner of ingress-nginx.
@@ -26,7 +26,7 @@ from ..gateway.model import Port, Rule, ValueMatch, VirtualHost
 from .objects import Infrastructure, Object
 
 _GATEWAY_NAME_LABEL: Final = "gateway.networking.k8s.io/gateway-name"
-_SUFFIX: Final = "-pybernetes"
+_SERVICE_SUFFIX: Final = "-pybernetes"
 _WELL_KNOWN_PORTS: Final = {"http": 80, "https": 443}
 _NAME_PREFIX_MAX: Final = 40
 LOCALHOST_HOSTS_MAX: Final = 500
@@ -58,13 +58,13 @@ def ingress_metadata() -> Json:
     return {"namespace": namespace, "name": name}
 
 
-def service_name(gateway: str) -> str:
+def service_name(gateway_name: str) -> str:
     """Return the name of a Gateway's Service, which must be a DNS label."""
-    name_errors = names.dns1035_label(gateway + _SUFFIX)
+    name_errors = names.dns1035_label(gateway_name + _SERVICE_SUFFIX)
     if not name_errors:
-        return gateway + _SUFFIX
-    digest = hashlib.sha256(gateway.encode()).hexdigest()[:8]
-    return f"gw-{gateway.replace('.', '-')[:_NAME_PREFIX_MAX]}{_SUFFIX}-{digest}"
+        return gateway_name + _SERVICE_SUFFIX
+    digest = hashlib.sha256(gateway_name.encode()).hexdigest()[:8]
+    return f"gw-{gateway_name.replace('.', '-')[:_NAME_PREFIX_MAX]}{_SERVICE_SUFFIX}-{digest}"
 
 
 def gateway_metadata(gateway: Object, api_version: str, infrastructure: Infrastructure) -> Json:
@@ -83,16 +83,19 @@ def gateway_metadata(gateway: Object, api_version: str, infrastructure: Infrastr
 
 
 def service_for(
-    metadata: Json, numbers: Iterable[int], on_host: Mapping[int, int] | None, hosts: Sequence[str]
+    metadata: Json,
+    numbers: Iterable[int],
+    host_ports: Mapping[int, int] | None,
+    hosts: Sequence[str],
 ) -> Json:
     """Return the LoadBalancer Service that provides an address for the listener ports `numbers`.
 
-    `on_host` and the `.localhost` names in `hosts` are recorded in annotations. The label keeps the
-    L4 proxy away, because the HTTP gateway listens at the address itself.
+    `host_ports` and the `.localhost` names in `hosts` are recorded in annotations. The label keeps
+    the L4 proxy away, because the HTTP gateway listens at the address itself.
     """
     annotations = dict(metadata.get("annotations", {}))
-    if on_host is not None:
-        pairs = (f"{number}={port}" for number, port in sorted(on_host.items()))
+    if host_ports is not None:
+        pairs = (f"{number}={port}" for number, port in sorted(host_ports.items()))
         annotations[LOCALHOST_PORTS] = ",".join(pairs)
     if hosts:
         annotations[LOCALHOST_HOSTS] = ",".join(hosts)
@@ -108,12 +111,12 @@ def service_for(
 
 
 def endpoints_for(
-    service: Service | None, ports: Iterable[Port], listening: Mapping[int, int]
+    service: Service | None, ports: Iterable[Port], listening_ports: Mapping[int, int]
 ) -> Endpoints | None:
     """Return the Endpoints of a Service: its ClusterIP, where the gateway itself listens.
 
-    `listening` maps each port's number to the one on which the gateway really listens. Clients such
-    as Knative probe the Endpoints, and choose the port by its `appProtocol`.
+    `listening_ports` maps each port's number to the one on which the gateway really listens.
+    Clients such as Knative probe the Endpoints, and choose the port by its `appProtocol`.
     """
     ips = addresses_of(service)
     if service is None or not ips:
@@ -124,7 +127,7 @@ def endpoints_for(
     endpoint_ports = tuple(
         EndpointPort(
             name=_port_name(port.number),
-            port=listening[port.number],
+            port=listening_ports[port.number],
             protocol="TCP",
             app_protocol="https" if port.is_tls else "http",
         )
@@ -198,10 +201,10 @@ def addresses_of(service: Service | None) -> list[str]:
     return list(dict.fromkeys(ip for ip in ips if "." in ip and ":" not in ip))
 
 
-def urls(ports: Iterable[Port], on_host: Mapping[int, int]) -> Iterator[str]:
+def urls(ports: Iterable[Port], host_ports: Mapping[int, int]) -> Iterator[str]:
     """Yield the URL of each port on the host; any subdomain of `localhost` works too."""
     for port in ports:
-        if (number := on_host.get(port.number)) is not None:
+        if (number := host_ports.get(port.number)) is not None:
             scheme = "https" if port.is_tls else "http"
             suffix = "" if number == _WELL_KNOWN_PORTS[scheme] else f":{number}"
             yield f"{scheme}://localhost{suffix}"
@@ -210,19 +213,19 @@ def urls(ports: Iterable[Port], on_host: Mapping[int, int]) -> Iterator[str]:
 def with_addresses(
     ports: Sequence[Port],
     ips: Sequence[str],
-    numbers: Mapping[int, int],
+    listening_ports: Mapping[int, int],
     aliases: Mapping[int, int],
 ) -> Iterator[Port]:
     """Yield copies of the ports that listen on `ips`, with their redirects adjusted to match.
 
-    `numbers` maps each port's number to the one to listen on, such as `{80: 8080}`. Ports that are
-    not in it are left out. `aliases` maps a port's number to a second number, under which some
-    clients reach the same listeners.
+    `listening_ports` maps each port's number to the one to listen on, such as `{80: 8080}`. Ports
+    that are not in it are left out. `aliases` maps a port's number to a second number, under which
+    some clients reach the same listeners.
     """
-    moved = {old: new for old, new in numbers.items() if old != new}
+    moved = {old: new for old, new in listening_ports.items() if old != new}
     for port in ports:
-        number = numbers.get(port.number)
-        if not ips or number is None:
+        listening_port = listening_ports.get(port.number)
+        if not ips or listening_port is None:
             continue
         listeners = port.listeners
         if moved or aliases:
@@ -230,8 +233,8 @@ def with_addresses(
             listeners = tuple(
                 replace(listener, hosts=tuple(map(remap, listener.hosts))) for listener in listeners
             )
-        addresses = tuple((ip, number) for ip in ips)
-        yield replace(port, number=number, addresses=addresses, listeners=listeners)
+        addresses = tuple((ip, listening_port) for ip in ips)
+        yield replace(port, number=listening_port, addresses=addresses, listeners=listeners)
 
 
 def _remap_host(

@@ -99,13 +99,13 @@ def parse(owner: str, meta: ObjectMeta, destinations: Destinations, secrets: Sec
             redirect=redirect,
             request_headers=request_headers,
             rewrite_host=read("upstream-vhost", checked_host, ""),
-            body_bytes_max=read("proxy-body-size", _size, 0),
+            body_bytes_max=read("proxy-body-size", _parse_size, 0),
             connect_timeout_s=read("proxy-connect-timeout", seconds, defaults.connect_timeout_s),
             read_timeout_s=read("proxy-read-timeout", seconds, defaults.read_timeout_s),
             send_timeout_s=read("proxy-send-timeout", seconds, defaults.send_timeout_s),
         ),
-        protocol=read("backend-protocol", _protocol, "https" if passes_tls else None),
-        rewrite_target=read("rewrite-target", _rewrite_target, ""),
+        protocol=read("backend-protocol", _parse_protocol, "https" if passes_tls else None),
+        rewrite_target=read("rewrite-target", _checked_rewrite_target, ""),
         use_regex=read("use-regex", boolean, default=False),
         app_root=read("app-root", str, ""),
         ssl_redirect=read("ssl-redirect", boolean, default=has_https_entry),
@@ -117,16 +117,16 @@ def parse(owner: str, meta: ObjectMeta, destinations: Destinations, secrets: Sec
     )
 
 
-def _size(text: str) -> int:
+def _parse_size(text: str) -> int:
     """Return the bytes of an nginx size, such as 512k or 8m."""
     return int(text.lower().rstrip("kmg")) << _SIZE_SHIFTS.get(text[-1].lower(), 0)
 
 
-def _protocol(text: str) -> BackendProtocol:
+def _parse_protocol(text: str) -> BackendProtocol:
     return _PROTOCOLS[text.upper()]
 
 
-def _rewrite_target(text: str) -> str:
+def _checked_rewrite_target(text: str) -> str:
     if text.count("$") > _GROUP_REFERENCES_MAX:
         raise Invalid(f"may refer to groups at most {_GROUP_REFERENCES_MAX} times")
     return text

@@ -86,14 +86,14 @@ def _optional_source_ranges(text: str) -> tuple[IPv4Network | IPv6Network, ...]:
 def _parse_basic_auth(read: Reader, namespace: str, secrets: Secrets) -> BasicAuth | None:
     """Return the realm and users of basic auth; None if the Ingress does not ask for it."""
     auth_type = read("auth-type", str, "")
-    reference = read("auth-secret", str, None)
-    if not auth_type and reference is None:
+    secret_ref = read("auth-secret", str, None)
+    if not auth_type and secret_ref is None:
         return None
-    if not auth_type or not reference:
+    if not auth_type or not secret_ref:
         raise values.invalid("auth-secret" if auth_type else "auth-type", "basic auth needs it")
-    name = reference.removeprefix(f"{namespace}/")
+    name = secret_ref.removeprefix(f"{namespace}/")
     if not re.fullmatch(r"[a-z0-9.-]{1,253}", name):
-        raise values.invalid("auth-secret", f"{reference!r} must name a Secret in this namespace")
+        raise values.invalid("auth-secret", f"{secret_ref!r} must name a Secret in this namespace")
     realm = read("auth-realm", str, "")
     secret_type = read("auth-secret-type", str, "auth-file")
     data = secrets(namespace, name)
@@ -113,14 +113,14 @@ def _parse_users(data: Mapping[str, bytes], secret_type: str, subject: str) -> d
     else:
         lines = data.get("auth", b"").splitlines()
     users: dict[bytes, bytes] = {}
-    for number, line in enumerate(lines, 1):
+    for line_number, line in enumerate(lines, 1):
         if line.strip() and not line.startswith(b"#"):
             user, _, rest = line.strip().partition(b":")
             hashed, _, _comment = rest.partition(b":")
             # The error quotes nothing from the Secret: it becomes an Event, whose readers may not
             # be allowed to read the Secret.
             if not passwords.is_supported(hashed):
-                cause = f"entry {number} must have a user and a hash: {passwords.FORMATS}"
+                cause = f"entry {line_number} must have a user and a hash: {passwords.FORMATS}"
                 raise Invalid(f"{subject} of auth-secret: {cause}", "InvalidSecret")
             users.setdefault(user, hashed)
     if not users:
@@ -136,12 +136,12 @@ def _parse_external_auth(read: Reader, destinations: Destinations) -> ExternalAu
         if read("auth-signin", str, ""):
             raise values.invalid("auth-signin", "it needs auth-url")
         return None
-    parameter = read("auth-signin-redirect-param", str, "rd")
+    return_parameter = read("auth-signin-redirect-param", str, "rd")
     signin = read("auth-signin", values.template, "")
     # The sign-in page needs the URL to return to. Add it, unless the user has.
-    if signin and not re.search(rf"[?&]{re.escape(parameter)}=[^&]", signin):
+    if signin and not re.search(rf"[?&]{re.escape(return_parameter)}=[^&]", signin):
         separator = "&" if "?" in signin else "?"
-        signin += f"{separator}{parameter}=$scheme://$http_host$escaped_request_uri"
+        signin += f"{separator}{return_parameter}=$scheme://$http_host$escaped_request_uri"
     redirect = read("auth-request-redirect", values.template, "$request_uri")
     headers = _REQUEST_HEADERS | {"x-auth-request-redirect": redirect}
     method = read("auth-method", str, "GET")
@@ -151,7 +151,7 @@ def _parse_external_auth(read: Reader, destinations: Destinations) -> ExternalAu
         method=method,
         signin=signin,
         request_headers=tuple(headers.items()),
-        response_headers=read("auth-response-headers", _header_names, ()),
+        response_headers=read("auth-response-headers", _parse_header_names, ()),
         always_sets_cookie=read("auth-always-set-cookie", values.boolean, default=False),
     )
 
@@ -178,11 +178,11 @@ def _parse_auth_url(text: str, destinations: Destinations) -> ExternalAuth:
     )
 
 
-def _header_names(text: str) -> tuple[str, ...]:
-    return tuple(map(_header_name, values.items(text)))
+def _parse_header_names(text: str) -> tuple[str, ...]:
+    return tuple(map(_checked_settable_header, values.items(text)))
 
 
-def _header_name(text: str) -> str:
+def _checked_settable_header(text: str) -> str:
     name = checked_header_name(text)
     if name.encode() in (*HOP_BY_HOP, b"host", b"content-type"):
         raise Invalid(f"the header {text} cannot be set")
@@ -199,6 +199,6 @@ def _parse_snippet(text: str) -> dict[str, str]:
         name, *value_alternatives = match.groups("")
         if name:  # otherwise it is a comment
             # At most one of the three quoting alternatives is not empty.
-            headers[_header_name(name)] = values.template("".join(value_alternatives))
+            headers[_checked_settable_header(name)] = values.template("".join(value_alternatives))
         position = match.end()
     return headers

@@ -24,7 +24,7 @@ from .listeners import ListenerState, attach, model_of, validate
 from .objects import CONTROLLER, GROUP, GatewaySpec, Object
 from .references import Cluster, Invalid, Problem, errors_as_invalid
 from .rules import Route
-from .specs import parse
+from .specs import convert_spec
 from .status import condition
 
 FEATURES: Final = (
@@ -109,7 +109,7 @@ def compile_gateway(
     """Compile a Gateway with the routes that name it as a parent."""
     try:
         with errors_as_invalid():  # even an unexpected exception only fails this one Gateway
-            return _compile(gateway, gateway_class, routes, cluster)
+            return _compile_or_raise(gateway, gateway_class, routes, cluster)
     except Invalid as error:
         return Compiled(
             generation=gateway.metadata.generation,
@@ -121,12 +121,12 @@ def compile_gateway(
         )
 
 
-def _compile(
+def _compile_or_raise(
     gateway: Object, gateway_class: Object, routes: Iterable[Route], cluster: Cluster
 ) -> Compiled:
     meta = gateway.metadata
     try:
-        spec = parse(gateway.spec, GatewaySpec)
+        spec = convert_spec(gateway.spec, GatewaySpec)
         refused = class_problem(gateway_class) or _unsupported_feature(spec)
     except Invalid as error:
         spec = GatewaySpec()
@@ -184,8 +184,7 @@ def _unsupported_feature(spec: GatewaySpec) -> Problem | None:
 
 def _parent_status(route: Route, ref: Json, refused: Problem | None) -> Json:
     """Return one entry of a route's `status.parents`; `refused` is why it did not attach."""
-    # `invalid` has an error for each dropped rule. A route `is_valid` if any rule remains.
-    rule_errors = "; ".join(route.invalid)
+    rule_errors = "; ".join(route.rule_errors)
     if refused is None and not route.is_valid:
         refused = Problem("UnsupportedValue", rule_errors)
     unresolved = None
@@ -216,39 +215,42 @@ def gateway_status(compiled: Compiled, published: Published) -> Json:
             "ListenersNotValid", f"invalid listeners: {', '.join(invalid_listeners)}"
         )
         accepted = condition("Accepted", generation, partly_invalid, holds=True)
-    problem = None
+    not_programmed = None
     if not compiled.ports:
         cause = compiled.refused.message if compiled.refused else "no listener is ready"
-        problem = Problem("Invalid", cause)
+        not_programmed = Problem("Invalid", cause)
     elif not published.address:
-        problem = Problem("AddressNotAssigned", published.error or "waiting for the Service")
-    programmed = condition("Programmed", generation, problem)
-    if problem is None:
+        not_programmed = Problem("AddressNotAssigned", published.error or "waiting for the Service")
+    programmed = condition("Programmed", generation, not_programmed)
+    if not_programmed is None:
         programmed["message"] = published.summary
     addresses = [{"type": "IPAddress", "value": published.address}] if published.address else []
     return {
         "addresses": addresses,
         "conditions": [accepted, programmed],
         "listeners": [
-            _listener_status(listener, generation, problem, published)
+            _listener_status(listener, generation, not_programmed, published)
             for listener in compiled.listeners
         ],
     }
 
 
 def _listener_status(
-    listener: ListenerState, generation: int, gateway_problem: Problem | None, published: Published
+    listener: ListenerState,
+    generation: int,
+    gateway_not_programmed: Problem | None,
+    published: Published,
 ) -> Json:
     refused = listener.refused or listener.conflict
-    problem = None
     if bind_error := published.unbound.get(listener.spec.port):
         refused = refused or Problem("PortUnavailable", bind_error)
+    not_programmed = None
     if refused:
-        problem = Problem("Invalid", refused.message)
+        not_programmed = Problem("Invalid", refused.message)
     elif listener.unresolved and not listener.is_served:
-        problem = Problem("Invalid", listener.unresolved.message)
-    elif gateway_problem is not None:
-        problem = Problem("Pending", gateway_problem.message)
+        not_programmed = Problem("Invalid", listener.unresolved.message)
+    elif gateway_not_programmed is not None:
+        not_programmed = Problem("Pending", gateway_not_programmed.message)
     conflict = listener.conflict or Problem("NoConflicts", "")
     return {
         "name": listener.spec.name,
@@ -257,7 +259,7 @@ def _listener_status(
         "conditions": [
             condition("Accepted", generation, refused),
             condition("ResolvedRefs", generation, listener.unresolved),
-            condition("Programmed", generation, problem),
+            condition("Programmed", generation, not_programmed),
             condition("Conflicted", generation, conflict, holds=listener.conflict is not None),
         ],
     }

@@ -16,7 +16,8 @@ from typing import Final
 
 from pybernetes.api.networking_v1 import Ingress, IngressClass
 from pybernetes.contracts import ingress_annotations
-from pybernetes.contracts.ingress_annotations import CLASS, CONTROLLER, NGINX
+from pybernetes.contracts.ingress_annotations import CLASS as BUILTIN_CLASS
+from pybernetes.contracts.ingress_annotations import CONTROLLER, NGINX
 from pybernetes.contracts.ingress_ports import CONTROLLER_NAME
 from pybernetes.machinery import well_known
 
@@ -71,7 +72,7 @@ def is_managed(ingress: Ingress, classes: Collection[IngressClass]) -> bool:
         for ingress_class in classes:
             if ingress_class.metadata.name == name:
                 return ingress_class.spec.controller == CONTROLLER
-        return name == CLASS  # the built-in class works even without its IngressClass object
+        return name == BUILTIN_CLASS  # it works even without its IngressClass object
     default_controllers = {
         ingress_class.spec.controller
         for ingress_class in classes
@@ -118,9 +119,9 @@ def compile_ingress(
     try:
         # Any unexpected exception becomes Invalid, so that one Ingress cannot stop the proxy.
         with errors_as_invalid():
-            settings = _settings(ingress, destinations, secrets, problems)
+            settings = _parse_settings(ingress, destinations, secrets, problems)
             compiled = RuleBuilder(ingress, settings, destinations, problems).build()
-            certificates = tuple(_certificates(ingress, cluster, problems))
+            certificates = tuple(_load_certificates(ingress, cluster, problems))
     except Invalid as error:
         problems = [Problem("InternalError", f"{error}; its paths get 503")]
         settings = _closed_settings(ingress)
@@ -140,10 +141,13 @@ def parse_rule_owner(owner: str) -> tuple[str, str]:
     return namespace, name
 
 
-def _settings(
+def _parse_settings(
     ingress: Ingress, destinations: Destinations, secrets: Secrets, problems: list[Problem]
 ) -> Settings:
-    """Return an Ingress's settings, which close it if its annotations cannot be honoured."""
+    """Return an Ingress's settings. If its annotations cannot be honoured, they close it.
+
+    The reason for an invalid annotation is appended to `problems`.
+    """
     meta = ingress.metadata
     owner = format_rule_owner(meta.namespace, meta.name)
     try:
@@ -173,10 +177,10 @@ def _closed_settings(ingress: Ingress) -> Settings:
     )
 
 
-def _certificates(
+def _load_certificates(
     ingress: Ingress, cluster: Cluster, problems: list[Problem]
 ) -> Iterator[tuple[str, Certificate]]:
-    """Yield each host of `spec.tls` with its certificate, and report unusable Secrets."""
+    """Yield each host of `spec.tls` with its certificate; add unusable Secrets to `problems`."""
     implied_hosts = hosts_of(ingress)
     for tls in ingress.spec.tls:
         if not tls.secret_name:
@@ -192,7 +196,9 @@ def _certificates(
 
 
 def merge(
-    ingresses: Iterable[Compiled], default: Certificate, cache: dict[str, Host] | None = None
+    ingresses: Iterable[Compiled],
+    default_certificate: Certificate,
+    cache: dict[str, Host] | None = None,
 ) -> tuple[tuple[Port, ...], dict[tuple[str, str], list[Problem]]]:
     """Return the HTTP and the HTTPS port, and the problems that Ingresses cause each other.
 
@@ -200,15 +206,17 @@ def merge(
     that have changed are combined again.
     """
     # An `age` consists of the creation time, the namespace and the name.
-    by_age = sorted(ingresses, key=lambda ingress: ingress.age)
+    oldest_first = sorted(ingresses, key=lambda ingress: ingress.age)
     problems_by_owner: dict[str, dict[Problem, None]] = {}  # the values are ordered sets
 
     def report(owner: str, reason: str, message: str) -> None:
         problems_by_owner.setdefault(owner, {})[Problem(reason, message)] = None
 
-    hosts, host_by_alias = ingress_hosts.combine(by_age, report, {} if cache is None else cache)
-    non_canaries = [ingress for ingress in by_age if not ingress.is_canary]
-    certificates = _merge_certificates(non_canaries, default, host_by_alias, report)
+    hosts, host_by_alias = ingress_hosts.combine(
+        oldest_first, report, {} if cache is None else cache
+    )
+    non_canaries = [ingress for ingress in oldest_first if not ingress.is_canary]
+    certificates = _merge_certificates(non_canaries, default_certificate, host_by_alias, report)
     http = Listener(hosts=tuple(host.over_http for host in hosts))
     https = Listener(
         hosts=tuple(host.over_https for host in hosts), certificates=tuple(certificates.items())
@@ -220,19 +228,22 @@ def merge(
     )
     problems = {
         (ingress.age.namespace, ingress.age.name): list(problems_by_owner[ingress.owner])
-        for ingress in by_age
+        for ingress in oldest_first
         if ingress.owner in problems_by_owner
     }
     return ports, problems
 
 
 def _merge_certificates(
-    by_age: list[Compiled], default: Certificate, host_by_alias: dict[str, str], report: Report
+    oldest_first: list[Compiled],
+    default_certificate: Certificate,
+    host_by_alias: dict[str, str],
+    report: Report,
 ) -> dict[str, Certificate]:
     """Return the certificate of each host and alias. In a conflict, the oldest Ingress wins."""
-    by_host = {DEFAULT_HOST: default}
+    by_host = {DEFAULT_HOST: default_certificate}
     owners: dict[str, str] = {}
-    for ingress in by_age:
+    for ingress in oldest_first:
         for host, certificate in ingress.certificates:
             if host not in owners:
                 owners[host] = ingress.owner
@@ -249,14 +260,16 @@ def _merge_certificates(
 
 
 def _passthrough_listeners(
-    by_age: list[Compiled], https: Listener, report: Report
+    oldest_first: list[Compiled], https: Listener, report: Report
 ) -> Iterator[Listener]:
     """Yield the listeners for ssl-passthrough, which only a host's oldest Ingress can enable."""
     # An unsupported annotation can restrict whole hosts. Passthrough would bypass their closing.
-    closed_hosts = {host for ingress in by_age if ingress.closes_hosts for host in ingress.hosts}
+    closed_hosts = {
+        host for ingress in oldest_first if ingress.closes_hosts for host in ingress.hosts
+    }
     hosts_of_older: set[str] = set()
     passthrough_owners: dict[str, str] = {}  # by host
-    for ingress in by_age:
+    for ingress in oldest_first:
         hosts = dict.fromkeys(entry.host for entry in ingress.entries)
         for host in hosts:
             if host in passthrough_owners:

@@ -101,8 +101,7 @@ class _PathKey(NamedTuple):
     path_type: str | None
 
 
-_RulePair = tuple[Rule, Rule]
-"""The rule for HTTP, and the rule for HTTPS."""
+_RulePair = tuple[Rule, Rule]  # for HTTP, and for HTTPS
 
 
 def to_https(rule: Rule) -> Rule:
@@ -113,27 +112,27 @@ def to_https(rule: Rule) -> Rule:
 
 
 def combine(
-    ingresses: Iterable[Compiled], report: Report, hosts: dict[str, "Host"]
+    ingresses: Iterable[Compiled], report: Report, cache: dict[str, "Host"]
 ) -> tuple[list[ServedHost], dict[str, str]]:
     """Return all hosts and aliases to serve, and the name of the host behind each alias.
 
-    `hosts` is a cache, which is updated. A host from the last call is kept if its inputs are equal.
+    `cache` is updated: a host from the last call is kept if its inputs are equal.
     """
     by_age = {ingress.age: ingress for ingress in ingresses}
     ordered = [by_age[age] for age in ingress_locations.in_nginx_order(by_age)]
-    current_hosts = _update_hosts(hosts, ordered, report)
+    current_hosts = _update_hosts(cache, ordered, report)
     for host in current_hosts:
         for owner, reason, message in host.problems:
             report(owner, reason, message)
     served = {host.name: host.served for host in current_hosts if host.served}
-    host_by_alias = _assign_aliases({name: hosts[name] for name in served}, report)
+    host_by_alias = _assign_aliases({name: cache[name] for name in served}, report)
     for alias, name in host_by_alias.items():
         http, https = served[name]
         served[alias] = ServedHost(replace(http, hostname=alias), replace(https, hostname=alias))
     return list(served.values()), host_by_alias
 
 
-class _HostInputs(NamedTuple):
+class _GroupedByHost(NamedTuple):
     """What the Ingresses contribute, grouped by host name."""
 
     ingresses_by_host: dict[str, list[Compiled]]
@@ -142,7 +141,9 @@ class _HostInputs(NamedTuple):
     """The canaries that name a host which no main Ingress has."""
 
 
-def _group_by_host(ingresses: list[Compiled], locations: dict[str, list[Location]]) -> _HostInputs:
+def _group_by_host(
+    ingresses: list[Compiled], locations: dict[str, list[Location]]
+) -> _GroupedByHost:
     ingresses_by_host: dict[str, list[Compiled]] = {}
     entries_by_host_and_owner: dict[tuple[str, str], list[Entry]] = {}
     orphan_canaries: list[Compiled] = []
@@ -156,7 +157,7 @@ def _group_by_host(ingresses: list[Compiled], locations: dict[str, list[Location
             names.append(DEFAULT_HOST)
         for name in dict.fromkeys(names):
             ingresses_by_host.setdefault(name, []).append(ingress)
-    return _HostInputs(ingresses_by_host, entries_by_host_and_owner, orphan_canaries)
+    return _GroupedByHost(ingresses_by_host, entries_by_host_and_owner, orphan_canaries)
 
 
 def _update_hosts(
@@ -164,9 +165,8 @@ def _update_hosts(
 ) -> list["Host"]:
     """Bring `hosts` up to date; return them in the order in which the Ingresses name them."""
     locations = ingress_locations.by_host([ingress.nginx_view for ingress in ingresses])
-    ingresses_by_host, entries_by_host_and_owner, orphan_canaries = _group_by_host(
-        ingresses, locations
-    )
+    grouped = _group_by_host(ingresses, locations)
+    ingresses_by_host, entries_by_host_and_owner, orphan_canaries = grouped
     for name in hosts.keys() - ingresses_by_host.keys():
         del hosts[name]
     protector_by_namespace = {
@@ -232,8 +232,8 @@ def _assign_aliases(served_hosts: dict[str, "Host"], report: Report) -> dict[str
     }
     for name, aliases in requested.items():
         for alias, owner in aliases.items():
-            # An alias that was not assigned is a host's own name, so it belongs to that host.
-            if host_by_alias.get(alias, alias) != name:
+            winner = host_by_alias.get(alias, alias)  # an unassigned alias is a host's own name
+            if winner != name:
                 report(owner, "Conflict", f"the server-alias {alias} belongs to another host")
     return host_by_alias
 
@@ -251,8 +251,7 @@ class Host:
         """Derive the host's settings from its Ingresses, which are in ingress-nginx's order."""
         self.name = name
         self.inputs = ingresses, locations  # the host is reused while these stay equal
-        self.problems: list[tuple[str, str, str]] = []
-        """The arguments for `Report`. They are kept because a cached host reports them again."""
+        self.problems: list[tuple[str, str, str]] = []  # for `Report`, also when the host is reused
         self.served: ServedHost | None = None
         """The result of `finish`; None if the host has nothing to serve."""
         self.aliases: dict[str, str] = {}
@@ -409,7 +408,7 @@ class Host:
             if entry.rank.tier == Tier.APP_ROOT:  # the app-root redirect precedes all locations
                 yield self._apply_host_settings(entry)
         canary_owners = {ingress.owner for ingress in self.ingresses if ingress.is_canary}
-        earlier: list[tuple[Location, Match]] = []
+        preceding: list[tuple[Location, Match]] = []
         for location, match in ingress_locations.in_match_order(self._locations):
             entry = _with_match(location.entry, match)
             if location.is_protected and entry.owner in canary_owners:
@@ -420,10 +419,10 @@ class Host:
                     self._report_forced_regex(location)
             if location.is_exact and match.path_type != "exact":
                 # As a regex, an exact path has lost its precedence over other locations.
-                self._report_if_shadowed(location.entry, _first_match(earlier, location.path))
-            earlier.append((location, match))
+                self._report_if_shadowed(location.entry, _first_match(preceding, location.path))
+            preceding.append((location, match))
             yield self._apply_host_settings(entry)
-        if not earlier:  # the gateway treats a host as protected only if it has a location
+        if not preceding:  # the gateway recognizes a protected host by its locations
             yield Rule(owner=""), Rule(owner="")
 
     def _apply_host_settings(self, entry: Entry) -> _RulePair:

@@ -29,6 +29,8 @@ DEFAULT_HOST: Final = ""
 """The host of the rules that name none. It gets the requests for unknown hosts."""
 
 _ANY_PATH: Final = Match()
+_EXACT_ROOT: Final = "= /"
+"""nginx's notation for the exact path "/", as opposed to the prefix "/"."""
 
 
 class Entry(NamedTuple):
@@ -100,35 +102,37 @@ def by_host(ingresses: list[NginxView]) -> dict[str, list[Location]]:
     """
     # Each host starts with the root of its oldest Ingress. The default host takes its root only
     # from an Ingress that has no rules, just a default backend.
-    hosts: dict[str, list[Location]] = {}
+    locations_by_host: dict[str, list[Location]] = {}
     for ingress in ingresses:
         if ingress.is_canary:
             continue
         for root in ingress.roots:
             if root.entry.host != DEFAULT_HOST or not ingress.has_rules:
-                hosts.setdefault(root.entry.host, [root])
+                locations_by_host.setdefault(root.entry.host, [root])
 
     # Then the paths are added. An exact path and a prefix of the same text do not conflict, and the
     # oldest prefix "/" replaces the root.
     oldest_by_path: dict[tuple[str, str], Location] = {}  # by host and path
-    if DEFAULT_HOST in hosts:  # no rule replaces the default backend of an Ingress without rules
-        oldest_by_path[DEFAULT_HOST, "/"] = hosts[DEFAULT_HOST][0]
+    if (
+        DEFAULT_HOST in locations_by_host
+    ):  # no rule replaces the default backend of an Ingress without rules
+        oldest_by_path[DEFAULT_HOST, "/"] = locations_by_host[DEFAULT_HOST][0]
     for location in _non_canary_locations(ingresses):
-        host = location.entry.host if location.entry.host in hosts else DEFAULT_HOST
-        locations = hosts.setdefault(host, [_NOT_FOUND])
+        host = location.entry.host if location.entry.host in locations_by_host else DEFAULT_HOST
+        locations = locations_by_host.setdefault(host, [_NOT_FOUND])
         if location.path != "/":
             oldest = oldest_by_path.setdefault((host, location.path), location)
             if oldest is location or oldest.is_exact != location.is_exact:
                 locations.append(location)
         elif location.is_exact:
-            oldest = oldest_by_path.setdefault((host, "= /"), location)  # nginx's notation
+            oldest = oldest_by_path.setdefault((host, _EXACT_ROOT), location)
             if oldest is location or location.enables_regex:
                 locations.append(location)
         else:
             oldest = oldest_by_path.setdefault((host, "/"), location)
             if oldest is location:
                 locations[0] = location
-    return hosts
+    return locations_by_host
 
 
 def _non_canary_locations(ingresses: list[NginxView]) -> Iterator[Location]:
@@ -136,12 +140,12 @@ def _non_canary_locations(ingresses: list[NginxView]) -> Iterator[Location]:
 
     The oldest Ingress that names a Service decides whether it is one.
     """
-    is_canary: dict[Backend, bool] = {}
+    is_canary_backend: dict[Backend, bool] = {}
     for ingress in ingresses:
         for backend in ingress.backends:
-            is_canary.setdefault(backend, ingress.is_canary)
+            is_canary_backend.setdefault(backend, ingress.is_canary)
         for location in ingress.locations:
-            if location.backend is not None and not is_canary[location.backend]:
+            if location.backend is not None and not is_canary_backend[location.backend]:
                 yield location
 
 

@@ -73,7 +73,7 @@ class RuleBuilder:
         self._tls_hosts = {host for tls in ingress.spec.tls for host in tls.hosts or self._hosts}
         self._entries: list[Entry] = []
         self._locations: list[Location] = []
-        self._roots: list[Location] = []
+        self._root_locations: list[Location] = []
         """For each host, the location for requests that match no path."""
         self._regex_count = 0
 
@@ -85,10 +85,10 @@ class RuleBuilder:
             self._add_www_redirects()
         if settings.app_root:
             self._add_app_root_redirects()
-        for rule in ingress.spec.rules:
-            if rule.http:
-                for path in rule.http.paths:
-                    self._add_path(rule.host, path)
+        for host_spec in ingress.spec.rules:
+            if host_spec.http:
+                for path in host_spec.http.paths:
+                    self._add_path(host_spec.host, path)
         self._add_default_backend()
         compiled = Compiled(
             owner=settings.template.owner,
@@ -125,14 +125,14 @@ class RuleBuilder:
                 redirect=Redirect(path=PathChange(kind="full", value=self._settings.app_root)),
                 policy=None,
             )
-            self._entries.append(self._entry(host, Rank(Tier.APP_ROOT), rule))
+            self._entries.append(self._build_entry(host, Rank(Tier.APP_ROOT), rule))
 
     def _add_path(self, host: str, path: HTTPIngressPath) -> None:
         """Add the entry and the location for one path of the spec."""
         settings = self._settings
-        is_regex = ingress_paths.is_regex(path, settings)
-        is_valid_regex = self._check_as_regex(path, is_regex=is_regex)
-        is_usable = is_valid_regex or not is_regex
+        is_meant_as_regex = ingress_paths.is_regex(path, settings)
+        is_valid_regex = self._check_as_regex(path, is_meant_as_regex=is_meant_as_regex)
+        is_usable = is_valid_regex or not is_meant_as_regex
         if is_usable:
             match, rewrite = ingress_paths.match_and_rewrite(path, settings)
             rule = self._forwarding_rule(path.backend, path.path)
@@ -146,7 +146,7 @@ class RuleBuilder:
             if template.is_protected and not status:
                 status = 503
             rule = replace(template, match=ingress_paths.stem(path.path), status=status)
-        entry = self._entry(host, ingress_paths.rank(path), rule, path)
+        entry = self._build_entry(host, ingress_paths.rank(path), rule, path)
         if is_usable or rule.status:
             self._entries.append(entry)
         path_text = path.path or "/"
@@ -160,20 +160,20 @@ class RuleBuilder:
         )
         self._locations.append(location)
 
-    def _check_as_regex(self, path: HTTPIngressPath, *, is_regex: bool) -> bool:
+    def _check_as_regex(self, path: HTTPIngressPath, *, is_meant_as_regex: bool) -> bool:
         """Return whether a path is valid as a regex. If it is meant as one, report why it is not.
 
         Literal paths are checked too: they become regexes if another Ingress of their host says so.
         """
-        if not is_regex and ingress_paths.is_plain(path.path):  # it is certainly a valid regex
-            return True
+        if not is_meant_as_regex and ingress_paths.is_plain(path.path):
+            return True  # it is certainly a valid regex
         self._regex_count += 1
         try:
             if self._regex_count > REGEXES_MAX:
                 raise Invalid(TOO_MANY_REGEXES)
             checked_regex(f"(?i){path.path}")
         except Invalid as error:
-            if is_regex:
+            if is_meant_as_regex:
                 self._problems.append(Problem("InvalidPath", f"path {path.path!r}: {error}"))
             return False
         return True
@@ -187,12 +187,14 @@ class RuleBuilder:
             rule = replace(rule, invalid_status=404)  # the status for a target without a Service
         else:
             for host in dict.fromkeys((*self._hosts, DEFAULT_HOST)):
-                self._entries.append(self._entry(host, rank, rule))
+                self._entries.append(self._build_entry(host, rank, rule))
         enables_regex = bool(spec.rules) and self._settings.enables_regex("/")
         for host in self._hosts:
-            self._roots.append(Location(self._entry(host, rank, rule), enables_regex=enables_regex))
+            self._root_locations.append(
+                Location(self._build_entry(host, rank, rule), enables_regex=enables_regex)
+            )
 
-    def _entry(
+    def _build_entry(
         self, host: str, rank: Rank, rule: Rule, path: HTTPIngressPath | None = None
     ) -> Entry:
         """Return an entry that has `rule` for HTTPS, and a rule derived from it for HTTP."""
@@ -215,9 +217,7 @@ class RuleBuilder:
         return replace(template, targets=(target,), policy=policy)
 
     def _resolve_backend(self, backend: IngressBackend | None) -> Target:
-        """Return a backend's target, whose `service` is None if the backend is missing or
-        invalid.
-        """
+        """Return a backend's target. A missing or invalid backend has no `service`."""
         if backend is None or self._destinations is None:
             return Target(service=None)
         backend_key = _backend_key(self._ingress, backend)
@@ -240,7 +240,7 @@ class RuleBuilder:
             is_canary=is_annotation_true(ingress, "canary"),
             backends=tuple(backend for backend in backends if backend is not None),
             locations=tuple(self._locations),
-            roots=tuple(self._roots),
+            roots=tuple(self._root_locations),
             has_rules=bool(ingress.spec.rules),
         )
 

@@ -21,7 +21,7 @@ from .references import Cluster, Invalid, Problem, covers
 from .rules import Route
 from .specs import require_grant
 
-_KINDS: Final[Mapping[str, tuple[str, ...]]] = {
+_ROUTE_KINDS_BY_PROTOCOL: Final[Mapping[str, tuple[str, ...]]] = {
     "HTTP": ("HTTPRoute", "GRPCRoute"),
     "HTTPS": ("HTTPRoute", "GRPCRoute"),
     "TLS": ("TLSRoute",),
@@ -71,16 +71,16 @@ def validate(
     accepted = [listener for listener in listeners if listener.refused is None]
     for listener in accepted:
         spec = listener.spec
-        others = [
+        on_same_port = [
             other.spec
             for other in accepted
             if other is not listener and other.spec.port == spec.port
         ]
-        is_plain = spec.protocol == "HTTP"
-        if any((other.protocol == "HTTP") != is_plain for other in others):
+        is_plain_http = spec.protocol == "HTTP"
+        if any((other.protocol == "HTTP") != is_plain_http for other in on_same_port):
             text = f"port {spec.port} has listeners with and without TLS"
             listener.conflict = Problem("ProtocolConflict", text)
-        elif any(other.hostname == spec.hostname for other in others):
+        elif any(other.hostname == spec.hostname for other in on_same_port):
             text = f"port {spec.port} has another listener with this hostname"
             listener.conflict = Problem("HostnameConflict", text)
     return listeners
@@ -88,9 +88,11 @@ def validate(
 
 def _validate_listener(gateway: Object, spec: ListenerSpec, cluster: Cluster) -> ListenerState:
     listener = ListenerState(spec)
-    supported = _KINDS.get(spec.protocol)
+    supported = _ROUTE_KINDS_BY_PROTOCOL.get(spec.protocol)
     if supported is None:
-        text = f"protocol {spec.protocol} is not supported, only {', '.join(_KINDS)}"
+        text = (
+            f"protocol {spec.protocol} is not supported, only {', '.join(_ROUTE_KINDS_BY_PROTOCOL)}"
+        )
         listener.refused = Problem("UnsupportedProtocol", text)
         return listener
     requested = [(route_kind.group, route_kind.kind) for route_kind in spec.allowed_routes.kinds]
@@ -155,7 +157,11 @@ def attach(
     ]
     if not selected:
         return Problem("NoMatchingParent", "the Gateway has no such listener")
-    allowing = [listener for listener in selected if _allows(listener, route, gateway, cluster)]
+    allowing = [
+        listener
+        for listener in selected
+        if _check_allowed_routes(listener, route, gateway, cluster)
+    ]
     if not allowing:
         _, namespace, _ = route.key
         text = f"no listener allows a {route.kind} from namespace {namespace}"
@@ -171,7 +177,9 @@ def attach(
     return None
 
 
-def _allows(listener: ListenerState, route: Route, gateway: Object, cluster: Cluster) -> bool:
+def _check_allowed_routes(
+    listener: ListenerState, route: Route, gateway: Object, cluster: Cluster
+) -> bool:
     """Return whether the listener's `allowedRoutes` admits a route.
 
     If its namespace selector turns out to be invalid, this also sets `listener.refused`.
@@ -181,8 +189,8 @@ def _allows(listener: ListenerState, route: Route, gateway: Object, cluster: Clu
     if route.kind not in listener.kinds:
         return False
     if allowed.source != "Selector":  # `source` is the API's field `from`
-        is_same = namespace == gateway.metadata.namespace
-        return allowed.source == "All" or (allowed.source == "Same" and is_same)
+        is_same_namespace = namespace == gateway.metadata.namespace
+        return allowed.source == "All" or (allowed.source == "Same" and is_same_namespace)
     try:
         selector = labels.from_label_selector(allowed.selector)
     except errors.BadRequest as error:
@@ -202,7 +210,7 @@ def _intersection(listener_hostname: str, hostnames: Sequence[str]) -> Iterator[
 
 def model_of(listener: ListenerState) -> Listener:
     """Convert a listener and its routes to the gateway's routing model."""
-    ranked: dict[str, list[tuple[Rank, Rule]]] = {}
+    ranked_rules_by_host: dict[str, list[tuple[Rank, Rule]]] = {}
     tls_targets: dict[str, tuple[Target, ...]] = {}
     for route, hostnames in listener.routes.values():
         for hostname in hostnames:
@@ -210,9 +218,9 @@ def model_of(listener: ListenerState) -> Listener:
                 targets = tuple(target for _, rule in route.rules for target in rule.targets)
                 tls_targets.setdefault(hostname, targets)
             else:
-                ranked.setdefault(hostname, []).extend(route.rules)
+                ranked_rules_by_host.setdefault(hostname, []).extend(route.rules)
     hosts = []
-    for hostname, rules in ranked.items():
+    for hostname, rules in ranked_rules_by_host.items():
         # A rank is the precedence of a rule's match, and the lowest is tried first. Among equal
         # ranks, the oldest route and its first rule stay in front.
         rules.sort(key=lambda rank_and_rule: rank_and_rule[0])

@@ -1,7 +1,6 @@
 """Compiles the matches of HTTPRoutes and GRPCRoutes, and ranks them by Gateway API's precedence.
 
-A `tree` is the JSON of one item of a rule's `matches`. `checked_path` and `checked_regex` return a
-valid path or pattern, and raise Invalid for any other.
+`checked_path` and `checked_regex` return a valid path or pattern, and raise Invalid for any other.
 """
 
 import re
@@ -11,7 +10,7 @@ from typing import Final, Literal
 from ..gateway.model import Match, ValueMatch
 from .objects import GrpcMatch, HttpMatch, NameValueMatch
 from .references import Invalid, checked_path, checked_regex
-from .specs import parse
+from .specs import convert_spec
 
 Rank = tuple[int, ...]
 """The sort key of a match: lower ranks are tried first, so lengths and counts are negated."""
@@ -28,9 +27,9 @@ def checked_header_name(name: str) -> str:
     return name.lower()
 
 
-def http_match(tree: object) -> tuple[Rank, Match]:
+def http_match(match_json: object) -> tuple[Rank, Match]:
     """Compile a match of an HTTPRoute. Raises Invalid."""
-    spec = parse(tree, HttpMatch)
+    spec = convert_spec(match_json, HttpMatch)
     headers = _header_matches(spec.headers)
     query = _value_matches((parameter.name, parameter) for parameter in spec.query_params)
     path = spec.path.value
@@ -59,9 +58,9 @@ def http_match(tree: object) -> tuple[Rank, Match]:
     return (kind, -len(path), -method_count, -len(headers), -len(query)), match
 
 
-def grpc_match(tree: object) -> tuple[Rank, Match]:
+def grpc_match(match_json: object) -> tuple[Rank, Match]:
     """Compile a match of a GRPCRoute. Raises Invalid."""
-    spec = parse(tree, GrpcMatch)
+    spec = convert_spec(match_json, GrpcMatch)
     service = spec.method.service
     method = spec.method.method
     headers = _header_matches(spec.headers)

@@ -44,17 +44,17 @@ def cors(read: Reader) -> Cors | None:
     if not read("enable-cors", values.boolean, default=False):
         return None
 
-    def names(text: str) -> str:
+    def parse_names(text: str) -> str:
         return checked_names(values.items(text))
 
-    def origins(text: str) -> tuple[str, ...]:
+    def parse_origins(text: str) -> tuple[str, ...]:
         return tuple(checked_origin(origin.removesuffix("/")) for origin in values.items(text))
 
     return Cors(
-        origins=read("cors-allow-origin", origins, ("*",)),
-        methods=read("cors-allow-methods", names, _CORS_METHODS),
-        headers=read("cors-allow-headers", names, _CORS_HEADERS),
-        exposed_headers=read("cors-expose-headers", names, ""),
+        origins=read("cors-allow-origin", parse_origins, ("*",)),
+        methods=read("cors-allow-methods", parse_names, _CORS_METHODS),
+        headers=read("cors-allow-headers", parse_names, _CORS_HEADERS),
+        exposed_headers=read("cors-expose-headers", parse_names, ""),
         allows_credentials=read("cors-allow-credentials", values.boolean, default=True),
         max_age_s=read("cors-max-age", values.seconds, _CORS_MAX_AGE_S),
         is_nginx=True,

@@ -57,7 +57,7 @@ from .references import (
     errors_as_invalid,
     service_port,
 )
-from .specs import parse, require_grant
+from .specs import convert_spec, require_grant
 
 _HEADER_FILTERS: Final = ("RequestHeaderModifier", "ResponseHeaderModifier")
 _FILTERS: Final = (*_HEADER_FILTERS, "RequestRedirect", "URLRewrite", "RequestMirror", "CORS")
@@ -92,7 +92,7 @@ class Route:
     parents: tuple[Parent, ...]
     hostnames: tuple[str, ...] = ()
     rules: tuple[tuple[Rank, Rule], ...] = ()
-    invalid: tuple[str, ...] = ()
+    rule_errors: tuple[str, ...] = ()
     """The error of each rule that is not served."""
     is_valid: bool = False
     """Whether any rule is served."""
@@ -112,33 +112,35 @@ def compile_route(route: Object, cluster: Cluster) -> Route:
     through to another rule.
     """
     meta = route.metadata
-    base = Route(
+    route_without_rules = Route(
         kind=route.kind, age=age(meta), generation=meta.generation, parents=tuple(_parents(route))
     )
     try:
         with errors_as_invalid():
-            spec = parse(route.spec, RouteSpec)
+            spec = convert_spec(route.spec, RouteSpec)
     except Invalid as error:
-        return replace(base, invalid=(f"spec: {error}",))
+        return replace(route_without_rules, rule_errors=(f"spec: {error}",))
     compiler = _RuleCompiler(route, cluster)
     rules: list[tuple[Rank, Rule]] = []
-    invalid: list[str] = []
-    for index, tree in enumerate(spec.rules):
+    rule_errors: list[str] = []
+    for index, rule_json in enumerate(spec.rules):
         matches: list[tuple[Rank, Match]] = []
         try:
             with errors_as_invalid():
-                compiler.add_matches(tree, matches)
-                rule = compiler.compile(parse(tree, RuleSpec), [match for _, match in matches])
+                compiler.add_matches(rule_json, matches)
+                rule = compiler.compile(
+                    convert_spec(rule_json, RuleSpec), [match for _, match in matches]
+                )
         except Invalid as error:
-            invalid.append(f"spec.rules[{index}]: {error}")
+            rule_errors.append(f"spec.rules[{index}]: {error}")
             rule = Rule(owner=compiler.owner, status=500)
         rules += ((rank, replace(rule, match=match)) for rank, match in matches)
     return replace(
-        base,
+        route_without_rules,
         hostnames=tuple(hostname.lower() for hostname in spec.hostnames),
         rules=tuple(rules),
-        invalid=tuple(invalid),
-        is_valid=not invalid or len(invalid) < len(spec.rules),
+        rule_errors=tuple(rule_errors),
+        is_valid=not rule_errors or len(rule_errors) < len(spec.rules),
         unresolved=tuple(dict.fromkeys(compiler.unresolved)),
     )
 
@@ -151,7 +153,7 @@ def _parents(route: Object) -> Iterator[Parent]:
     for tree in trees:
         # An invalid reference names no Gateway, so no controller reports a status for it.
         with suppress(Invalid):
-            ref = parse(tree, ParentRef)
+            ref = convert_spec(tree, ParentRef)
             if (ref.group, ref.kind) == (GROUP, "Gateway"):
                 yield Parent((ref.namespace or route.metadata.namespace, ref.name), ref, tree)
 
@@ -167,25 +169,25 @@ class _RuleCompiler:
         self._is_grpc = route.kind == "GRPCRoute"
         self._regex_count = 0
 
-    def add_matches(self, rule: Json, matches: list[tuple[Rank, Match]]) -> None:
+    def add_matches(self, rule_json: Json, matches: list[tuple[Rank, Match]]) -> None:
         """Append a rule's valid matches to `matches`, then raise Invalid if any was invalid.
 
         The caller passes the list because it needs the valid matches even after an error. A rule
         without matches gets one that accepts every request.
         """
         errors: list[Invalid] = []
-        for tree in parse(rule.get("matches") or [{}], list[object]):
+        for match_json in convert_spec(rule_json.get("matches") or [{}], list[object]):
             try:
                 with errors_as_invalid():
-                    matches.append(self._compile_match(tree))
+                    matches.append(self._compile_match(match_json))
             except Invalid as error:
                 errors.append(error)
         if errors:
             raise errors[0]
 
-    def _compile_match(self, tree: object) -> tuple[Rank, Match]:
+    def _compile_match(self, match_json: object) -> tuple[Rank, Match]:
         """Compile one match, and count its regular expressions against the route's limit."""
-        rank, match = grpc_match(tree) if self._is_grpc else http_match(tree)
+        rank, match = grpc_match(match_json) if self._is_grpc else http_match(match_json)
         count = sum(condition.is_regex for condition in (*match.headers, *match.query))
         if match.path_type == "regex":
             count += 1
@@ -212,7 +214,7 @@ class _RuleCompiler:
         if spec.response_header_modifier is not None:
             return replace(rule, response_headers=_header_changes(spec.response_header_modifier))
         if spec.cors is not None:
-            return replace(rule, policy=Policy(cors=_cors(spec.cors)))
+            return replace(rule, policy=Policy(cors=_compile_cors(spec.cors)))
         if (rewrite := spec.url_rewrite) is not None:
             host = checked_host(rewrite.hostname)
             path = _path_change(rewrite.path, matches)
@@ -274,10 +276,10 @@ def _parse_filters(trees: Iterable[Json], supported: tuple[str, ...]) -> Iterato
         if tree.get("type") not in supported:
             supported_text = ", ".join(supported)
             raise Invalid(f"filter {tree.get('type')} is not supported here, only {supported_text}")
-        yield parse(tree, Filter)
+        yield convert_spec(tree, Filter)
 
 
-def _cors(spec: CorsFilter) -> Cors:
+def _compile_cors(spec: CorsFilter) -> Cors:
     methods = ["*"] if "*" in spec.allow_methods else spec.allow_methods
     headers = ["*"] if "*" in spec.allow_headers else spec.allow_headers
     return Cors(

@@ -11,7 +11,7 @@ from .references import Cluster, Invalid
 S = TypeVar("S")
 
 
-def parse(tree: object, type_: type[S]) -> S:
+def convert_spec(tree: object, type_: type[S]) -> S:
     """Return a part of a spec as its type. Raises Invalid, which names the field."""
     try:
         return msgspec.convert(tree, type_)
@@ -27,7 +27,7 @@ def require_grant(cluster: Cluster, source: Object, kind: str, namespace: str, n
     referrer = (GROUP, source.kind, source.metadata.namespace)
     for grant in cluster.grants(namespace):
         with suppress(Invalid):  # an invalid ReferenceGrant grants nothing
-            spec = parse(grant.spec, GrantSpec)
+            spec = convert_spec(grant.spec, GrantSpec)
             allows_source = any(  # `sources` is the grant's field `from`
                 (entry.group, entry.kind, entry.namespace) == referrer for entry in spec.sources
             )

@@ -39,13 +39,13 @@ def condition(type_: str, generation: int, problem: Problem | None, *, holds: bo
 
 def status_patch(current: Json, desired: Json, now: datetime) -> Json:
     """Return the fields of a Gateway's or GatewayClass's status that have to change."""
-    merged = _with_conditions(desired, current, now)
+    merged = _merge_conditions(desired, current, now)
     if "listeners" in desired:
         old_listeners = {
             listener.get("name"): listener for listener in _entries(current, "listeners")
         }
         merged["listeners"] = [
-            _with_conditions(listener, old_listeners.get(listener["name"], {}), now)
+            _merge_conditions(listener, old_listeners.get(listener["name"], {}), now)
             for listener in desired["listeners"]
         ]
     return {name: value for name, value in merged.items() if value != current.get(name, [])}
@@ -62,12 +62,12 @@ def parents_patch(current: Json, desired: Iterable[Json], now: datetime) -> Json
         same_parent = (entry for entry in unmerged if entry["parentRef"] == old.get("parentRef"))
         if new := next(same_parent, None):
             unmerged.remove(new)
-            parents.append(_with_conditions(new, old, now))
-    parents += (_with_conditions(entry, {}, now) for entry in unmerged)
+            parents.append(_merge_conditions(new, old, now))
+    parents += (_merge_conditions(entry, {}, now) for entry in unmerged)
     return {} if parents == current.get("parents", []) else {"parents": parents}
 
 
-def _with_conditions(new: Json, old: Json, now: datetime) -> Json:
+def _merge_conditions(new: Json, old: Json, now: datetime) -> Json:
     """Set the conditions' transition times, and keep conditions of other controllers' types."""
     old_conditions = _entries(old, "conditions")
     transition_times = {

@@ -125,4 +125,4 @@ def test_session_affinity_table_is_bounded() -> None:
     world = Harness(A, B, affinity_s=60)
     for number in range(module.CLIENTS_MAX + 10):
         world.balancer.pick(f"client-{number}", 0.0)
-    assert len(world.balancer._clients) == module.CLIENTS_MAX
+    assert len(world.balancer._affinities) == module.CLIENTS_MAX

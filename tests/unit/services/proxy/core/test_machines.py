@@ -9,7 +9,7 @@ import pytest
 from pybernetes.api.core_v1 import Node
 from pybernetes.contracts import node_agents
 from pybernetes.services.proxy.core import machines
-from pybernetes.services.proxy.core.machines import Path, Plan, Site, TunnelEnd
+from pybernetes.services.proxy.core.machines import Peer, Plan, Site, TunnelEnd
 
 PODS = IPv4Network("10.244.0.0/16")
 ONE, TWO, THREE = (IPv4Network(f"10.244.{i}.0/24") for i in (1, 2, 3))
@@ -18,38 +18,38 @@ LAN = "192.0.2.0/24"
 OWN = Site("2026", "own", str(ONE), str(HERE), LAN)
 NEIGHBOR = Site("2026", "near", str(TWO), str(NEAR), LAN)
 REMOTE = Site("2026", "far", str(THREE), str(FAR), "198.51.100.0/24")
-ALL = Plan({TWO: Path(NEAR, False), THREE: Path(FAR, True)}, TunnelEnd(HERE, ONE[1]), {})
+ALL = Plan({TWO: Peer(NEAR, False), THREE: Peer(FAR, True)}, TunnelEnd(HERE, ONE[1]), {})
 
 
 def plan(*sites: Site) -> Plan:
-    return machines.plan(sites, PODS, {HERE, ONE[1]})
+    return machines.plan_routes(sites, PODS, {HERE, ONE[1]})
 
 
 def test_neighbors_are_routed_directly_and_others_through_vxlan() -> None:
     unroutable = (Site("", "a", "10.244.4.0/24", "", None), Site("", "b", "", str(FAR), None))
     assert plan(OWN, NEIGHBOR, REMOTE, *unroutable) == ALL
-    assert plan(OWN, NEIGHBOR) == Plan({TWO: Path(NEAR, False)}, None, {})
+    assert plan(OWN, NEIGHBOR) == Plan({TWO: Peer(NEAR, False)}, None, {})
 
 
 def test_both_machines_choose_the_same_path() -> None:
     views = (LAN, "192.0.2.0/25", "192.0.2.128/25", "0.0.0.0/0", "::/0", "nonsense", None)
     for local_view, remote_view in product(views, views):
-        sites = (OWN._replace(neighbors=local_view), NEIGHBOR._replace(neighbors=remote_view))
+        sites = (OWN._replace(direct_cidr=local_view), NEIGHBOR._replace(direct_cidr=remote_view))
         outbound = plan(*sites)
-        inbound = machines.plan(sites, PODS, {NEAR, TWO[1]})
+        inbound = machines.plan_routes(sites, PODS, {NEAR, TWO[1]})
         local_sees_remote = local_view in (LAN, "192.0.2.128/25", "0.0.0.0/0")
         remote_sees_local = remote_view in (LAN, "192.0.2.0/25", "0.0.0.0/0")
         is_tunneled = not (local_sees_remote and remote_sees_local) and None not in (
             local_view,
             remote_view,
         )
-        assert outbound.paths == {TWO: Path(NEAR, is_tunneled)}
-        assert inbound.paths == {ONE: Path(HERE, is_tunneled)}
+        assert outbound.peers == {TWO: Peer(NEAR, is_tunneled)}
+        assert inbound.peers == {ONE: Peer(HERE, is_tunneled)}
 
 
 def test_a_machine_without_a_node_routes_only_to_its_neighbors() -> None:
-    routing_plan = machines.plan([OWN, NEIGHBOR, REMOTE], PODS, {HERE})
-    assert routing_plan == Plan({TWO: Path(NEAR, False)}, None, {})
+    routing_plan = machines.plan_routes([OWN, NEIGHBOR, REMOTE], PODS, {HERE})
+    assert routing_plan == Plan({TWO: Peer(NEAR, False)}, None, {})
 
 
 @pytest.mark.parametrize(
@@ -106,11 +106,11 @@ def test_address_annotations_override_the_node_status() -> None:
 
 def test_a_worker_routes_gateway_addresses_to_a_live_control_plane_machine() -> None:
     address = IPv4Address("10.96.240.1")
-    paths = ALL.paths.values()
+    paths = ALL.peers.values()
 
-    def relays(*servers: IPv4Address) -> list[tuple[IPv4Network, Path]]:
+    def relays(*servers: IPv4Address) -> list[tuple[IPv4Network, Peer]]:
         return list(machines.relays([address], servers, paths, {HERE}))
 
-    assert relays(FAR) == [(IPv4Network(address), Path(FAR, True))]
+    assert relays(FAR) == [(IPv4Network(address), Peer(FAR, True))]
     assert relays(NEAR, FAR) in (relays(NEAR), relays(FAR))
     assert relays(HERE, FAR) == relays() == []

@@ -23,13 +23,13 @@ from pybernetes.linux.netlink import Netlink
 from pybernetes.rules import host_ports
 from pybernetes.services.proxy.core.balancer import Load
 from pybernetes.services.proxy.core.compiler import Compiler
-from pybernetes.services.proxy.core.nodes import MACHINES
+from pybernetes.services.proxy.core.nodes import NOT_SIMULATED
 from pybernetes.services.proxy.core.outliers import Outliers
 from pybernetes.services.proxy.core.table import Front
 from pybernetes.services.proxy.core.zone import Zone
 from pybernetes.services.proxy.relay.engine import Engine
 from pybernetes.services.proxy.relay.listeners import Listeners
-from pybernetes.services.proxy.sync.follower import Follower, machine, node_addresses
+from pybernetes.services.proxy.sync.follower import Follower, machine_ips, node_addresses
 from pybernetes.services.proxy.sync.syncs import Syncs
 from pybernetes.testing.ports import free_port
 from tests.support.objects import FakeObjects
@@ -74,7 +74,7 @@ async def running_follower(
                 progress,
                 Syncs(SystemClock()),
             )
-            nodes = informers.of(Node, label_selector=MACHINES)
+            nodes = informers.of(Node, label_selector=NOT_SIMULATED)
             informers.start()
             running = tasks.create_task(follower.run())
             await follower.synced.wait()
@@ -96,7 +96,9 @@ async def test_heartbeats_and_simulated_nodes_do_not_trigger_a_sync() -> None:
             for second in range(5):
                 heartbeat = f"2026-01-01T00:00:1{second}Z"
                 fake.put(Node, node("real", "127.0.0.2", heartbeat))
-                fake.put(Node, node(f"n{second}", "127.9.0.1", heartbeat, **{MACHINES[1:]: "yes"}))
+                fake.put(
+                    Node, node(f"n{second}", "127.9.0.1", heartbeat, **{NOT_SIMULATED[1:]: "yes"})
+                )
             await eventually(lambda: nodes.revision >= fake.store.revision)
             assert [*follower.left()] == []
             fake.put(Node, node("real", "127.0.0.3", "2026-01-01T00:00:20Z"))
@@ -178,7 +180,7 @@ def test_node_addresses_that_are_not_ipv4_are_ignored() -> None:
     nodes = msgspec.convert(
         [invalid, node("real", "127.0.0.2", "2026-01-01T00:00:00Z")], list[Node]
     )
-    assert (node_addresses(nodes), machine(nodes)) == ({"real": "127.0.0.2"}, ("127.0.0.1",))
+    assert (node_addresses(nodes), machine_ips(nodes)) == ({"real": "127.0.0.2"}, ("127.0.0.1",))
 
 
 @pytest.fixture
