@@ -32,7 +32,7 @@ from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.progress import Progress, serve_progress
 from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.run import DRAIN_GRACE_S
-from pybernetes.component.run import Service as Running
+from pybernetes.component.run import Service as RunningService
 from pybernetes.linux.rootless_network import RootlessNetwork, relocate_subnet
 
 from .boundaries import run_with_retries
@@ -94,68 +94,67 @@ class _Shared(NamedTuple):
     """The host's clock, for certificates and tokens."""
 
 
+class _PodParts(NamedTuple):
+    """The parts that run the node's pods."""
+
+    informer: Informer[Pod]
+    manager: PodManager
+    actions: PodActions
+    freezer: Freezer
+    gate: PolicyGate
+    tokens: Tokens
+    local_volumes: LocalVolumes
+    plugins: Plugins
+
+
 async def start(
     config: Config,
     tasks: asyncio.TaskGroup,
     resources: AsyncExitStack,
     extension: Extension | None = None,
-) -> Running:
+) -> RunningService:
     """Start the container runtime, the pod manager, the heartbeat and the kubelet API."""
     shared = await _open_shared(config, tasks, resources)
     config = shared.config
-    settings = shared.settings
     client = shared.client
-    informers = shared.informers
-    recorder = shared.recorder
     runtime = shared.runtime
-    clock = shared.clock
-
-    freezer = Freezer(runtime, config.data_dir)
-    freezer.thaw()  # the previous agent may have died while pods were frozen
-    pods = informers.of(Pod, field_selector=f"spec.nodeName={config.node_name}")
-    services = informers.of(Service)
-    local_volumes = LocalVolumes(client, informers, config, freezer)
-    sources = Sources(informers)
-    tokens = Tokens(client, shared.real_clock)
-    allocatable = allocatable_of(config, settings)
-    references = ReferenceReader(client, services, tokens, sources, allocatable)
-    gate = PolicyGate(config, runtime, client)
-    actions = _build_actions(shared, references, freezer, gate)
-    actions = _with_simulator(actions, client, informers, pods)
-    manager = PodManager(pods, actions, client, clock, tasks, extension)
-    _follow_dependencies(actions, sources, client, informers, manager.on_dependency_change)
-    drivers = actions.volumes.drivers
-    plugins = Plugins(config, {csi.TYPE: drivers, dra.TYPE: actions.devices.drivers})
+    pod_parts = _build_pod_parts(shared, tasks, extension)
+    manager = pod_parts.manager
+    actions = pod_parts.actions
 
     await runtime.start(manager.on_change)
     # `enforce_size` limits the cgroup of all pods; its annotation says what it cannot enforce.
     annotations = {**shared.credentials.annotations(), **await enforce_size(shared.groups, runtime)}
     server = RpcServer(config.listen, shared.credentials.serving)
     serve_progress(client.progress, server)
-    statistics = Statistics(config, runtime, shared.groups, manager.pods, clock, manager.observed)
+    statistics = _build_statistics(shared, manager)
     evictions = _build_evictions(shared, statistics, manager)
     # The manager calls `host` for the state of the node when it admits a pod.
     manager.host = partial(evictions.host, supports_strict_groups=runtime.supports_strict_groups)
-    stop_serving = await _serve_api(shared, actions, manager, statistics, evictions, server, tasks)
+    stop_serving = await serve(
+        settings=shared.settings,
+        actions=actions,
+        pods=manager,
+        statistics=statistics,
+        evictions=evictions,
+        credentials=shared.credentials,
+        rpc=server,
+        client=client,
+        clock=shared.real_clock,
+        tasks=tasks,
+    )
 
-    informers.start()
-    _keep_running(tasks, "runtime-events", runtime.run_events)
-    tasks.create_task(recorder.run(), name="events")
-    tasks.create_task(manager.run(), name="pods")
-    read_manifests = partial(follow_static, config, settings, manager.follow_static)
-    _keep_running(tasks, "static-pods", read_manifests)
-    tasks.create_task(local_volumes.run(), name="local-volumes")
-    _keep_running(tasks, "plugins", plugins.run)
-    tasks.create_task(actions.devices.run(), name="devices")
-    tasks.create_task(drivers.run(informers), name="csi-limits")
+    shared.informers.start()
+    _start_pod_tasks(shared, pod_parts, tasks)
 
     host_ports = HostPorts(manager.pods, actions.addresses, shares_network=runtime.shares_network)
     if extension is not None:
         host_ports.fixed = extension.host_ports
-        tasks.create_task(extension.run(pods, MirrorReporter(actions, client)), name="extension")
-    heartbeat = Heartbeat(client, config, settings, runtime, clock, recorder, host_ports, evictions)
-    _connect_heartbeat(heartbeat, manager, actions, gate, tokens, annotations, informers)
-    freezer.pods = manager.pods
+        reporter = MirrorReporter(actions, client)
+        tasks.create_task(extension.run(pod_parts.informer, reporter), name="extension")
+    heartbeat = _build_heartbeat(shared, host_ports, evictions)
+    _connect_heartbeat(heartbeat, pod_parts, annotations=annotations, informers=shared.informers)
+    pod_parts.freezer.pods = manager.pods
     tasks.create_task(evictions.run(), name="evictions")
     _keep_running(tasks, "cgroups", partial(shared.groups.run, manager.pods))
     tasks.create_task(heartbeat.run(), name="heartbeat")
@@ -163,7 +162,8 @@ async def start(
         renew_certs, shared.credentials, config, client, shared.channel, shared.real_clock
     )
     _keep_running(tasks, "certificates", rotate_certificates)
-    return _service_handle(Shutdown(config, settings, manager, heartbeat, recorder), stop_serving)
+    shutdown = Shutdown(config, shared.settings, manager, heartbeat, shared.recorder)
+    return _service_handle(shutdown, stop_serving)
 
 
 async def _open_shared(
@@ -219,6 +219,42 @@ def _with_rootless_ranges(config: Config) -> Config:
     )
 
 
+def _build_pod_parts(
+    shared: _Shared, tasks: asyncio.TaskGroup, extension: Extension | None
+) -> _PodParts:
+    """Build and connect the parts that run pods, and thaw the pods that were left frozen."""
+    config = shared.config
+    client = shared.client
+    informers = shared.informers
+    freezer = Freezer(shared.runtime, config.data_dir)
+    freezer.thaw()  # the previous agent may have died while pods were frozen
+    pods = informers.of(Pod, field_selector=f"spec.nodeName={config.node_name}")
+    services = informers.of(Service)
+    local_volumes = LocalVolumes(client, informers, config, freezer)
+    sources = Sources(informers)
+    tokens = Tokens(client, shared.real_clock)
+    allocatable = allocatable_of(config, shared.settings)
+    references = ReferenceReader(client, services, tokens, sources, allocatable)
+    gate = PolicyGate(config, shared.runtime, client)
+    actions = _build_actions(shared, references, freezer, gate)
+    actions = _with_simulator(actions, client, informers, pods)
+    manager = PodManager(pods, actions, client, shared.clock, tasks, extension)
+    _connect_dependencies(actions, sources, client, informers, manager.on_dependency_change)
+    plugins = Plugins(
+        config, {csi.TYPE: actions.volumes.drivers, dra.TYPE: actions.devices.drivers}
+    )
+    return _PodParts(
+        informer=pods,
+        manager=manager,
+        actions=actions,
+        freezer=freezer,
+        gate=gate,
+        tokens=tokens,
+        local_volumes=local_volumes,
+        plugins=plugins,
+    )
+
+
 def _build_actions(
     shared: _Shared, references: ReferenceReader, freezer: Freezer, gate: PolicyGate
 ) -> PodActions:
@@ -240,6 +276,12 @@ def _build_actions(
     )
 
 
+def _build_statistics(shared: _Shared, manager: PodManager) -> Statistics:
+    return Statistics(
+        shared.config, shared.runtime, shared.groups, manager.pods, shared.clock, manager.observed
+    )
+
+
 def _build_evictions(shared: _Shared, statistics: Statistics, manager: PodManager) -> Evictions:
     return Evictions(
         config=shared.config,
@@ -252,28 +294,31 @@ def _build_evictions(shared: _Shared, statistics: Statistics, manager: PodManage
     )
 
 
-async def _serve_api(
-    shared: _Shared,
-    actions: PodActions,
-    manager: PodManager,
-    statistics: Statistics,
-    evictions: Evictions,
-    server: RpcServer,
-    tasks: asyncio.TaskGroup,
-) -> Drain:
-    """Start the kubelet API; return the function that drains it."""
-    return await serve(
-        settings=shared.settings,
-        actions=actions,
-        pods=manager,
-        statistics=statistics,
-        evictions=evictions,
-        credentials=shared.credentials,
-        rpc=server,
+def _build_heartbeat(shared: _Shared, host_ports: HostPorts, evictions: Evictions) -> Heartbeat:
+    return Heartbeat(
         client=shared.client,
-        clock=shared.real_clock,
-        tasks=tasks,
+        config=shared.config,
+        settings=shared.settings,
+        runtime=shared.runtime,
+        clock=shared.clock,
+        recorder=shared.recorder,
+        host_ports=host_ports,
+        evictions=evictions,
     )
+
+
+def _start_pod_tasks(shared: _Shared, pod_parts: _PodParts, tasks: asyncio.TaskGroup) -> None:
+    manager = pod_parts.manager
+    actions = pod_parts.actions
+    _keep_running(tasks, "runtime-events", shared.runtime.run_events)
+    tasks.create_task(shared.recorder.run(), name="events")
+    tasks.create_task(manager.run(), name="pods")
+    read_manifests = partial(follow_static, shared.config, shared.settings, manager.follow_static)
+    _keep_running(tasks, "static-pods", read_manifests)
+    tasks.create_task(pod_parts.local_volumes.run(), name="local-volumes")
+    _keep_running(tasks, "plugins", pod_parts.plugins.run)
+    tasks.create_task(actions.devices.run(), name="devices")
+    tasks.create_task(actions.volumes.drivers.run(shared.informers), name="csi-limits")
 
 
 def _keep_running(tasks: asyncio.TaskGroup, name: str, run: Callable[[], Awaitable[None]]) -> None:
@@ -300,7 +345,7 @@ def _with_simulator(
     return replace(actions, prober=prober, simulator=simulator)
 
 
-def _follow_dependencies(
+def _connect_dependencies(
     actions: PodActions,
     sources: Sources,
     client: ObjectsClient,
@@ -330,14 +375,15 @@ def _follow_dependencies(
 
 def _connect_heartbeat(
     heartbeat: Heartbeat,
-    manager: PodManager,
-    actions: PodActions,
-    gate: PolicyGate,
-    tokens: Tokens,
+    pod_parts: _PodParts,
     annotations: dict[str, str | None],
     informers: Informers,
 ) -> None:
     """Connect the heartbeat to the parts that contribute to the Node object or depend on it."""
+    manager = pod_parts.manager
+    actions = pod_parts.actions
+    gate = pod_parts.gate
+    tokens = pod_parts.tokens
 
     def refresh_tokens(node: Node) -> None:
         """Sync the pods that need new tokens, because an annotation of the Node asks for that."""
@@ -357,11 +403,11 @@ def _connect_heartbeat(
     devices.plugins.on_capacity = heartbeat.poke
 
 
-def _service_handle(shutdown: Shutdown, stop_serving: Drain) -> Running:
+def _service_handle(shutdown: Shutdown, stop_serving: Drain) -> RunningService:
     """Return the service's handle. Its drain runs the node shutdown, then stops the kubelet API."""
 
     async def drain() -> None:
         await shutdown.run()
         await stop_serving(DRAIN_GRACE_S / 2)
 
-    return Running(drain=drain, drain_s=DRAIN_GRACE_S + shutdown.longest_s)
+    return RunningService(drain=drain, drain_s=DRAIN_GRACE_S + shutdown.longest_s)

@@ -24,7 +24,7 @@ Errors = tuple[type[Exception], ...]
 
 BUGS: Final = (*run.BUGS, ArithmeticError, ValueError)
 """The errors that indicate a programming mistake. `run.BUGS` has TypeError and the like."""
-EXHAUSTED: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
+EXHAUSTION_ERRNOS: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
 """The errors of a process or host that is out of descriptors or memory."""
 RESTART_INITIAL_S = 0.1
 RESTART_MAX_S = 10.0
@@ -37,7 +37,7 @@ def raise_if_exhausted(error: BaseException) -> None:
 
     Callers use this before they blame the file or the peer, about which such an error says nothing.
     """
-    if isinstance(error, OSError) and error.errno in EXHAUSTED:
+    if isinstance(error, OSError) and error.errno in EXHAUSTION_ERRNOS:
         raise error
 
 
@@ -73,9 +73,9 @@ def contain_errors(
         if is_cancelled and isinstance(error, asyncio.CancelledError):
             raise
         causes = leaves(error)  # flattens exception groups
-        passed = next((cause for cause in causes if isinstance(cause, passing)), None)
-        if passed is not None and not is_cancelled:
-            raise passed from passed.__cause__  # without its group, but with its own cause
+        to_reraise = next((cause for cause in causes if isinstance(cause, passing)), None)
+        if to_reraise is not None and not is_cancelled:
+            raise to_reraise from to_reraise.__cause__  # without its group, but with its own cause
         text = str(causes[0]) or type(causes[0]).__name__
         is_bug = any(isinstance(cause, BUGS) for cause in causes)
         write_log = log.exception if is_bug else log.warning

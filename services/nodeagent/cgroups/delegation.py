@@ -87,12 +87,12 @@ def restriction(*, is_privileged: bool) -> Restriction | None:
     if is_gvisor():
         return host_restrictions.SANDBOX
     if not is_privileged:
-        if scope_error := scope_restriction():
-            return scope_error
+        if no_scope := scope_restriction():
+            return no_scope
         return host_restrictions.NOT_DELEGATED if missing_controllers(user_manager()) else None
     is_v2 = (MOUNT / "cgroup.controllers").exists()
     roots = [MOUNT] if is_v2 else [MOUNT / "cpu", MOUNT / "memory"]
     if not all(os.access(root, os.W_OK) for root in roots if root.exists()):
         return host_restrictions.CGROUPS_READ_ONLY
-    is_missing = missing_controllers(MOUNT) if is_v2 else not all(map(Path.exists, roots))
-    return host_restrictions.NO_CONTROLLERS if is_missing else None
+    has_controllers = not missing_controllers(MOUNT) if is_v2 else all(map(Path.exists, roots))
+    return None if has_controllers else host_restrictions.NO_CONTROLLERS

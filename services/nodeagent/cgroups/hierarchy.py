@@ -46,7 +46,7 @@ IO_V2: Final = "io"
 KILL_TIMEOUT_S: Final = 2.0
 """How long to wait for killed processes to leave their cgroup."""
 POLL_INTERVAL_S: Final = 0.002
-PROCESSES: Final = "cgroup.procs"
+PROCS_FILE: Final = "cgroup.procs"
 
 
 class Unavailable(Exception):
@@ -126,8 +126,8 @@ class V2:
     def make(self, group: str, values: Values) -> None:
         path = self._mount.path
         for name in filter(None, group.split("/")):
-            available = _read(path / "cgroup.controllers").split()
-            enabled = _read(path / "cgroup.subtree_control").split()
+            available = _read_or_empty(path / "cgroup.controllers").split()
+            enabled = _read_or_empty(path / "cgroup.subtree_control").split()
             for controller in CONTROLLERS:
                 if controller in available and controller not in enabled:
                     self._enable(path, controller)
@@ -154,7 +154,8 @@ class V2:
             try:
                 return _write(path, Setting(controller, "cgroup.subtree_control", f"+{controller}"))
             except OSError as error:  # EBUSY: a process has forked meanwhile, or is still exiting
-                if not must_be_empty or error.errno != errno.EBUSY or time.monotonic() > deadline_s:
+                may_pass_soon = must_be_empty and error.errno == errno.EBUSY
+                if not may_pass_soon or time.monotonic() > deadline_s:
                     raise
                 time.sleep(POLL_INTERVAL_S)
 
@@ -163,13 +164,13 @@ class V2:
 
     def change(self, group: str, values: Values) -> None:
         path = _cgroup_dir(self._mount, group)
-        controllers = _read(path / "cgroup.controllers").split()
+        controllers = _read_or_empty(path / "cgroup.controllers").split()
         for setting in settings_v2(values):
             if setting.controller in controllers:
                 _write(path, setting)
 
     def remove(self, group: str) -> None:
-        _remove([_cgroup_dir(self._mount, group)])
+        _remove_cgroups([_cgroup_dir(self._mount, group)])
 
     def children(self, group: str) -> set[str]:
         return _child_names(_cgroup_dir(self._mount, group))
@@ -182,23 +183,25 @@ class V2:
 
     def usage(self, group: str, only: Container[str] = ()) -> Usage | None:
         path = _cgroup_dir(self._mount, group)
-        contents = {name: _read(path / name) for name in READ_V2 if not only or name in only}
+        contents = {
+            name: _read_or_empty(path / name) for name in READ_V2 if not only or name in only
+        }
         return usage_v2(contents) if any(contents.values()) else None
 
     def stalls(self, group: str) -> Stalls:
         path = _cgroup_dir(self._mount, group)
-        return stalls_of({kind: _read(path / f"{kind}.pressure") for kind in KINDS})
+        return stalls_of({kind: _read_or_empty(path / f"{kind}.pressure") for kind in KINDS})
 
     def procs_files(self, group: str) -> list[str]:
-        return [str(_cgroup_dir(self._mount, group) / PROCESSES)]
+        return [str(_cgroup_dir(self._mount, group) / PROCS_FILE)]
 
     def oom_kill_file(self, group: str) -> str:
         return str(_cgroup_dir(self._mount, group) / "memory.events")
 
     def of(self, pid: int) -> str:
         for line in (read_proc_file(pid, "cgroup") or "").splitlines():
-            number, _, path = line.split(":", 2)
-            if number == "0":  # the line of cgroup v2 is `0::/path`
+            hierarchy_id, _, path = line.split(":", 2)
+            if hierarchy_id == "0":  # the line of cgroup v2 is `0::/path`
                 return _relative(self._mount, path)
         return ""
 
@@ -231,8 +234,9 @@ class V1:
         # `directory` is removed last: the agent locks it, and that lock also protects the cgroup's
         # directories of the other controllers.
         locked = self.directory(group)
-        paths = (_cgroup_dir(mount, group) for mount in self._distinct_mounts())
-        _remove(sorted(paths, key=lambda path: path == locked))
+        paths = [_cgroup_dir(mount, group) for mount in self._distinct_mounts()]
+        others = [path for path in paths if path != locked]
+        _remove_cgroups([*others, locked])
 
     def children(self, group: str) -> set[str]:
         return {
@@ -251,7 +255,7 @@ class V1:
 
     def usage(self, group: str, only: Container[str] = ()) -> Usage | None:
         contents = {
-            name: _read(_cgroup_dir(self._mounts[controller], group) / name)
+            name: _read_or_empty(_cgroup_dir(self._mounts[controller], group) / name)
             for controller, name in READ_V1
             if controller in self._mounts and (not only or name in only)
         }
@@ -269,7 +273,7 @@ class V1:
             io_dir = _cgroup_dir(self._mounts[IO_V1], group)
             if io_dir.is_dir():
                 paths.add(io_dir)
-        return sorted(str(path / PROCESSES) for path in paths)
+        return sorted(str(path / PROCS_FILE) for path in paths)
 
     def oom_kill_file(self, group: str) -> str:
         if "memory" not in self._mounts:
@@ -293,12 +297,12 @@ def find(mountinfo: str) -> Hierarchy:
     v2_mount: Mount | None = None
     for line in mountinfo.splitlines():
         # ID PARENT DEVICE ROOT PATH ... - TYPE SOURCE OPTIONS
-        left, _, right = line.partition(" - ")
-        root, path = left.split()[3:5]
-        kind, _, options = right.split()[:3]
-        if kind == "cgroup2":
+        mount_fields, _, fs_fields = line.partition(" - ")
+        root, path = mount_fields.split()[3:5]
+        fs_type, _, options = fs_fields.split()[:3]
+        if fs_type == "cgroup2":
             v2_mount = v2_mount or Mount(Path(path), root)
-        elif kind == "cgroup":
+        elif fs_type == "cgroup":
             names = (option for option in options.split(",") if option not in ("rw", "ro"))
             v1_mounts |= {name: Mount(Path(path), root) for name in names}
     if "memory" in v1_mounts or "cpu" in v1_mounts:
@@ -334,7 +338,7 @@ def _write(path: Path, setting: Setting) -> None:
         raise OSError(error.errno, f"{setting.file}: {error.strerror}", str(path)) from error
 
 
-def _read(path: Path) -> str:
+def _read_or_empty(path: Path) -> str:
     """Return the text of a cgroup's file; "" if the file or the cgroup does not exist."""
     try:
         return read_kernel_file(path)
@@ -347,10 +351,10 @@ def _read(path: Path) -> str:
 
 
 def _move_processes(source: Path, target: Path) -> None:
-    for pid in _read(source / PROCESSES).split():
+    for pid in _read_or_empty(source / PROCS_FILE).split():
         target.mkdir(exist_ok=True)
         with suppress(ProcessLookupError):
-            (target / PROCESSES).write_text(pid)
+            (target / PROCS_FILE).write_text(pid)
 
 
 def _child_names(path: Path) -> set[str]:
@@ -362,25 +366,29 @@ def _child_names(path: Path) -> set[str]:
 
 
 def _has_processes(path: Path) -> bool:
-    return any(_read(cgroup / PROCESSES) for cgroup in _deepest_first(path))
+    return any(_read_or_empty(cgroup / PROCS_FILE) for cgroup in _deepest_first(path))
 
 
-def _remove(paths: Iterable[Path]) -> None:
+def _remove_cgroups(paths: Iterable[Path]) -> None:
     """Remove cgroups, deepest first; kill their processes and wait for them to exit."""
     deadline_s = time.monotonic() + KILL_TIMEOUT_S
     for path in [cgroup for top in paths for cgroup in _deepest_first(top)]:
-        while True:
-            try:
-                path.rmdir()
-            except FileNotFoundError:
-                pass
-            except OSError as error:
-                if error.errno != errno.EBUSY or time.monotonic() > deadline_s:
-                    raise
-                _kill(path)
-                time.sleep(POLL_INTERVAL_S)  # cgroup v1 has no notification that a cgroup is empty
-                continue
-            break
+        _kill_and_remove(path, deadline_s)
+
+
+def _kill_and_remove(path: Path, deadline_s: float) -> None:
+    while True:
+        try:
+            path.rmdir()
+        except FileNotFoundError:
+            return
+        except OSError as error:
+            if error.errno != errno.EBUSY or time.monotonic() > deadline_s:
+                raise
+            _kill_processes(path)
+            time.sleep(POLL_INTERVAL_S)  # cgroup v1 has no notification that a cgroup is empty
+        else:
+            return
 
 
 def _deepest_first(path: Path) -> Iterator[Path]:
@@ -389,8 +397,8 @@ def _deepest_first(path: Path) -> Iterator[Path]:
     yield path
 
 
-def _kill(path: Path) -> None:
-    for pid in _read(path / PROCESSES).split():
+def _kill_processes(path: Path) -> None:
+    for pid in _read_or_empty(path / PROCS_FILE).split():
         try:
             os.kill(int(pid), signal.SIGKILL)
         except ProcessLookupError:

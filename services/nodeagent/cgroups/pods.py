@@ -52,16 +52,17 @@ from ..core.resources.groups import (
 )
 from ..core.resources.psi import Stalls
 from . import delegation, leftovers
-from .hierarchy import V1, V2, Hierarchy, Mount, Unavailable, find
+from .hierarchy import V1, V2, Hierarchy, Mount, Unavailable
+from .hierarchy import find as find_hierarchy
 
-MOUNTS: Final = Path("/proc/self/mountinfo")
+MOUNTINFO: Final = Path("/proc/self/mountinfo")
 KIB: Final = 1024
 SYNC_INTERVAL_S: Final = 2.0
-CLASSES: Final = (PODS, f"{PODS}/{BURSTABLE}", f"{PODS}/{BEST_EFFORT}")
+QOS_PARENTS: Final = (PODS, f"{PODS}/{BURSTABLE}", f"{PODS}/{BEST_EFFORT}")
 """The parent cgroup of each QoS class. Guaranteed pods are directly in PODS (`kubepods`)."""
-_POD: Final = "pod"
-_MICROS: Final = 1_000_000
-_DEFAULTS: Final = Settings()
+_POD_PREFIX: Final = "pod"
+_MICROS_PER_S: Final = 1_000_000
+_DEFAULT_SETTINGS: Final = Settings()
 _WHOLE_MACHINE: Final = Limits()
 
 log = get_logger("cgroups")
@@ -79,7 +80,7 @@ class PodGroups:
         self,
         hierarchy: Hierarchy | None = None,
         root: str = "",
-        settings: Settings = _DEFAULTS,
+        settings: Settings = _DEFAULT_SETTINGS,
         disabled_reason: str = "",
         lock_fd: int | None = None,
         size: Limits = _WHOLE_MACHINE,
@@ -88,12 +89,12 @@ class PodGroups:
         self._hierarchy = hierarchy
         self._lock_fd = lock_fd
         self._root = root
-        self._period_us = round(settings.cpu_quota_period * _MICROS)
+        self._period_us = round(settings.cpu_quota_period * _MICROS_PER_S)
         self._pids_limit = max(0, settings.pod_pids_limit)
-        self._qos_values: dict[str, Values] = {}
-        self._synced: dict[str, int] = {}
+        self._written_by_qos_class: dict[str, Values] = {}
+        self._synced_generations: dict[str, int] = {}
         """By UID, the generation of each pod when the QoS classes' CPU shares were last set."""
-        self._pod_values: dict[str, Values] = {}
+        self._written_by_pod: dict[str, Values] = {}
         """By UID, the settings last written to each pod's cgroup; absent if `follow` failed."""
         self._settings = settings
         self._pending_limits: list[Values] = []
@@ -139,12 +140,16 @@ class PodGroups:
         Kubernetes: `enforceNodeAllocatableCgroups`.
         """
         capacity_milli = self.size.cpu_milli or (os.cpu_count() or 1) * MILLI
-        milli = max(1, capacity_milli - int(reserved("cpu", self._settings) * MILLI))
-        quota_us = quota_of(milli, self._period_us) if self.size.cpu_milli and has_quota else 0
+        allocatable_milli = max(1, capacity_milli - int(reserved("cpu", self._settings) * MILLI))
+        quota_us = (
+            quota_of(allocatable_milli, self._period_us) if self.size.cpu_milli and has_quota else 0
+        )
         self._quota_max_us = quota_us if self.is_v1 else 0
         is_limited = self.size.memory_bytes or self.memory_bytes < self.capacity_bytes
         self._pending_limits = [
-            Values(shares=shares_of(milli), quota_us=quota_us, period_us=self._period_us),
+            Values(
+                shares=shares_of(allocatable_milli), quota_us=quota_us, period_us=self._period_us
+            ),
             Values(memory_bytes=max(0, self.memory_bytes) if is_limited else 0),
         ]
         self._apply_pending_limits()
@@ -200,27 +205,27 @@ class PodGroups:
         if self._hierarchy is None or self.disabled_reason:
             return ""
         group = f"{self._root}/{pod_path(pod)}"
-        values = self._values_of(pod)
+        values = self._desired_values(pod)
         with self.timings.timed("create"):
             self._hierarchy.make(group, values)
-        self._pod_values[pod.metadata.uid] = values
+        self._written_by_pod[pod.metadata.uid] = values
         return group
 
-    def _values_of(self, pod: Pod) -> Values:
+    def _desired_values(self, pod: Pod) -> Values:
         return self._without_excess_quota(pod_values(pod, self._pids_limit, self._period_us))
 
     def is_outdated(self, pod: Pod) -> bool:
         """Return whether a pod's cgroup lags behind its spec, so that `follow` must update it."""
         if self._hierarchy is None or self.disabled_reason:
             return False
-        return self._pod_values.get(pod.metadata.uid) != self._values_of(pod)
+        return self._written_by_pod.get(pod.metadata.uid) != self._desired_values(pod)
 
     def resize_error(self, uid: str) -> str:
         """Return why a pod's memory limit could not be lowered, or "" if nothing was refused.
 
         `follow` records such a refusal by storing None as the pod's `memory_bytes`.
         """
-        values = self._pod_values.get(uid)
+        values = self._written_by_pod.get(uid)
         text = "cannot decrease memory limits: the pod's limit would be below current usage"
         return text if values and values.memory_bytes is None else ""
 
@@ -231,8 +236,8 @@ class PodGroups:
         """
         if self._hierarchy is None or self.disabled_reason:
             return
-        self._pod_values.pop(pod.metadata.uid, None)
-        values = self._values_of(pod)
+        self._written_by_pod.pop(pod.metadata.uid, None)
+        values = self._desired_values(pod)
         usage = self.usage_of_pod(pod) if values.memory_bytes else None
         limit = values.memory_bytes or 0
         if usage and limit <= usage.working_set_bytes:
@@ -242,7 +247,7 @@ class PodGroups:
         try:
             with self.timings.timed("update"):
                 self._hierarchy.change(f"{self._root}/{pod_path(pod)}", values)
-            self._pod_values[pod.metadata.uid] = values
+            self._written_by_pod[pod.metadata.uid] = values
         except FileNotFoundError:
             return
         except OSError as error:
@@ -258,10 +263,10 @@ class PodGroups:
 
     def remove(self, uid: str) -> None:
         """Remove a pod's cgroup from any QoS class, killing its remaining processes."""
-        self._pod_values.pop(uid, None)
+        self._written_by_pod.pop(uid, None)
         if self._hierarchy is not None and not self.disabled_reason:
-            for parent in CLASSES:
-                group = f"{self._root}/{parent}/{_POD}{uid}"
+            for parent in QOS_PARENTS:
+                group = f"{self._root}/{parent}/{_POD_PREFIX}{uid}"
                 exists = self._hierarchy.directory(group).exists()
                 with self.timings.timed("destroy") if exists else nullcontext():
                     self._hierarchy.remove(group)
@@ -288,18 +293,21 @@ class PodGroups:
         """Return the UIDs of all pods that have a cgroup."""
         if self._hierarchy is None:
             return set()
-        parents = (self._hierarchy.children(f"{self._root}/{parent}") for parent in CLASSES)
-        names = {name for children in parents for name in children}
-        return {name.removeprefix(_POD) for name in names if name.startswith(_POD)}
+        names: set[str] = set()
+        for parent in QOS_PARENTS:
+            names |= self._hierarchy.children(f"{self._root}/{parent}")
+        return {name.removeprefix(_POD_PREFIX) for name in names if name.startswith(_POD_PREFIX)}
 
     async def run(self, pods: Callable[[], Iterable[Pod]]) -> None:
         """Keep the cgroups of the QoS classes and of all pods up to date until cancelled."""
-        while not self.disabled_reason and self._hierarchy is not None:
+        if self._hierarchy is None or self.disabled_reason:
+            return
+        while True:
             active = [pod for pod in pods() if not is_terminal(pod)]
             generations = {pod.metadata.uid: pod.metadata.generation for pod in active}
-            if generations != self._synced:
+            if generations != self._synced_generations:
                 await in_thread(self._update_qos_shares, active)
-                self._synced = generations
+                self._synced_generations = generations
             if self._pending_limits:
                 await in_thread(self._apply_pending_limits)
             await asyncio.sleep(until_tick_s(SYNC_INTERVAL_S))
@@ -309,10 +317,10 @@ class PodGroups:
         if self._hierarchy is None:
             return
         for name, values in class_values(pods).items():
-            if self._qos_values.get(name) != values:
+            if self._written_by_qos_class.get(name) != values:
                 with self.timings.timed("update"):
                     self._hierarchy.make(f"{self._root}/{name}", values)
-                self._qos_values[name] = values
+                self._written_by_qos_class[name] = values
 
     def add_container(
         self, pod_group: str, container: str, limits: Limits
@@ -378,14 +386,23 @@ def open_groups(config: Config, settings: Settings) -> PodGroups:
     if config.runtime == "fake":
         return PodGroups(size=size)
     try:
-        hierarchy = _delegated_hierarchy() if config.is_rootless else find(MOUNTS.read_text())
+        hierarchy = (
+            _delegated_hierarchy() if config.is_rootless else find_hierarchy(MOUNTINFO.read_text())
+        )
         lock_fd = leftovers.create_locked_root(hierarchy, root)
         leftovers.remove_stale_roots(hierarchy)
     except (Unavailable, OSError) as error:
         is_read_only = isinstance(error, OSError) and error.errno == errno.EROFS
         disabled_reason = str(host_restrictions.CGROUPS_READ_ONLY if is_read_only else error)
         log.warning("pod resource limits are not enforced on this node", why=disabled_reason)
-    return PodGroups(hierarchy, root, settings, disabled_reason, lock_fd, size)
+    return PodGroups(
+        hierarchy=hierarchy,
+        root=root,
+        settings=settings,
+        disabled_reason=disabled_reason,
+        lock_fd=lock_fd,
+        size=size,
+    )
 
 
 def _delegated_hierarchy() -> Hierarchy:

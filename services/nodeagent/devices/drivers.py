@@ -47,7 +47,7 @@ class Driver:
         request = pb.NodePrepareResourcesRequest(claims=[claim])
         method = "NodePrepareResources"
         response = await self._call(method, request, pb.NodePrepareResourcesResponse)
-        self._check(method, claim, response.claims)
+        self._require_success(method, claim, response.claims)
         return response.claims[claim.uid].devices
 
     async def unprepare(self, claim: pb.Claim) -> None:
@@ -55,7 +55,7 @@ class Driver:
         request = pb.NodeUnprepareResourcesRequest(claims=[claim])
         method = "NodeUnprepareResources"
         response = await self._call(method, request, pb.NodeUnprepareResourcesResponse)
-        self._check(method, claim, response.claims)
+        self._require_success(method, claim, response.claims)
 
     async def _call(self, method: str, request: Message, response_type: type[Response]) -> Response:
         call: Any = self.channel.unary_unary(
@@ -70,7 +70,7 @@ class Driver:
         return response
 
     @staticmethod
-    def _check(method: str, claim: pb.Claim, results: Any) -> None:
+    def _require_success(method: str, claim: pb.Claim, results: Any) -> None:
         """Raise ConfigError unless a call's results report success for the ResourceClaim."""
         if claim.uid not in results:
             raise ConfigError(f"{method} skipped 1 ResourceClaims")

@@ -70,14 +70,14 @@ class PluginDevices:
     """The group of the `_watch` tasks; `serve` sets it."""
 
     def __init__(self, checkpoint: Path, node: Node) -> None:
-        self._path = checkpoint
+        self._checkpoint_path = checkpoint
         self._node = node
         saved = _Checkpoint()
         if checkpoint.exists():
             saved = msgspec.json.decode(checkpoint.read_bytes(), type=_Checkpoint)
         self._resources = {name: _Resource() for name in saved.resources}
-        self._pods = dict(saved.pods)
-        self._waiting: set[str] = set()
+        self._allocations = dict(saved.pods)
+        self._waiting_uids: set[str] = set()
         """The UIDs of the pods to wake when devices change or are released."""
         self._allocating = asyncio.Lock()
         self._saving = asyncio.Lock()
@@ -101,14 +101,14 @@ class PluginDevices:
 
     def pods(self) -> set[str]:
         """Return the uids of all pods that have devices."""
-        return set(self._pods)
+        return set(self._allocations)
 
     def health(self, uid: str) -> Iterator[tuple[str, ResourceStatus]]:
         """Yield the last reported health of a pod's devices, with their containers' names.
 
         Devices count as healthy until their plugin has listed them.
         """
-        for assigned in self._pods.get(uid, ()):
+        for assigned in self._allocations.get(uid, ()):
             state = self._resources[assigned.resource]
             is_listed = state.plugin is not None or bool(state.devices)
             healthy = state.healthy() if is_listed else assigned.ids
@@ -125,41 +125,43 @@ class PluginDevices:
             return
         async with self._allocating:
             try:
-                plugins = {request.resource: self._plugin(request.resource) for request in needed}
-                if uid not in self._pods:
-                    self._pods[uid] = await self._allocate_all(needed, plugins)
+                plugins = {
+                    request.resource: self._connected_plugin(request.resource) for request in needed
+                }
+                if uid not in self._allocations:
+                    self._allocations[uid] = await self._allocate_all(needed, plugins)
             except PluginError as error:
                 if not error.is_temporary:
-                    raise Rejected(_rejection(str(error))) from error
-                self._waiting.add(uid)
+                    raise Rejected(_rejection_message(str(error))) from error
+                self._waiting_uids.add(uid)
                 raise StartError("FailedCreatePodSandBox", str(error)) from error
-        await self._save()
+        await self._save_checkpoint()
 
     async def add_edits(self, uid: str, container: str, edits: cdi.Edits) -> None:
         """Prepare a container's devices for its start. Raises ConfigError.
 
         The device files, mounts and variables that their plugins ask for are added to `edits`.
         """
-        for assigned in self._pods.get(uid, ()):
+        for assigned in self._allocations.get(uid, ()):
             if assigned.container != container:
                 continue
             try:
                 if assigned.needs_pre_start:
-                    await self._plugin(assigned.resource).pre_start(assigned.ids)
+                    await self._connected_plugin(assigned.resource).pre_start(assigned.ids)
             except PluginError as error:
-                self._waiting.add(uid)
+                self._waiting_uids.add(uid)
                 text = f"device plugin PreStartContainer rpc failed with err: {error}"
                 raise ConfigError(text) from error
             _add_edits(edits, pb.ContainerAllocateResponse.FromString(assigned.response))
 
     async def release(self, uid: str) -> None:
         """Free the devices of a pod whose containers have all terminated and will not restart."""
-        self._waiting.discard(uid)
-        if self._pods.pop(uid, None) is not None:
-            await self._save()
+        self._waiting_uids.discard(uid)
+        if self._allocations.pop(uid, None) is not None:
+            await self._save_checkpoint()
             self._wake_waiting_pods()
 
-    def _plugin(self, resource: str) -> Plugin:
+    def _connected_plugin(self, resource: str) -> Plugin:
         state = self._resources[resource]
         if state.plugin is None:
             text = f"the device plugin of {resource} is not registered"
@@ -196,7 +198,13 @@ class PluginDevices:
             response = await plugin.allocate(ids)
             pre_start = plugin.options.pre_start_required
             allocations.append(
-                Allocation(request.container, request.resource, ids, response, pre_start)
+                Allocation(
+                    container=request.container,
+                    resource=request.resource,
+                    ids=ids,
+                    response=response,
+                    needs_pre_start=pre_start,
+                )
             )
         return tuple(allocations)
 
@@ -205,7 +213,7 @@ class PluginDevices:
     ) -> dict[str, set[str]]:
         """Return, by resource, the healthy devices that belong to no pod or to an ignored one."""
         free = {request.resource: self._resources[request.resource].healthy() for request in needed}
-        for uid, allocations in self._pods.items():
+        for uid, allocations in self._allocations.items():
             if is_ignored(uid):
                 continue
             for assigned in allocations:
@@ -216,7 +224,7 @@ class PluginDevices:
     async def _on_registered(self, plugin: Plugin) -> None:
         """Watch the newly registered plugin of a resource, replacing the previous plugin."""
         state = self._resources.setdefault(plugin.resource, _Resource())
-        await self._save()
+        await self._save_checkpoint()
         if state.task is not None:
             state.task.cancel()
         state.plugin = None
@@ -241,29 +249,29 @@ class PluginDevices:
     def _pods_using(self, name: str) -> list[str]:
         return [
             uid
-            for uid, allocations in self._pods.items()
+            for uid, allocations in self._allocations.items()
             if any(assigned.resource == name for assigned in allocations)
         ]
 
     def _on_resource_change(self, name: str) -> None:
         self._node.on_capacity()
         # Wake the pods that use the resource too, since their status shows the devices' health.
-        self._waiting.update(self._pods_using(name))
+        self._waiting_uids.update(self._pods_using(name))
         self._wake_waiting_pods()
 
     def _wake_waiting_pods(self) -> None:
-        waiting = self._waiting
-        self._waiting = set()
+        waiting = self._waiting_uids
+        self._waiting_uids = set()
         for uid in sorted(waiting):
             self._node.on_pod(uid)
 
-    async def _save(self) -> None:
+    async def _save_checkpoint(self) -> None:
         async with self._saving:
-            data = msgspec.json.encode(_Checkpoint(tuple(self._resources), self._pods))
-            await in_thread(replace_file, self._path, data, 0o600)
+            data = msgspec.json.encode(_Checkpoint(tuple(self._resources), self._allocations))
+            await in_thread(replace_file, self._checkpoint_path, data, 0o600)
 
 
-def _rejection(message: str) -> str:
+def _rejection_message(message: str) -> str:
     return f"Allocate failed due to {message}, which is unexpected"
 
 

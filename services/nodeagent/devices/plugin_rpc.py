@@ -51,8 +51,10 @@ class Plugin:
 
     async def connect(self) -> None:
         """Wait until the plugin responds, and read its options."""
-        get = self._stub.GetDevicePluginOptions
-        self.options = await _call(get(pb.Empty(), timeout=CONNECT_TIMEOUT_S, wait_for_ready=True))
+        get_options = self._stub.GetDevicePluginOptions
+        self.options = await _call(
+            get_options(pb.Empty(), timeout=CONNECT_TIMEOUT_S, wait_for_ready=True)
+        )
 
     async def close(self) -> None:
         await self._channel.close()
@@ -128,10 +130,10 @@ class Registration(pb_grpc.RegistrationServicer):
         log.info("device plugin registered", resource=plugin.resource)
         return pb.Empty()
 
-    async def serve(self, listener: socket.socket, first: socket.socket | None) -> None:
+    async def serve(self, listener: socket.socket, accepted: socket.socket | None) -> None:
         """Serve the plugins that connect to `listener`, until cancelled.
 
-        `first` is a connection that the caller has already accepted. An RpcServer cannot take over
+        `accepted` is a connection that the caller has accepted. An RpcServer cannot take over
         these sockets, so it binds INNER_SOCKET, and each connection is relayed to that.
         """
         path = f"{self._directory}/{INNER_SOCKET}"
@@ -142,11 +144,11 @@ class Registration(pb_grpc.RegistrationServicer):
             async with TaskGroup() as tasks:
                 accept = partial(asyncio.get_running_loop().sock_accept, listener)
                 while True:
-                    if first is None:
+                    if accepted is None:
                         peer, _ = await run_with_retries("accepting a device plugin", accept)
                     else:
-                        peer = first
-                        first = None
+                        peer = accepted
+                        accepted = None
                     tasks.create_task(_forward(peer, path), name="device-plugin-registration")
         finally:
             await server.drain(grace_s=0)

@@ -88,16 +88,16 @@ class PodDevices:
         """Called with a pod's UID when its devices become available or change health."""
         self._waiting: dict[str, set[str]] = {}
         """Waiting pod UIDs, by the name of a missing driver or the UID of an old claim."""
-        self.plugins = PluginSocket(config.data_dir, self._pod_changed)
+        self.plugins = PluginSocket(config.data_dir, self._forward_change)
         """Where device plugins register. `plugins.devices` is None until a plugin is known."""
         self._health: dict[DeviceKey, Health] = {}
-        self._watches: dict[str, asyncio.Task[None]] = {}
+        self._health_watches: dict[str, asyncio.Task[None]] = {}
         """The device health watch of each driver."""
         self._tasks: asyncio.TaskGroup | None = None
         self._checkpoint = read_checkpoint(self._checkpoint_dir)
-        self._devices: dict[str, Sequence[pb.Device]] = {}
+        self._devices_by_claim: dict[str, Sequence[pb.Device]] = {}
         """By claim UID, the devices that drivers have returned since the agent started."""
-        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._claim_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def run(self) -> None:
         """Watch device plugins and device health, and delete stale ResourceSlices."""
@@ -138,10 +138,10 @@ class PodDevices:
         Raises ConfigError, ApiError.
         """
         # A claim's key is "namespace/name".
-        names = [key.partition("/")[2] for key in device_claims.claim_keys(pod)]
-        if not names or not self._uses_devices:
+        claim_names = [key.partition("/")[2] for key in device_claims.claim_keys(pod)]
+        if not claim_names or not self._uses_devices:
             return {}
-        claims = [await self._fetch_claim(pod, name) for name in names]
+        claims = [await self._fetch_claim(pod, name) for name in claim_names]
         for claim in claims:
             for driver in _drivers_of(claim):
                 self._require_driver(driver, pod)
@@ -159,14 +159,14 @@ class PodDevices:
         ApiError.
         """
         by_claim = await self.prepare(pod)
-        names: list[str] = []
+        cdi_names: list[str] = []
         for claim, request in requests(pod, container):
             for device in by_claim.get(claim, ()):
                 # A container that names no request gets all of the claim's devices. A device that
                 # names no request serves all of them.
                 if not request or not device.request_names or request in device.request_names:
-                    names.extend(device.cdi_device_ids)
-        edits = cdi.Edits(names=names)
+                    cdi_names.extend(device.cdi_device_ids)
+        edits = cdi.Edits(names=cdi_names)
         if self.plugins.devices:
             await self.plugins.devices.add_edits(pod.metadata.uid, container.name, edits)
         if not edits.names or self._runtime_resolves_cdi:
@@ -174,29 +174,32 @@ class PodDevices:
         specs = await in_thread(lambda: list(_cdi_specs()))
         return [], cdi.edits(edits.names, specs, merged=edits)
 
-    async def release(self, uid: str) -> None:
+    async def release(self, pod_uid: str) -> None:
         """Release the devices of a terminated pod.
 
         Raises ConfigError if a driver fails to unprepare them.
         """
         if self.plugins.devices:
-            await self.plugins.devices.release(uid)
-        for claim_uid in [entry.uid for entry in self._checkpoint.values() if uid in entry.pods]:
+            await self.plugins.devices.release(pod_uid)
+        for claim_uid in [
+            entry.uid for entry in self._checkpoint.values() if pod_uid in entry.pods
+        ]:
             async with self._lock_for(claim_uid):
                 entry = self._checkpoint[claim_uid]
-                remaining = tuple(user for user in entry.pods if user != uid)
+                remaining = tuple(user for user in entry.pods if user != pod_uid)
                 if not remaining:
                     claim = pb.Claim(namespace=entry.namespace, uid=entry.uid, name=entry.name)
                     for driver in entry.drivers:
                         await self.drivers.get(driver).unprepare(claim)
-                    self._devices.pop(entry.uid, None)
-                await self._save(msgspec.structs.replace(entry, pods=remaining))
+                    self._devices_by_claim.pop(entry.uid, None)
+                await self._save_entry(msgspec.structs.replace(entry, pods=remaining))
 
     def _lock_for(self, claim_uid: str) -> asyncio.Lock:
         """Return the lock that serializes preparing and unpreparing a claim."""
-        lock = self._locks.get(claim_uid)
+        lock = self._claim_locks.get(claim_uid)
         if lock is None:
-            lock = self._locks[claim_uid] = asyncio.Lock()
+            lock = asyncio.Lock()
+            self._claim_locks[claim_uid] = lock
         return lock
 
     async def _fetch_claim(self, pod: Pod, name: str) -> ResourceClaim:
@@ -213,7 +216,7 @@ class PodDevices:
     async def _prepare_claim(self, claim: ResourceClaim, pod: Pod) -> Sequence[pb.Device]:
         """Add a pod to a ResourceClaim's users, prepare it if necessary, and return its devices."""
         meta = claim.metadata
-        uid = pod.metadata.uid
+        pod_uid = pod.metadata.uid
         entry = self._checkpoint.get(meta.uid) or Prepared(
             namespace=meta.namespace,
             name=meta.name,
@@ -221,9 +224,9 @@ class PodDevices:
             drivers=(*_drivers_of(claim),),
             pods=(),
         )
-        if uid not in entry.pods:  # checkpoint first, so that a partial prepare is undone
-            await self._save(msgspec.structs.replace(entry, pods=(*entry.pods, uid)))
-        if meta.uid not in self._devices:
+        if pod_uid not in entry.pods:  # checkpoint first, so that a partial prepare is undone
+            await self._save_entry(msgspec.structs.replace(entry, pods=(*entry.pods, pod_uid)))
+        if meta.uid not in self._devices_by_claim:
             request = pb.Claim(namespace=meta.namespace, uid=meta.uid, name=meta.name)
             driver_devices = [
                 (driver, device)
@@ -233,16 +236,18 @@ class PodDevices:
             devices = tuple(
                 _to_prepared_device(driver, device) for driver, device in driver_devices
             )
-            await self._save(msgspec.structs.replace(self._checkpoint[meta.uid], devices=devices))
-            self._devices[meta.uid] = [device for _, device in driver_devices]
-        return self._devices[meta.uid]
+            await self._save_entry(
+                msgspec.structs.replace(self._checkpoint[meta.uid], devices=devices)
+            )
+            self._devices_by_claim[meta.uid] = [device for _, device in driver_devices]
+        return self._devices_by_claim[meta.uid]
 
-    async def _save(self, entry: Prepared) -> None:
+    async def _save_entry(self, entry: Prepared) -> None:
         await in_thread(write_checkpoint, self._checkpoint_dir, entry)
         self._checkpoint[entry.uid] = entry
         if not entry.pods:
             del self._checkpoint[entry.uid]
-            self._wake(entry.uid)
+            self._wake_pods_awaiting(entry.uid)
 
     def _check_no_old_claim(self, claim: ResourceClaim, pod: Pod) -> None:
         """Reject a claim while a force-deleted one of the same name is still prepared.
@@ -267,16 +272,16 @@ class PodDevices:
 
     def _driver_changed(self, name: str) -> None:
         """Handle a driver that came or went: renew its health watch, and wake its waiting pods."""
-        if name in self._watches:
-            self._watches.pop(name).cancel()
+        if name in self._health_watches:
+            self._health_watches.pop(name).cancel()
         if name not in self.drivers.names():
             return
-        self._wake(name)
+        self._wake_pods_awaiting(name)
         if self._tasks is not None:
             from .health import follow
 
             watch = follow(self.drivers.get(name), self._health_changed)
-            self._watches[name] = self._tasks.create_task(watch, name=f"health-{name}")
+            self._health_watches[name] = self._tasks.create_task(watch, name=f"health-{name}")
 
     def _health_changed(self, key: DeviceKey, health: Health) -> None:
         if self._health.get(key, UNKNOWN) == health:
@@ -287,12 +292,12 @@ class PodDevices:
                 for uid in entry.pods:
                     self.on_change(uid)
 
-    def _wake(self, awaited: str) -> None:
+    def _wake_pods_awaiting(self, awaited: str) -> None:
         """Notify the pods that wait for `awaited`, a driver's name or an old claim's UID."""
         for uid in sorted(self._waiting.pop(awaited, ())):
             self.on_change(uid)
 
-    def _pod_changed(self, uid: str) -> None:
+    def _forward_change(self, uid: str) -> None:
         """Call `on_change`, which is replaced after this object's construction."""
         self.on_change(uid)
 

@@ -48,16 +48,16 @@ def add(link: Path, container_id: str) -> None:
     the previous one.
     """
     try:
-        _add(link, container_id)
+        _prepare_links(link, container_id)
     # pods can write to this directory; a failure must not block other pods from starting
     except OSError as error:
         log.warning("cannot link a container's log", path=str(link), why=str(error))
 
 
-def _add(link: Path, container_id: str) -> None:
+def _prepare_links(link: Path, container_id: str) -> None:
     root = link.parents[3]  # the link is ROOT/pods/POD/CONTAINER/ATTEMPT.log
     directory = link.parent
-    namespace, pod, _ = directory.parent.name.split("_", 2)
+    namespace, pod_name, _ = directory.parent.name.split("_", 2)
     for parent in (directory, root / CONTAINERS):
         _refuse_symlinks(parent)
         public_paths.create_directory(parent)
@@ -66,8 +66,8 @@ def _add(link: Path, container_id: str) -> None:
         if not is_previous_run:
             _remove_container_symlinks(root, old)
             old.unlink()
-    suffix = f"_{namespace}_{directory.name}-{container_id}{SUFFIX}"
-    symlink = root / CONTAINERS / f"{pod[: NAME_BYTES_MAX - len(suffix)]}{suffix}"
+    name_tail = f"_{namespace}_{directory.name}-{container_id}{SUFFIX}"
+    symlink = root / CONTAINERS / f"{pod_name[: NAME_BYTES_MAX - len(name_tail)]}{name_tail}"
     with suppress(FileExistsError):  # left by a failed start attempt
         symlink.symlink_to(".." / link.relative_to(root))
 
@@ -112,10 +112,10 @@ def _remove_container_symlinks(root: Path, path: Path) -> None:
     """Remove the symlinks in `containers` that point to `path`, or to anything below it."""
     target = f"../{path.relative_to(root)}/"
     pod_dir_name = path.relative_to(root / PODS).parts[0]
-    pod = pod_dir_name.split("_")[1]  # NAMESPACE_POD_UID
+    pod_name = pod_dir_name.split("_")[1]  # NAMESPACE_POD_UID
     for name in names_in(root / CONTAINERS):
         # A symlink's name starts with the pod's name, which may have been truncated.
-        if pod.startswith(name.partition("_")[0]):
+        if pod_name.startswith(name.partition("_")[0]):
             # The entry may be another pod's link that was just removed, or a file that a pod wrote.
             with suppress(OSError):
                 destination = os.readlink(f"{root}/{CONTAINERS}/{name}")

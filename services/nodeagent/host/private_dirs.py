@@ -31,13 +31,13 @@ def protect(config: "Config") -> None:
     dir_stat = config.data_dir.stat()
     is_shared = dir_stat.st_mode & stat.S_ISVTX  # the sticky bit, as on /tmp
     if dir_stat.st_uid == os.geteuid() and not is_shared:
-        _stop_inheritance(config.data_dir)
+        _isolate_pod_files(config.data_dir)
         config.data_dir.chmod(MODE)
     for directory in own_directories(config):
         register(directory)
 
 
-def _stop_inheritance(data_dir: Path) -> None:
+def _isolate_pod_files(data_dir: Path) -> None:
     """Prevent pods' files from inheriting a default ACL or a group from the user's home."""
     stop_inheritance(data_dir)
     for name in PARENTS_OF_POD_FILES:  # under an earlier release, these may have inherited both
@@ -63,7 +63,7 @@ def own_directories(config: "Config") -> list[Path]:
 
 def register(directory: Path) -> None:
     """Hide a directory from the containers that this user's nodes start from now on."""
-    registry = _registry()
+    registry = _registry_dir()
     try:
         (directory / MARKER).touch()
         registry.mkdir(parents=True, exist_ok=True, mode=MODE)
@@ -85,19 +85,19 @@ def register(directory: Path) -> None:
 
 def registered_directories() -> list[Path]:
     """Return the registered directories that still hold data."""
-    return [link.resolve() for link in _links() if is_private(link)]
+    return [link.resolve() for link in _registry_links() if is_private(link)]
 
 
 def prune() -> None:
     """Unregister the directories that no longer hold data. Raises OSError."""
-    for link in _links():
+    for link in _registry_links():
         if not is_private(link):
             link.unlink(missing_ok=True)
 
 
-def _links() -> list[Path]:
+def _registry_links() -> list[Path]:
     try:
-        return list(_registry().iterdir())
+        return list(_registry_dir().iterdir())
     except OSError:  # nothing is registered, or `register` has already reported the error
         return []
 
@@ -111,6 +111,6 @@ def _has_ca_key(directory: Path) -> bool:
     return os.path.exists(directory / "pki" / "ca.key")
 
 
-def _registry() -> Path:
+def _registry_dir() -> Path:
     state = os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")
     return Path(state, "pybernetes", "data-dirs")

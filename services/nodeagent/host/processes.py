@@ -61,16 +61,16 @@ def stop(
     that the caller can later pass them to `resume`. Processes that something else had already
     stopped are not recorded.
     """
-    namespaces = {namespace for pid in first_pids for namespace in _own_namespaces(pid)}
+    namespaces = {namespace for pid in first_pids for namespace in _private_namespaces(pid)}
     deadline_s = time.monotonic() + SETTLE_S
     stopped: Stopped = {}
     threads: Threads = {}
     while True:
-        before = threads
-        roots = {*first_pids, *others, *(thread.pid for thread in before.values())}
+        previous_scan = threads
+        roots = {*first_pids, *others, *(thread.pid for thread in previous_scan.values())}
         threads = _scan_threads(roots, namespaces)
         running = _running_threads(threads)
-        if not running and threads == before:  # one look at /proc is not atomic
+        if not running and threads == previous_scan:  # one look at /proc is not atomic
             return threads
         if time.monotonic() > deadline_s:
             what = _describe(running) or "new processes"
@@ -91,13 +91,13 @@ def stop(
 def confirm(threads: Threads) -> None:
     """Raise OSError if one of the threads has run since `stop`, and has not exited."""
     resumed = {}
-    for tid, before in threads.items():
-        now = _read_thread(before.pid, tid)
-        if now is None or now.state == "X":
+    for tid, at_stop in threads.items():
+        current = _read_thread(at_stop.pid, tid)
+        if current is None or current.state == "X":
             continue
         # One more context switch is the stop itself, which may have been counted late.
-        if now.state != before.state or now.sleeps > before.sleeps + 1:
-            resumed[tid] = now
+        if current.state != at_stop.state or current.sleeps > at_stop.sleeps + 1:
+            resumed[tid] = current
     if resumed:
         raise OSError(f"another program has resumed {_describe(resumed)}")
 
@@ -119,11 +119,14 @@ def _running_threads(threads: Threads) -> Threads:
     A thread in vfork(2) cannot be stopped, but only waits. It is recognized by its state D and by a
     child process that has the same memory.
     """
-    children = [(child.parent, child.memory) for tid, child in threads.items() if tid == child.pid]
+    vfork_candidates = [
+        (child.parent, child.memory) for tid, child in threads.items() if tid == child.pid
+    ]
     running = {}
     for tid, thread in threads.items():
-        if thread.state == "D" and (thread.pid, thread.memory) in children:
-            children.remove((thread.pid, thread.memory))  # one child explains only one thread
+        as_parent = (thread.pid, thread.memory)
+        if thread.state == "D" and as_parent in vfork_candidates:
+            vfork_candidates.remove(as_parent)  # one child explains only one thread
         elif thread.state not in "TtX":  # stopped, stopped by a tracer, or dead
             running[tid] = thread
     return running
@@ -167,7 +170,7 @@ def _read_thread(pid: int, tid: int) -> Thread | None:
     )
 
 
-def _own_namespaces(first_pid: int) -> set[str]:
+def _private_namespaces(first_pid: int) -> set[str]:
     """Return the namespaces that a container shares with neither its runtime nor the host."""
     process = _read_thread(first_pid, first_pid)
     outside = (1, os.getpid(), process.parent if process else first_pid)

@@ -42,8 +42,8 @@ POD_DEPTHS: Final = (3, 4)
 """The allowed numbers of segments in the path NAMESPACE/POD[/UID]/CONTAINER."""
 
 NOT_ALLOWED: Final = text_response("405: Method Not Allowed", 405)
-PROFILING: Final = "profiling endpoint is disabled.\n"
-FLAGS: Final = "flags endpoint is disabled.\n"
+PROFILING_DISABLED: Final = "profiling endpoint is disabled.\n"
+FLAGS_DISABLED: Final = "flags endpoint is disabled.\n"
 NO_CHECKPOINTS: Final = "the container runtime of this node does not support checkpoints"
 
 
@@ -76,34 +76,34 @@ class KubeletApi:
         self._runtime = runtime
         self._streams = streams
         self._stats_provider = stats
-        self._claims = claims
+        self._pvc_metrics = claims
         self._health = health
         self._configuration = configuration
         self._own_metrics = Metrics(own_metrics)
-        self._probes = probes
+        self._probe_metrics = probes
         self._relay = relay
 
     @property
     def routes(self) -> Mapping[str, Route]:
         """The handlers, by first path segment."""
         return {
-            "healthz": self._healthz,
+            "healthz": self._serve_healthz,
             "pods": self._list_route(self._all_pods),
             "runningpods": self._list_route(self._running_pods),
-            "stats": self._stats,
-            "metrics": self._metrics,
-            "configz": self._configz,
-            "logs": self._logs,
+            "stats": self._serve_stats,
+            "metrics": self._serve_metrics,
+            "configz": self._serve_configz,
+            "logs": self._serve_node_logs,
             "containerLogs": _restrict(self._streams.logs, ("GET",), depths=(3,)),
             "exec": _restrict(self._streams.execute, STREAM_METHODS, POD_DEPTHS),
             "attach": _restrict(self._streams.attach, STREAM_METHODS, POD_DEPTHS),
             "portForward": _restrict(self._streams.forward, STREAM_METHODS, depths=(2, 3)),
             "run": _restrict(self._streams.run, ("POST",), POD_DEPTHS),
-            "checkpoint": _restrict(self._checkpoint, ("POST",), depths=(3,)),
-            "debug": self._debug,
+            "checkpoint": _restrict(self._refuse_checkpoint, ("POST",), depths=(3,)),
+            "debug": self._refuse_debug,
         }
 
-    async def _healthz(
+    async def _serve_healthz(
         self, request: Request, reply: Reply, segments: list[str]
     ) -> Response | None:
         response = self._health.respond("healthz", segments, Query(request.query))
@@ -126,7 +126,9 @@ class KubeletApi:
         items = [as_running(pod, await self._runtime.inspect(pod.metadata.uid)) for pod in pods]
         return [item for item in items if item is not None]
 
-    async def _stats(self, request: Request, reply: Reply, segments: list[str]) -> Response | None:
+    async def _serve_stats(
+        self, request: Request, reply: Reply, segments: list[str]
+    ) -> Response | None:
         if segments != ["summary"]:
             return NOT_FOUND
         only_cpu_and_memory = Query(request.query).flag("only_cpu_and_memory")
@@ -135,16 +137,16 @@ class KubeletApi:
             summary = cpu_and_memory(summary)
         return Response(msgspec.json.encode(summary), JSON_TYPE)
 
-    async def _metrics(
+    async def _serve_metrics(
         self, request: Request, reply: Reply, segments: list[str]
     ) -> Response | None:
         match segments:
             case []:
-                text = self._own_metrics.text() + await self._claims.metrics()
+                text = self._own_metrics.text() + await self._pvc_metrics.metrics()
             case ["cadvisor"]:
                 text = await self._stats_provider.cadvisor()
             case ["probes"]:
-                text = exposition(self._probes())
+                text = exposition(self._probe_metrics())
             case ["resource"]:
                 summary = await self._stats_provider.summary(with_storage=False)
                 text = text_of(resource_metrics(summary))
@@ -157,22 +159,22 @@ class KubeletApi:
                 return NOT_FOUND
         return Response(text, CONTENT_TYPE)
 
-    async def _configz(
+    async def _serve_configz(
         self, request: Request, reply: Reply, segments: list[str]
     ) -> Response | None:
         return json_response({"kubeletconfig": self._configuration})
 
-    async def _logs(self, request: Request, reply: Reply, segments: list[str]) -> Response | None:
+    async def _serve_node_logs(
+        self, request: Request, reply: Reply, segments: list[str]
+    ) -> Response | None:
         if request.method not in READ_METHODS:
             return NOT_ALLOWED
         return await files.serve(reply, request.path.removeprefix("/logs").removeprefix("/"))
 
-    async def _checkpoint(
+    async def _refuse_checkpoint(
         self, request: Request, reply: Reply, segments: list[str]
     ) -> Response | None:
-        """Reject a checkpoint request: with 404 for an unknown container, or else as
-        unsupported.
-        """
+        """Respond with 404 for an unknown container, and otherwise with 500."""
         namespace, name, container = segments
         pod = self._pods.find(namespace, name, "")
         if pod is None:
@@ -181,12 +183,14 @@ class KubeletApi:
             raise RequestError(404, f"container {container} does not exist")
         raise RequestError(500, f"checkpointing of {'/'.join(segments)} failed ({NO_CHECKPOINTS})")
 
-    async def _debug(self, request: Request, reply: Reply, segments: list[str]) -> Response | None:
+    async def _refuse_debug(
+        self, request: Request, reply: Reply, segments: list[str]
+    ) -> Response | None:
         match segments:
             case ["pprof", *_]:
-                raise RequestError(405, PROFILING)
+                raise RequestError(405, PROFILING_DISABLED)
             case ["flags", "v"]:
-                raise RequestError(405, FLAGS)
+                raise RequestError(405, FLAGS_DISABLED)
         return NOT_FOUND
 
 

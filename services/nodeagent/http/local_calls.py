@@ -39,9 +39,7 @@ class _LocalStub:
 
 
 class LocalCall:
-    """A bidirectional streaming call, with the methods of `grpc.aio.StreamStreamCall` that we
-    use.
-    """
+    """A bidirectional streaming call: the part of `grpc.aio.StreamStreamCall` that we use."""
 
     def __init__(self, method: Method, tasks: asyncio.TaskGroup, *, timeout: float) -> None:
         self._inputs: asyncio.Queue[Any] = asyncio.Queue(QUEUED_MAX)

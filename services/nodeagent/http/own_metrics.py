@@ -45,7 +45,7 @@ class OwnMetrics:
         """
         self._actions = actions
         self._pods = pods
-        self._evictions = evictions
+        self._evictions_by_signal = evictions
         self._requests = requests
         self._client_metrics = client_metrics
         self._credentials = credentials
@@ -63,9 +63,9 @@ class OwnMetrics:
             "kubelet_running_containers",
             "Containers, by state.",
             ("container_state",),
-            Counter((state,) for pod in pods for state in _states(pod)).items(),
+            Counter((state,) for pod in pods for state in _container_states(pod)).items(),
         )
-        yield from self._certificates()
+        yield from self._certificate_metrics()
         yield labelled(
             "kubernetes_build_info",
             "Version and build information.",
@@ -76,7 +76,7 @@ class OwnMetrics:
             "kubelet_evictions",
             "Pods evicted, by signal.",
             ("eviction_signal",),
-            [((signal,), count) for signal, count in self._evictions.items()],
+            [((signal,), count) for signal, count in self._evictions_by_signal.items()],
         )
         yield labelled_histogram(
             "kubelet_cgroup_manager_duration_seconds",
@@ -89,11 +89,11 @@ class OwnMetrics:
         yield from self._requests.collect()
         yield from self._client_metrics()
 
-    def _certificates(self) -> "Iterator[Metric]":
+    def _certificate_metrics(self) -> "Iterator[Metric]":
         credentials = self._credentials
         for side, files in (("client", credentials.client), ("server", credentials.serving)):
             if files is not None:
-                ttl = end_of(_certificate(files.cert)) - self._clock.now()
+                ttl = end_of(_read_first_certificate(files.cert)) - self._clock.now()
                 name = f"kubelet_certificate_manager_{side}_ttl_seconds"
                 yield gauge(name, "Seconds until the certificate expires.", ttl.total_seconds())
         # Without a directory, the certificates are provided externally, and are never renewed here.
@@ -105,7 +105,7 @@ class OwnMetrics:
             yield gauge(name, "Failed attempts to renew the certificate.", errors)
 
 
-def _certificate(file: Path) -> bytes:
+def _read_first_certificate(file: Path) -> bytes:
     """Return the first certificate (DER) of a PEM file that may also hold a chain and key."""
     text = file.read_text()
     begin = text.index(ssl.PEM_HEADER)
@@ -113,7 +113,7 @@ def _certificate(file: Path) -> bytes:
     return ssl.PEM_cert_to_DER_cert(text[begin:end])
 
 
-def _states(pod: Pod) -> Iterator[str]:
+def _container_states(pod: Pod) -> Iterator[str]:
     for status in (*pod.status.init_container_statuses, *pod.status.container_statuses):
         if status.state.running is not None:
             yield "running"

@@ -47,7 +47,7 @@ PATHS: Final = frozenset(
 """Paths with their own label value; the rest are counted as `other`."""
 OTHER: Final = "other"
 
-Kind = tuple[str, str, str, str]
+LabelValues = tuple[str, str, str, str]
 """A request's values of `LABELS`."""
 
 
@@ -55,21 +55,21 @@ class Requests:
     """Request counts and latencies."""
 
     def __init__(self) -> None:
-        self._total: Counter[Kind] = Counter()
-        self._in_flight: Counter[Kind] = Counter()
-        self._durations: dict[Kind, Histogram] = {}
+        self._total: Counter[LabelValues] = Counter()
+        self._in_flight: Counter[LabelValues] = Counter()
+        self._durations: dict[LabelValues, Histogram] = {}
 
     def begin(self, request: Request) -> None:
         """Record the start of a request."""
-        kind = self._kind(request)
-        self._total[kind] += 1
-        self._in_flight[kind] += 1
+        labels = self._labels_of(request)
+        self._total[labels] += 1
+        self._in_flight[labels] += 1
 
     def end(self, request: Request, duration_s: float) -> None:
         """Record the end of a request."""
-        kind = self._kind(request)
-        self._in_flight[kind] -= 1
-        self._durations.setdefault(kind, Histogram(BUCKETS_S)).observe(duration_s)
+        labels = self._labels_of(request)
+        self._in_flight[labels] -= 1
+        self._durations.setdefault(labels, Histogram(BUCKETS_S)).observe(duration_s)
 
     def collect(self) -> "Iterable[Metric]":
         prefix = "kubelet_http"
@@ -92,7 +92,7 @@ class Requests:
             self._durations.items(),
         )
 
-    def _kind(self, request: Request) -> Kind:
+    def _labels_of(self, request: Request) -> LabelValues:
         method = request.method if request.method in METHODS else OTHER
         segments = request.path.strip("/").split("/")
         path = "/".join(segments[:2]) if segments[0] == "metrics" else segments[0]

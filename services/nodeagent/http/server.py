@@ -58,7 +58,7 @@ class KubeletServer:
         self._rpc = rpc
         self._callers = callers
         self._routes = routes
-        self._requests = requests
+        self._request_metrics = requests
         # The front owns the port, and passes gRPC connections on to `rpc`. Its TLS context is
         # lenient: an invalid client certificate leaves the client unauthenticated, but connected.
         self._front = Front(
@@ -82,14 +82,14 @@ class KubeletServer:
 
     async def _serve(self, request: Request, reply: Reply) -> None:
         started_s = perf_counter()
-        self._requests.begin(request)
+        self._request_metrics.begin(request)
         try:
             response = await self._dispatch(request, reply)
             if response is not None:
                 headers = [("Content-Type", response.content_type), *response.headers]
                 await reply.respond(response.status, headers, response.body)
         finally:
-            self._requests.end(request, perf_counter() - started_s)
+            self._request_metrics.end(request, perf_counter() - started_s)
 
     async def _dispatch(self, request: Request, reply: Reply) -> Response | None:
         """Return the response, or None if the handler has already sent it."""
@@ -116,8 +116,8 @@ class KubeletServer:
             log.info("authentication failed", path=request.path, why=error.message)
             raise RequestError(401, "Unauthorized") from None
         verb = VERBS.get(request.method, "")
-        needed = subresources(request.path)
-        for subresource in needed:
+        alternatives = subresources(request.path)
+        for subresource in alternatives:
             access = Access(verb, resource="nodes", subresource=subresource, name=self._node_name)
             try:
                 if await self._callers.may(user, access):
@@ -128,7 +128,6 @@ class KubeletServer:
                     f"user={user.name}, verb={verb}, resource=nodes, subresource={subresource}"
                 )
                 raise RequestError(500, f"Authorization error ({attributes})") from None
-        attributes = (
-            f"user={user.name}, verb={verb}, resource=nodes, subresource(s)=[{' '.join(needed)}]"
-        )
+        refused = " ".join(alternatives)
+        attributes = f"user={user.name}, verb={verb}, resource=nodes, subresource(s)=[{refused}]"
         raise RequestError(403, f"Forbidden ({attributes})\n")

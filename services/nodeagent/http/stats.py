@@ -31,6 +31,8 @@ from ..node.meter import Measurement
 from ..node.statistics import Statistics
 
 BLOCK_DEVICES: Final = Path("/sys/dev/block")
+_NODE_KEY: Final = ""
+"""Stands for the node in a mapping by pod UID."""
 
 
 class StatsProvider:
@@ -75,7 +77,9 @@ class StatsProvider:
             working_set_bytes=measurement.node.memory_bytes,
         )
         groups = [
-            Group(labels=NODE_LABELS, usage=node, started_at=_booted_at(), traffic=traffic[""])
+            Group(
+                labels=NODE_LABELS, usage=node, started_at=_booted_at(), traffic=traffic[_NODE_KEY]
+            )
         ]
         for pod in pods:
             if container_usage := usage_by_pod.get(pod.metadata.uid):
@@ -87,11 +91,11 @@ class StatsProvider:
                 *cadvisor_metrics(groups, now.timestamp()),
                 *disk_metrics(groups, _block_devices()),
                 *machine_metrics(
-                    machine.cpus,
-                    machine.memory_kib * 1024,
-                    machine.swap_kib * 1024,
-                    machine.kernel,
-                    machine.os_image,
+                    cpus=machine.cpus,
+                    memory_bytes=machine.memory_kib * 1024,
+                    swap_bytes=machine.swap_kib * 1024,
+                    kernel=machine.kernel,
+                    os_image=machine.os_image,
                 ),
             )
         )
@@ -99,16 +103,15 @@ class StatsProvider:
     def _traffic(
         self, pods: Iterable[Pod], measurement: Measurement
     ) -> dict[str, Sequence[Traffic]]:
-        """Return the interface counters of the pods that have their own network, by pod UID.
+        """Return the interface counters of the node, and of the pods with their own network.
 
-        The key "" has the node's counters. Any one process of a network namespace shows its
-        counters.
+        Any one process of a network namespace shows its counters.
         """
         uids = {pod.metadata.uid for pod in pods if not pod.spec.host_network}
         pids = {}
         if not self._shares_network:
             pids = {run.uid: pid for run, pid in measurement.pids.items() if run.uid in uids}
-        pids[""] = os.getpid()
+        pids[_NODE_KEY] = os.getpid()
         contents = {uid: read_proc_file(pid, "net/dev") for uid, pid in pids.items()}
         return {uid: traffic_of(text) for uid, text in contents.items() if text is not None}
 

@@ -45,7 +45,7 @@ class Streams:
     def __init__(self, agent: NodeAgent, pods: PodLookup, tasks: asyncio.TaskGroup) -> None:
         self._agent = agent
         self._pods = pods
-        self._calls = local_agent(agent, tasks)
+        self._local_stub = local_agent(agent, tasks)
         """Works like a gRPC stub, but calls `agent` within this process."""
 
     async def logs(self, request: Request, reply: Reply, segments: list[str]) -> None:
@@ -83,21 +83,22 @@ class Streams:
         """Handle `portForward`."""
         from pybernetes.streaming.portforward import PortForward, ports_of
 
-        pod = self._pod(*segments)
+        pod = self._require_pod(*segments)
         ports = ports_of(Query(request.query).all("port"))
         protocols = _protocols(request)
         start = pb.ForwardStart(
             namespace=pod.metadata.namespace, pod=pod.metadata.name, pod_uid=pod.metadata.uid
         )
         async with _upgradable_connection(request, reply) as opening:
-            await PortForward(start, ports, protocols).run(self._calls, opening)
+            await PortForward(start, ports, protocols).run(self._local_stub, opening)
 
     async def run(self, request: Request, reply: Reply, segments: list[str]) -> Response:
         """Run a command to completion and return its output."""
-        pod = self._pod(*segments[:-1])
+        *pod_path, container = segments
+        pod = self._require_pod(*pod_path)
         command = Query(request.query).text("cmd").split(" ")
-        call: Any = self._calls.Exec(timeout=RUN_TIMEOUT_S)
-        start = pb.ExecStart(container=_container_ref(pod, segments[-1]), command=command)
+        call: Any = self._local_stub.Exec(timeout=RUN_TIMEOUT_S)
+        start = pb.ExecStart(container=_container_ref(pod, container), command=command)
         outputs = {"stdout": bytearray(), "stderr": bytearray()}
         try:
             await call.write(pb.ExecInput(start=start))
@@ -127,11 +128,12 @@ class Streams:
         """Run an exec session, or an attach session if `command` is empty."""
         from pybernetes.streaming.exec import Session
 
-        pod = self._pod(*segments[:-1])
+        *pod_path, container = segments
+        pod = self._require_pod(*pod_path)
         query = Query(request.query)
-        tty = query.text("tty") == "1" if command else has_terminal(pod, segments[-1])
+        tty = query.text("tty") == "1" if command else has_terminal(pod, container)
         start = pb.ExecStart(
-            container=_container_ref(pod, segments[-1]),
+            container=_container_ref(pod, container),
             command=command,
             tty=tty,
             stdin=query.text("input") == "1",
@@ -142,9 +144,9 @@ class Streams:
             raise RequestError(400, "you must specify at least 1 of stdin, stdout, stderr")
         protocols = _protocols(request)
         async with _upgradable_connection(request, reply) as opening:
-            await Session(start, protocols).run(self._calls, opening)
+            await Session(start, protocols).run(self._local_stub, opening)
 
-    def _pod(self, namespace: str, name: str, uid: str = "") -> Pod:
+    def _require_pod(self, namespace: str, name: str, uid: str = "") -> Pod:
         pod = self._pods.find(namespace, name, uid)
         if pod is None:
             raise RequestError(404, "pod does not exist")

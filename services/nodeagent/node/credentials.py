@@ -88,11 +88,15 @@ async def credentials_of(config: Config, clock: Clock) -> Credentials:
     """
     provided = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
     kubeconfig_path = config.data_dir.absolute() / "kubeconfig"
-    if provided is not None or not (config.bootstrap_kubeconfig or kubeconfig_path.exists()):
+    should_join = provided is None and (config.bootstrap_kubeconfig or kubeconfig_path.exists())
+    if not should_join:
         return Credentials(config.apiserver, client=provided, serving=provided)
     from .joining import bootstrap_credentials
 
-    return Credentials(*await bootstrap_credentials(config, clock, kubeconfig_path))
+    apiserver, client, serving, directory = await bootstrap_credentials(
+        config, clock, kubeconfig_path
+    )
+    return Credentials(apiserver, client=client, serving=serving, directory=directory)
 
 
 async def renew_certs(

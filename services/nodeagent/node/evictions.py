@@ -77,9 +77,9 @@ class Evictions:
         self._pressure = Pressure()
         self._storage_check_at_s = 0.0
         self._reclaim_at_s = 0.0
-        self._evicted: Sequence[PodWorker] = ()
+        self._evicted_workers: Sequence[PodWorker] = ()
         self._cleanup_deadline_s = 0.0
-        """Until this time, further evictions wait for the pods in `_evicted` to terminate."""
+        """Until this time, further evictions wait for the evicted pods to terminate."""
         self.counts: Counter[str] = Counter()
         """Evictions, by signal."""
         self.on_change: Callable[[], None] = lambda: None
@@ -119,21 +119,21 @@ class Evictions:
         Kubernetes: `synchronize`.
         """
         availability = await self._update_pressure()
-        terminating = [worker for worker in self._evicted if not worker.terminated.is_set()]
+        terminating = [worker for worker in self._evicted_workers if not worker.terminated.is_set()]
         if terminating and self._clock.monotonic_s() < self._cleanup_deadline_s:
             return terminating
         await self._images.collect_if_due()
         workers = {
             worker.pod.metadata.uid: worker for worker in self._workers() if _is_active(worker)
         }
-        evictions = await self._check_storage_limits(workers)
-        if not evictions:
-            evictions = await self._relieve_pressure(availability, workers)
-        for decision in evictions:
+        decisions = await self._check_storage_limits(workers)
+        if not decisions:
+            decisions = await self._relieve_pressure(availability, workers)
+        for decision in decisions:
             self._evict(workers[decision.pod.metadata.uid], decision)
-        self._evicted = [workers[decision.pod.metadata.uid] for decision in evictions]
+        self._evicted_workers = [workers[decision.pod.metadata.uid] for decision in decisions]
         self._cleanup_deadline_s = self._clock.monotonic_s() + CLEANUP_TIMEOUT_S
-        return self._evicted
+        return self._evicted_workers
 
     async def _update_pressure(self) -> Mapping[str, Availability]:
         """Update the pressure state, and call `on_change` if the conditions changed."""
@@ -165,12 +165,12 @@ class Evictions:
             return ()
         stats = {usage.pod_ref.uid: usage for usage in await self._statistics.pods(pods)}
         has_image_fs = self._statistics.has_image_disk
-        evictions = (
+        decisions = (
             eviction.for_limits(pod, usage, has_image_fs=has_image_fs)
             for pod in pods
             if (usage := stats.get(pod.metadata.uid)) is not None
         )
-        return [decision for decision in evictions if decision is not None]
+        return [decision for decision in decisions if decision is not None]
 
     async def _relieve_pressure(
         self, availability: Mapping[str, Availability], workers: Mapping[str, PodWorker]
@@ -196,16 +196,16 @@ class Evictions:
                 return ()
         pods = [worker.pod for worker in workers.values()]
         stats = {usage.pod_ref.uid: usage for usage in await self._statistics.pods(pods)}
-        grace_s = self._settings.eviction_max_pod_grace_period
+        grace_max_s = self._settings.eviction_max_pod_grace_period
         has_image_fs = self._statistics.has_image_disk
-        victim = eviction.for_pressure(
-            due, availability, pods, stats, grace_s, has_image_fs=has_image_fs
+        decision = eviction.for_pressure(
+            due, availability, pods, stats, grace_max_s, has_image_fs=has_image_fs
         )
-        if victim is None:
+        if decision is None:
             log.warning("no pod can be evicted", resource=resource)
             self._reclaim_at_s = self._clock.monotonic_s() + RECLAIM_RETRY_S
             return ()
-        return (victim,)
+        return (decision,)
 
     async def _remove_dead_containers(self) -> None:
         for worker in [*self._workers()]:
@@ -230,7 +230,12 @@ class Evictions:
         )
         self.counts[decision.signal] += 1
         worker.fail(
-            PodFailure(eviction.REASON, decision.message, decision.grace_s, decision.is_disruption)
+            PodFailure(
+                eviction.REASON,
+                decision.message,
+                grace_s=decision.grace_s,
+                is_disruption=decision.is_disruption,
+            )
         )
 
     async def _wait_for_termination(self, workers: Iterable[PodWorker]) -> None:

@@ -76,7 +76,7 @@ class _LastReport:
 
 
 @dataclass(frozen=True, slots=True)
-class _Check:
+class _NodeCheck:
     """The last heartbeat that read and updated the Node.
 
     Later heartbeats only renew the Lease, as long as this check is recent and nothing has changed.
@@ -102,9 +102,9 @@ def _registration_of(config: Config, port: int) -> Registration:
         local_volumes.ROOT: str(root_of(config.data_dir)),
         "volumes.kubernetes.io/controller-managed-attach-detach": "true",
     }
-    relayed = ",".join(target.job for target in metrics_targets.parse(config.metrics_targets))
-    if relayed:
-        annotations[node_agents.RELAYED_METRICS] = relayed
+    relayed_jobs = ",".join(target.job for target in metrics_targets.parse(config.metrics_targets))
+    if relayed_jobs:
+        annotations[node_agents.RELAYED_METRICS] = relayed_jobs
     cloud = CloudNode(node_ip=config.node_ip, machine_ip=config.external_ip, port=port)
     return Registration(
         name=config.node_name,
@@ -120,6 +120,9 @@ def _registration_of(config: Config, port: int) -> Registration:
 
 class Heartbeat:
     """Registers the node and sends its heartbeats."""
+
+    name = "node"
+    """The heartbeat's name in the agent's progress report, for which `left` lists open work."""
 
     def __init__(
         self,
@@ -142,7 +145,7 @@ class Heartbeat:
         evictions.on_change = self.poke
         self._settings = settings
         self._evictions = evictions
-        self._fault = ""
+        self._not_ready_message = ""
         """The message that `not_ready` has set; "" if it was not called."""
         self._is_registered = False
         # The agent replaces the following callbacks when it connects its parts.
@@ -157,14 +160,14 @@ class Heartbeat:
         self.watched_node: Callable[[], Node | None] = lambda: None
         """Returns the Node from a watch, which may be stale."""
         self.has_csi_drivers: Callable[[], bool] = lambda: False
-        self._last_check: _Check | None = None
+        self._last_check: _NodeCheck | None = None
         self._poked = asyncio.Event()
         self._poke_count = 0
         """The number of `poke` calls so far."""
         # `progress` tells callers whether the agent has work left. It reads `name` and `left`.
         client.progress.add(self)
         self._last_report = _LastReport()
-        self._images = _ImageCache()
+        self._image_cache = _ImageCache()
         self._last_neighbors: dict[str, str] = {}
         """The last result of `_neighbors_annotation`, for when the network cannot be read."""
         self.node_ref = Node(metadata=ObjectMeta(name=config.node_name, uid=config.node_name))
@@ -199,9 +202,6 @@ class Heartbeat:
                     async with asyncio.timeout(until_tick_s(self._config.heartbeat_s)):
                         await self._poked.wait()
 
-    name = "node"
-    """The heartbeat's name in the agent's progress report, for which `left` lists open work."""
-
     def left(self) -> Iterator[str]:
         """Yield a description if a status update is pending."""
         if self._poke_count != self._last_report.poke_count:
@@ -209,7 +209,7 @@ class Heartbeat:
 
     def not_ready(self, message: str) -> None:
         """Report the node as NotReady from now on."""
-        self._fault = message
+        self._not_ready_message = message
         self.poke()
 
     def poke(self) -> None:
@@ -221,7 +221,7 @@ class Heartbeat:
         """Renew the Lease, and first update the Node if it may be out of date. Raises ApiError."""
         check = self._last_check
         self._last_check = None  # after a failure, the next heartbeat checks again
-        inputs = self._poke_count, self._runtime.fault, self._annotations()
+        inputs = self._poke_count, self._runtime.fault, self._changing_annotations()
         if check is not None and check.inputs == inputs and self._is_current(check):
             node = check.node
             self.on_node(node)
@@ -237,11 +237,11 @@ class Heartbeat:
             # error types in `passing` are still raised.
             with contain_errors("node status", passing=(ApiError, *BUGS)):
                 await self._update_status(node)
-                check = _Check(node, inputs, self._clock.monotonic_s())
-        await self._renew(node, self._clock.now())
+                check = _NodeCheck(node, inputs=inputs, at_s=self._clock.monotonic_s())
+        await self._renew_lease(node, self._clock.now())
         self._last_check = check
 
-    def _is_current(self, check: _Check) -> bool:
+    def _is_current(self, check: _NodeCheck) -> bool:
         """Return whether a check is recent and the Node is unchanged.
 
         With CSI volumes this is never so, because `volumesInUse` must be reported promptly.
@@ -254,7 +254,7 @@ class Heartbeat:
             and not (watched.status.volumes_in_use or self.has_csi_drivers())
         )
 
-    def _annotations(self) -> dict[str, str | None]:
+    def _changing_annotations(self) -> dict[str, str | None]:
         return {**self._host_ports.annotations(), **self.annotations()}
 
     async def _update_status(self, node: Node) -> None:
@@ -265,12 +265,14 @@ class Heartbeat:
         machine = await asyncio.to_thread(measure, self._config)
         now = self._clock.now()
         desired = await self._desired_status(machine, node)
-        faults = [fault for fault in (self._runtime.fault, self._fault) if fault]
+        faults = [fault for fault in (self._runtime.fault, self._not_ready_message) if fault]
         node_conditions = conditions(report.health_of(self._evictions.pressures, faults), node, now)
         last = self._last_report
         # While the desired status is unchanged, the Node is compared with its stored form.
         stored = last.stored if last.desired == desired else None
-        if report.needs_report(node, desired, node_conditions, last.reported_at, now, stored):
+        if report.needs_report(
+            node, desired, node_conditions, reported_at=last.reported_at, now=now, stored=stored
+        ):
             written = await self._client.patch(
                 Node,
                 self._config.node_name,
@@ -312,7 +314,7 @@ class Heartbeat:
 
     async def _node_images(self) -> Sequence[Json]:
         """Return the node's images, refreshing the cache when it has expired."""
-        cache = self._images
+        cache = self._image_cache
         now_s = self._clock.monotonic_s()
         if now_s - cache.fetched_at_s >= IMAGES_TTL_S:
             with suppress(ConnectionError):  # reported through `runtime.fault`
@@ -324,8 +326,8 @@ class Heartbeat:
     def _emit_events(self, node: Node, machine: Machine, node_conditions: Sequence[Json]) -> None:
         """Emit events for a reboot and for condition changes."""
         name = self._config.node_name
-        boot = node.status.node_info.boot_id
-        if boot not in ("", machine.boot_id):
+        reported_boot_id = node.status.node_info.boot_id
+        if reported_boot_id not in ("", machine.boot_id):
             text = f"Node {name} has been rebooted, boot id: {machine.boot_id}"
             self._recorder.event(self.node_ref, "Warning", "Rebooted", text)
         for reason in events(node, node_conditions):
@@ -348,15 +350,17 @@ class Heartbeat:
             if not self._config.register_node:
                 raise
             tree = self._registration.tree()
-            present = {key: value for key, value in self.annotations().items() if value is not None}
-            tree["metadata"]["annotations"] |= present | neighbors
+            initial_annotations = {
+                key: value for key, value in self.annotations().items() if value is not None
+            }
+            tree["metadata"]["annotations"] |= initial_annotations | neighbors
             try:
                 node = await self._client.create(Node, tree)
                 log.info("node registered", node=name)
             except AlreadyExists:
                 node = await self._client.get(Node, name)
         self.on_node(node)
-        patch = self._registration.repair_patch(node, {**self._annotations(), **neighbors})
+        patch = self._registration.repair_patch(node, {**self._changing_annotations(), **neighbors})
         if patch:
             node = await self._client.patch(Node, name, patch)
         if node.spec.unschedulable != self._last_report.unschedulable:
@@ -385,7 +389,7 @@ class Heartbeat:
             log.warning("cannot read the machine's network", error=str(error))
         return self._last_neighbors
 
-    async def _renew(self, node: Node, now: datetime) -> None:
+    async def _renew_lease(self, node: Node, now: datetime) -> None:
         """Renew the Lease, creating it if necessary."""
         name = self._config.node_name
         duration_s = max(1, round(self._config.heartbeat_s * LEASE_BEATS))

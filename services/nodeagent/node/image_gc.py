@@ -78,11 +78,11 @@ class ImageGarbageCollector:
         """
         now = self._clock.now()
         disk = await self._disk()
-        surplus = surplus_bytes(disk, self._policy)  # the bytes to free; 0 below the high threshold
-        target_free_bytes = disk.free_bytes + surplus if surplus else 0
+        bytes_to_free = surplus_bytes(disk, self._policy)  # 0 below the high threshold
+        target_free_bytes = disk.free_bytes + bytes_to_free if bytes_to_free else 0
         # An image that has lost its names may be left, because another cluster was using it.
         self._runtime.remove_nameless_images()
-        if surplus:
+        if bytes_to_free:
             await self._runtime.remove_cached_layers()
         for image in await self._candidates():
             used_at = image.used_at or self._first_seen[image.id]

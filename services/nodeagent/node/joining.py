@@ -75,8 +75,8 @@ async def bootstrap_credentials(
     # `current` is one file with both the certificate and its key, so it is passed twice.
     return (
         access.target,
-        TlsFiles(ca, client_files.current, client_files.current),
-        TlsFiles(ca, serving_files.current, serving_files.current),
+        TlsFiles(ca, cert=client_files.current, key=client_files.current),
+        TlsFiles(ca, cert=serving_files.current, key=serving_files.current),
         directory,
     )
 
@@ -113,9 +113,9 @@ async def renew(
             on_error = partial(errors.update, [purpose.file_name])
             work = _keep_renewed(
                 purpose,
-                config,
-                clock,
-                files,
+                config=config,
+                clock=clock,
+                files=files,
                 csr_client=ByClient(client),
                 on_rotated=on_rotated,
                 on_error=on_error,
@@ -156,7 +156,7 @@ async def _request_until_signed(
     delay_s = RETRY_MIN_S
     while True:
         try:
-            await _request(purpose, config, clock, files, csr_client)
+            await _request_once(purpose, config, clock, files, csr_client)
         except Refused as error:
             log.error("no certificate", why=str(error))
             # The CSR was denied or has failed for good. A new key leads to a new CSR.
@@ -174,7 +174,7 @@ async def _request_until_signed(
         delay_s = min(2 * delay_s, RETRY_MAX_S)
 
 
-async def _request(
+async def _request_once(
     purpose: Purpose, config: Config, clock: Clock, files: KeyFiles, csr_client: CsrClient
 ) -> None:
     """Submit one CertificateSigningRequest (CSR), wait for its certificate, and install that."""
@@ -195,7 +195,7 @@ def _hosts(config: Config) -> tuple[str, ...]:
 
 def _write_kubeconfig(path: Path, access: TokenAccess, certificate: Path) -> None:
     """Write the node's kubeconfig. Blocks."""
-    files = {"client-certificate": str(certificate), "client-key": str(certificate)}
+    user = {"client-certificate": str(certificate), "client-key": str(certificate)}
     settings = {"name": kubeconfigs.NODE_SETTINGS, "extension": dict(access.node_settings)}
     cluster = {
         "server": access.server,
@@ -206,7 +206,7 @@ def _write_kubeconfig(path: Path, access: TokenAccess, certificate: Path) -> Non
         "apiVersion": "v1",
         "kind": "Config",
         "clusters": [{"name": "cluster", "cluster": cluster}],
-        "users": [{"name": "node", "user": files}],
+        "users": [{"name": "node", "user": user}],
         "contexts": [{"name": "node", "context": {"cluster": "cluster", "user": "node"}}],
         "current-context": "node",
     }

@@ -37,8 +37,8 @@ class KeyFiles:
         """The symlink to the file with the current certificate and its key."""
         self._directory = directory
         self._name = purpose.file_name
-        self._self_signed = directory / f"{purpose.file_name}-self-signed.pem"
-        self._pending = directory / f"{purpose.file_name}.key.tmp"
+        self._self_signed_path = directory / f"{purpose.file_name}-self-signed.pem"
+        self._pending_key_path = directory / f"{purpose.file_name}.key.tmp"
 
     def validity(self) -> Validity | None:
         """Return when the certificate is valid; None if there is no certificate."""
@@ -57,7 +57,9 @@ class KeyFiles:
     @property
     def is_provisional(self) -> bool:
         """Whether the certificate is self-signed or missing."""
-        return not self.current.exists() or self.current.readlink().name == self._self_signed.name
+        return (
+            not self.current.exists() or self.current.readlink().name == self._self_signed_path.name
+        )
 
     def self_sign(self, hosts: Sequence[str], now: datetime) -> None:
         """Install a self-signed certificate, which only allows the server to start listening."""
@@ -77,8 +79,11 @@ class KeyFiles:
             .not_valid_after(now + SELF_SIGNED_LIFETIME)
             .sign(key, hashes.SHA256())
         )
-        write(self._self_signed, certificate.public_bytes(serialization.Encoding.PEM) + _pem(key))
-        self._make_current(self._self_signed)
+        write(
+            self._self_signed_path,
+            certificate.public_bytes(serialization.Encoding.PEM) + _key_as_pem(key),
+        )
+        self._make_current(self._self_signed_path)
 
     def pending_key(self) -> "EllipticCurvePrivateKey":
         """Return the key of the pending CSR, generating one if there is none.
@@ -89,26 +94,28 @@ class KeyFiles:
         from cryptography.hazmat.primitives.asymmetric import ec
 
         try:
-            private_key = serialization.load_pem_private_key(self._pending.read_bytes(), None)
+            private_key = serialization.load_pem_private_key(
+                self._pending_key_path.read_bytes(), None
+            )
             if isinstance(private_key, ec.EllipticCurvePrivateKey):
                 return private_key
         except (FileNotFoundError, ValueError):
             pass
         key = ec.generate_private_key(ec.SECP256R1())
-        write(self._pending, _pem(key))
+        write(self._pending_key_path, _key_as_pem(key))
         return key
 
     def discard_pending_key(self) -> None:
         """Discard the pending key, so that the next CSR uses a new one."""
-        self._pending.unlink(missing_ok=True)
+        self._pending_key_path.unlink(missing_ok=True)
 
     def replace(self, certificate: bytes, now: datetime) -> None:
         """Install a certificate that was issued for the pending key."""
         new = self._directory / f"{self._name}-{now:%Y-%m-%d-%H-%M-%S-%f}.pem"
-        write(new, certificate.rstrip() + b"\n" + _pem(self.pending_key()))
+        write(new, certificate.rstrip() + b"\n" + _key_as_pem(self.pending_key()))
         self._make_current(new)
         self.discard_pending_key()
-        for old in (*self._directory.glob(f"{self._name}-[0-9]*.pem"), self._self_signed):
+        for old in (*self._directory.glob(f"{self._name}-[0-9]*.pem"), self._self_signed_path):
             if old != new:
                 old.unlink(missing_ok=True)
 
@@ -125,7 +132,7 @@ def write(path: Path, content: bytes) -> None:
     replace_file(path, content)
 
 
-def _pem(key: "EllipticCurvePrivateKey") -> bytes:
+def _key_as_pem(key: "EllipticCurvePrivateKey") -> bytes:
     from cryptography.hazmat.primitives import serialization
 
     return key.private_bytes(

@@ -22,8 +22,22 @@ from pybernetes.linux.pids import read_proc_file
 from pybernetes.primitives.dataclass import dataclass
 
 from ..cgroups.pods import PodGroups
-from ..core.node import usage
-from ..core.node.usage import NANOS, Process, Reading, Readings, Run
+from ..core.node.usage import (
+    NANOS,
+    WINDOW_MIN_S,
+    Process,
+    Reading,
+    Readings,
+    Run,
+    accumulated_cpu_s,
+    children_by_parent,
+    nanocores,
+    node_cpu_ticks,
+    node_memory_bytes,
+    process_of,
+    process_tree,
+    proportional_bytes,
+)
 from ..core.pods.observed import ContainerRun, Observed
 from ..core.resources.files import Usage, total
 from ..runtime.protocol import ContainerRuntime
@@ -82,12 +96,12 @@ class Meter:
     ) -> None:
         """`cached` returns a pod's last observed state, which saves a runtime call."""
         self._runtime = runtime
-        self._cached = cached
+        self._last_observed = cached
         self._clock = clock
         self._cgroups = groups or PodGroups()
         self._readings = Readings()
         self._measuring = asyncio.Lock()
-        self._latest = Reading(0.0, 0.0, {})
+        self._latest_reading = Reading(at_s=0.0, node_cpu_s=0.0, cpu_s={})
 
     async def measure(self, uids: AbstractSet[str]) -> Measurement:
         """Measure the node and these pods."""
@@ -96,50 +110,62 @@ class Meter:
             previous = self._readings.before(self._clock.monotonic_s())
             if previous is None:
                 previous = (await self._take_snapshot()).reading
-            wait_s = usage.WINDOW_MIN_S - (self._clock.monotonic_s() - previous.at_s)
+            wait_s = WINDOW_MIN_S - (self._clock.monotonic_s() - previous.at_s)
             if wait_s > 0:
                 await asyncio.sleep(wait_s)
             snapshot = await self._take_snapshot()
-        now = snapshot.reading
-        memory_bytes = usage.node_memory_bytes(meminfo())
+        current = snapshot.reading
+        memory_bytes = node_memory_bytes(meminfo())
         if self._cgroups.size.memory_bytes:
             memory_bytes = await asyncio.to_thread(self._memory_of_pods, snapshot)
-        node = MeasuredUsage(usage.nanocores(now, previous), memory_bytes, now.node_cpu_s)
+        node = MeasuredUsage(
+            cpu_nanocores=nanocores(current, previous),
+            memory_bytes=memory_bytes,
+            cpu_s=current.node_cpu_s,
+        )
         trees = {run: pids for run, pids in snapshot.process_trees.items() if run.uid in uids}
         usage_by_run = {
             run: run_usage for run, run_usage in snapshot.cgroup_usage.items() if run.uid in uids
         }
-        usage_by_run |= await asyncio.to_thread(_usage_of, trees, now.cpu_s)
+        usage_by_run |= await asyncio.to_thread(_usage_of_trees, trees, current.cpu_s)
         runs = {
             run: MeasuredUsage(
-                usage.nanocores(now, previous, run), run_usage.working_set_bytes, now.cpu_s[run]
+                cpu_nanocores=nanocores(current, previous, run),
+                memory_bytes=run_usage.working_set_bytes,
+                cpu_s=current.cpu_s[run],
             )
             for run, run_usage in usage_by_run.items()
         }
         pids = {run: snapshot.runs[run].pid for run in usage_by_run}
-        return Measurement(now.at_s - previous.at_s, node, runs, pids, usage_by_run)
+        return Measurement(
+            window_s=current.at_s - previous.at_s,
+            node=node,
+            runs=runs,
+            pids=pids,
+            usage=usage_by_run,
+        )
 
     def cgroup_usage(self) -> Usage | None:
         """Return the usage of the cgroup of all pods; None if they are not in one."""
         return self._cgroups.usage_of_all() if self._runtime.uses_pod_cgroups else None
 
     def _memory_of_pods(self, snapshot: _Snapshot) -> int:
-        trees = _usage_of(snapshot.process_trees, snapshot.reading.cpu_s)
+        trees = _usage_of_trees(snapshot.process_trees, snapshot.reading.cpu_s)
         pods = self.cgroup_usage() or total({**snapshot.cgroup_usage, **trees}.values())
         return pods.working_set_bytes
 
     def _node_cpu_s(self, cpu_s: Mapping[Run, float]) -> float:
         """Return the node's cumulative CPU time, given the CPU time of each run."""
         if not self._cgroups.size.cpu_milli:
-            return usage.node_cpu_ticks(cpu_stat()) / TICKS_PER_S
+            return node_cpu_ticks(cpu_stat()) / TICKS_PER_S
         pods = self.cgroup_usage()
-        return pods.cpu_ns / NANOS if pods else usage.accumulated_cpu_s(self._latest, cpu_s)
+        return pods.cpu_ns / NANOS if pods else accumulated_cpu_s(self._latest_reading, cpu_s)
 
     async def _take_snapshot(self) -> _Snapshot:
         """Read the counters of the node and all containers."""
         runs: dict[Run, ContainerRun] = {}
         for uid in await self._runtime.pods():
-            observed = self._cached(uid) or await self._runtime.inspect(uid)
+            observed = self._last_observed(uid) or await self._runtime.inspect(uid)
             for container in observed.running():
                 if container.pid:
                     runs[Run(uid, container.name, container.attempt)] = container
@@ -157,17 +183,17 @@ class Meter:
         process_trees: dict[Run, list[int]] = {}
         if len(cgroup_usage) < len(runs):
             processes = dict(_processes())
-            children = usage.children_by_parent(processes)
+            children = children_by_parent(processes)
             for run in runs.keys() - cgroup_usage.keys():
                 if runs[run].pid in processes:
-                    pids = list(usage.process_tree(runs[run].pid, children))
+                    pids = list(process_tree(runs[run].pid, children))
                     process_trees[run] = pids
                     cpu_s[run] = sum(processes[pid].ticks for pid in pids) / TICKS_PER_S
-        self._latest = Reading(self._clock.monotonic_s(), self._node_cpu_s(cpu_s), cpu_s)
-        return _Snapshot(self._latest, runs, cgroup_usage, process_trees)
+        self._latest_reading = Reading(self._clock.monotonic_s(), self._node_cpu_s(cpu_s), cpu_s)
+        return _Snapshot(self._latest_reading, runs, cgroup_usage, process_trees)
 
 
-def _usage_of(
+def _usage_of_trees(
     process_trees: Mapping[Run, list[int]], cpu_s: Mapping[Run, float]
 ) -> dict[Run, Usage]:
     """Sum the usage of each run's processes."""
@@ -187,12 +213,12 @@ def _usage_of(
 def _processes() -> Iterator[tuple[int, Process]]:
     for pid in map(int, filter(str.isdigit, os.listdir(PROC))):
         if (stat := read_proc_file(pid, "stat")) is not None:
-            yield pid, usage.process_of(stat)
+            yield pid, process_of(stat)
 
 
 def _memory_bytes(pid: int) -> int:
     """Return a process's PSS, or its RSS if it is a setuid program that denies access."""
     if (rollup := read_proc_file(pid, "smaps_rollup")) is not None:
-        return usage.proportional_bytes(rollup)
+        return proportional_bytes(rollup)
     resident_pages = (read_proc_file(pid, "statm") or "0 0").split()[1]
     return int(resident_pages) * os.sysconf("SC_PAGE_SIZE")

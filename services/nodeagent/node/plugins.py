@@ -89,14 +89,15 @@ class Plugins:
         self._registered: dict[Socket, _Registration | None] = {}
         """The plugin behind each socket; None if its type has no handler."""
         self._data_dir = config.data_dir.absolute()
-        self._short_dir = self._short_data_dir = ""
-        """Short aliases of both directories, since a socket's path has at most 107 bytes."""
+        # `run` sets these short aliases, since a socket's path has at most 107 bytes.
+        self._short_registry_dir = ""
+        self._short_data_dir = ""
 
     async def run(self) -> None:
         """Watch the directory until cancelled."""
         public_paths.create_directory(registry_dir(self._config))
         with (
-            short_path(registry_dir(self._config)) as self._short_dir,
+            short_path(registry_dir(self._config)) as self._short_registry_dir,
             short_path(self._data_dir) as self._short_data_dir,
         ):
             await self._follow()
@@ -114,7 +115,8 @@ class Plugins:
                         entries = await watcher.changed()  # all paths in the directory
                 except TimeoutError:
                     log.debug("retrying plugin registration", failures=failures)
-                failures = 0 if await self._reconcile(entries) else failures + 1
+                has_succeeded = await self._reconcile(entries)
+                failures = 0 if has_succeeded else failures + 1
         finally:
             watcher.close()
             while self._registered:  # the next `run` registers them again
@@ -154,33 +156,33 @@ class Plugins:
 
         Returns None if its type has no handler. Raises ConfigError if the handler refuses it.
         """
-        short_socket = f"{self._short_dir}/{path.name}"
+        short_socket = f"{self._short_registry_dir}/{path.name}"
         async with dial(f"unix:{short_socket}", tls=None) as channel:
             stub = pb_grpc.RegistrationStub(channel)
             info = await stub.GetInfo(pb.InfoRequest(), timeout=TIMEOUT_S)
             registration = None
-            message = ""
+            refusal = ""
             if (handler := self._handlers.get(info.type)) is None:
-                message = f"no handler registered for plugin type: {info.type} at socket {path}"
+                refusal = f"no handler registered for plugin type: {info.type} at socket {path}"
             else:
-                endpoint = self._locate(info.endpoint) or short_socket
+                endpoint = self._host_endpoint(info.endpoint) or short_socket
                 try:
                     registration = _Registration(info.type, await handler.connect(info, endpoint))
                 except ConfigError as error:
-                    message = str(error)
-            status = pb.RegistrationStatus(plugin_registered=not message, error=message)
+                    refusal = str(error)
+            status = pb.RegistrationStatus(plugin_registered=not refusal, error=refusal)
             try:
                 await stub.NotifyRegistrationStatus(status, timeout=TIMEOUT_S)
             except grpc.aio.AioRpcError:
                 if registration is not None:
                     await registration.plugin.close()
                 raise
-        if handler is not None and message:
-            raise ConfigError(message)
-        log.info("plugin registration", name=info.name, type=info.type, refused=message)
+        if handler is not None and refusal:
+            raise ConfigError(refusal)
+        log.info("plugin registration", name=info.name, type=info.type, refused=refusal)
         return registration
 
-    def _locate(self, endpoint: str) -> str:
+    def _host_endpoint(self, endpoint: str) -> str:
         """Return the host's path of the endpoint that a plugin reports.
 
         A plugin in a pod reports a path below /var/lib/kubelet, which on the host is in the node's

@@ -47,7 +47,7 @@ class Shutdown:
         self._config = config
         self._periods = periods(settings)
         """The grace period for each range of pod priorities; empty if graceful shutdown is off."""
-        self._pods = pods
+        self._pod_manager = pods
         self._heartbeat = heartbeat
         self._recorder = recorder
 
@@ -67,11 +67,11 @@ class Shutdown:
         text = "Shutdown manager detected shutdown event"
         self._recorder.event(self._heartbeat.node_ref, "Normal", "Shutdown", text)
         # Reject new pods, and report the Node as not ready.
-        self._pods.refusal = REJECTION
+        self._pod_manager.refusal = REJECTION
         self._heartbeat.not_ready(FAULT)
         workers = {
             worker.pod.metadata.uid: worker
-            for worker in self._pods.workers()
+            for worker in self._pod_manager.workers()
             if not is_terminal(worker.pod)
         }
         # Terminate one group at a time, lowest priority first. Each pod has a worker, whose `fail`

@@ -57,7 +57,7 @@ class Statistics:
         self._runtime = runtime
         self._cgroups = groups
         self.meter = Meter(runtime, clock, groups, cached)
-        self._pods = pods
+        self._list_pods = pods
         self._last_observed = cached
         self._clock = clock
 
@@ -72,8 +72,8 @@ class Statistics:
 
     async def node(self) -> NodeStats:
         """Return the node's statistics; cheap enough to poll."""
-        used = await self._sum_pod_usage()
-        return node_stats(await in_thread(self._read_node, used), self._clock.now())
+        summed_usage = await self._sum_pod_usage()
+        return node_stats(await in_thread(self._read_node, summed_usage), self._clock.now())
 
     async def _sum_pod_usage(self) -> Usage | None:
         """Add up the usage of all containers, or return None if the sum is not needed.
@@ -85,10 +85,12 @@ class Statistics:
         has_reserve = self._cgroups.memory_bytes < self._cgroups.capacity_bytes
         has_node_memory_limit = bool(self._cgroups.size.memory_bytes)
         if has_node_memory_limit and await in_thread(self.meter.cgroup_usage) is None:
-            measurement = await self.meter.measure({pod.metadata.uid for pod in self._pods()})
+            measurement = await self.meter.measure({pod.metadata.uid for pod in self._list_pods()})
             return total(measurement.usage.values())
         if has_reserve and not self._runtime.uses_pod_cgroups:
-            observed = filter(None, (self._last_observed(pod.metadata.uid) for pod in self._pods()))
+            observed = filter(
+                None, (self._last_observed(pod.metadata.uid) for pod in self._list_pods())
+            )
             runs = [run for state in observed for run in state.running()]
             return await in_thread(total, filter(None, map(self._cgroups.usage, runs)))
         return None
@@ -99,7 +101,7 @@ class Statistics:
 
     async def summary(self, *, with_storage: bool = True) -> Summary:
         """Return the current usage of the node and all pods; storage is the expensive part."""
-        pods = list(self._pods())
+        pods = list(self._list_pods())
         measurement = await self.meter.measure({pod.metadata.uid for pod in pods})
         image_bytes = sum(image.size_bytes for image in await self._runtime.images())
         node = node_stats(
@@ -108,7 +110,7 @@ class Statistics:
             nanocores=measurement.node.cpu_nanocores,
             cpu_ns=round(measurement.node.cpu_s * NANOS),
             image_bytes=image_bytes,
-            network=_network(os.getpid(), self._clock.now()),
+            network=_read_network_stats(os.getpid(), self._clock.now()),
             # Pressure stall information (PSI): how long tasks have waited for each resource.
             stalls=stalls_of({kind: _read_optional(PROC / "pressure" / kind) for kind in KINDS}),
         )
@@ -174,19 +176,19 @@ class Statistics:
         volumes = {
             name: DiskUsage(usage.bytes, usage.inodes) for name, usage in volume_usage.items()
         }
-        in_memory = (
+        memory_volumes = (
             volume for volume in pod.spec.volumes if volume.empty_dir and volume.empty_dir.medium
         )
         has_network = not (pod.spec.host_network or self._runtime.shares_network)
         measurements = PodMeasurements(
             containers=containers,
             usage=self.usage_of_pod(pod),
-            network=_network(pid, now) if has_network else None,
+            network=_read_network_stats(pid, now) if has_network else None,
             stalls=self._cgroups.stalls(pod) if self._runtime.uses_pod_cgroups else {},
             volumes=volumes,
             # The disk usage of the files in /etc that the pod's containers share.
             shared=(storage or {}).get(SHARED, Storage()).layer,
-            in_memory=frozenset(volume.name for volume in in_memory),
+            in_memory=frozenset(volume.name for volume in memory_volumes),
         )
         return pod_stats(pod, measurements, disk, now)
 
@@ -194,8 +196,8 @@ class Statistics:
     def _booted_at(self) -> datetime:
         return datetime.fromtimestamp(numbers(machine.cpu_stat())["btime"], UTC)
 
-    def _read_node(self, containers: Usage | None) -> Node:
-        """Read the node's counters; `containers` is the pods' total if they have no cgroups."""
+    def _read_node(self, summed_containers: Usage | None) -> Node:
+        """Read the node's counters; `summed_containers` stands in for a missing cgroup."""
         meminfo = machine.meminfo().splitlines()
         pids, pids_max = machine.pid_usage()
         data_dir = self._config.data_dir
@@ -203,7 +205,7 @@ class Statistics:
         size_bytes = self._cgroups.size.memory_bytes  # `--node-memory`; 0 means the whole machine
         # The sum stands in for the cgroup of all pods only in these two cases.
         is_summed = size_bytes or not self._runtime.uses_pod_cgroups
-        summed_usage = containers if is_summed else None
+        summed_usage = summed_containers if is_summed else None
         return Node(
             name=self._config.node_name,
             booted_at=self._booted_at,
@@ -226,6 +228,6 @@ def _read_optional(path: Path) -> str:
         return ""
 
 
-def _network(pid: int, now: datetime) -> NetworkStats | None:
+def _read_network_stats(pid: int, now: datetime) -> NetworkStats | None:
     """Return the traffic counters of a process's network namespace."""
     return network_of(read_proc_file(pid, "net/dev") or "", now)

@@ -28,6 +28,7 @@ from ..core.images.pull_secrets import logins_of
 from ..core.node.features import as_supported
 from ..core.pods import environment as env
 from ..core.pods.admission import needs_affinity_check
+from ..core.pods.events import field_path_of
 from ..core.pods.hosts import Name, hosts, kernel_name, name_of
 from ..core.pods.identity import has_strict_groups, identity_of
 from ..core.pods.observed import UNKNOWN_CODE, Observed
@@ -125,15 +126,15 @@ class PodActions:
             except LookupError as error:
                 raise StartError("FailedCreatePodSandBox", str(error)) from error
             if self.policies is not None:
-                await self.policies.wait(pod, ip)
+                await self.policies.publish_ip_and_wait(pod, ip)
         try:
             cgroup = await in_thread(self.groups.make, with_effective_resources(pod))
         except OSError as error:
             text = f"unable to ensure pod container exists: {error}"
             raise StartError("FailedCreatePodContainer", text) from error
-        name = name_of(pod, self.config.cluster_domain)
+        dns_name = name_of(pod, self.config.cluster_domain)
         try:
-            hostname = gethostname() if spec.host_network else kernel_name(pod, name)
+            hostname = gethostname() if spec.host_network else kernel_name(pod, dns_name)
         except ValueError as error:
             raise StartError("FailedCreatePodSandBox", str(error)) from error
         handler = await self._resolve_handler(spec.runtime_class_name)
@@ -147,7 +148,7 @@ class PodActions:
                 ip=ip,
                 host_network=spec.host_network,
                 resolv_conf=self._resolv_conf(pod),
-                hosts=_hosts(pod, name, ip, shares_network=self.runtime.shares_network),
+                hosts=_hosts_file(pod, dns_name, ip, shares_network=self.runtime.shares_network),
                 host_pid=spec.host_pid,
                 host_ipc=spec.host_ipc,
                 privileged=any(map(is_privileged, all_containers(pod))),
@@ -175,7 +176,7 @@ class PodActions:
         if resolved is None:
             text = f'failed to get sandbox runtime: RuntimeClass "{runtime_class}" not found'
             raise StartError("FailedCreatePodSandBox", text)
-        if all(resolved.handler != handler.name for handler in self.runtime.handlers):
+        if resolved.handler not in (handler.name for handler in self.runtime.handlers):
             text = (
                 f'failed to get sandbox runtime: no runtime for "{resolved.handler}" is configured'
             )
@@ -189,16 +190,16 @@ class PodActions:
         """
         references = await self.references.read(pod, fresh=step.attempt == 0)
         try:
-            await self._start_container(pod, step, references, ip)
+            await self._create_and_start(pod, step, references, ip)
         except StartError as error:
             if error.reason == PULL_FAILED and not self.config.release.disables("1.37"):
                 self._warn_of_pull_secrets(pod, references)
             raise
 
-    async def _start_container(
+    async def _create_and_start(
         self, pod: Pod, step: StartContainer, references: env.References, ip: str
     ) -> None:
-        container = _container(self.without_unsupported(pod), step.name)
+        container = _container_named(self.without_unsupported(pod), step.name)
         is_creation_reported = False  # a runtime may report it, with more detail
 
         def emit(reason: str, message: str) -> None:
@@ -214,7 +215,9 @@ class PodActions:
             # The pod must not be frozen for a volume copy while its volumes are set up, because
             # that may change their files, as `fsGroup` does.
             async with self.prober.freezer.changing(pod.metadata.uid):
-                config = await self._prepare_container(pod, container, step.attempt, references, ip)
+                container_config = await self._prepare_container(
+                    pod, container, step.attempt, references, ip
+                )
         except env.NotMounted as error:
             raise StartError(NOT_MOUNTED, str(error), event="FailedMount") from error
         except env.ConfigError as error:  # as in the kubelet, the image is pulled regardless
@@ -222,7 +225,7 @@ class PodActions:
             raise StartError("CreateContainerConfigError", str(error)) from error
         try:
             async with self.prober.freezer.changing(pod.metadata.uid):
-                await self.runtime.start_container(pod.metadata.uid, config, emit)
+                await self.runtime.start_container(pod.metadata.uid, container_config, emit)
         except StartError as error:
             if error.reason == "RunContainerError":  # it was created, but did not start
                 emit("Created", "Container created")
@@ -258,8 +261,8 @@ class PodActions:
         device_mounts = [
             BoundMount(mount.source, mount.target, mount.read_only) for mount in edits.mounts
         ]
-        if points := mount_points.find_nested(pod, container, bound.mounts):
-            await in_thread(mount_points.create, points)
+        if nested_points := mount_points.find_nested(pod, container, bound.mounts):
+            await in_thread(mount_points.create, nested_points)
         command, arguments = env.command(container, variables)
         identity = identity_of(pod, container)
         effective = with_effective_resources(pod)
@@ -283,7 +286,7 @@ class PodActions:
             stdin=container.stdin,
             stdin_once=container.stdin_once,
             target=target,
-            limits=limits_of(effective, _container(effective, container.name)),
+            limits=limits_of(effective, _container_named(effective, container.name)),
             oom_score=oom_score(pod, container, self.groups.capacity_bytes),
             security=security_of(pod, container, seccomp_default=self.seccomp_default),
             stop_signal=(container.lifecycle.stop_signal or "") if container.lifecycle else "",
@@ -328,8 +331,8 @@ class PodActions:
         stopped = {step.name: asyncio.Event() for step in steps}
         async with TaskGroup() as tasks:
             for step in steps:
-                before = [stopped[name] for name in step.after if name in stopped]
-                stopping = self._stop_container(pod, step, ip, before, stopped[step.name])
+                predecessors = [stopped[name] for name in step.after if name in stopped]
+                stopping = self._stop_container(pod, step, ip, predecessors, stopped[step.name])
                 tasks.create_task(stopping, name=f"stop-{step.name}")
 
     async def _stop_container(
@@ -337,14 +340,14 @@ class PodActions:
         pod: Pod,
         step: StopContainer,
         ip: str,
-        before: Sequence[asyncio.Event],
+        predecessors: Sequence[asyncio.Event],
         stopped: asyncio.Event,
     ) -> None:
-        """Stop one container, waiting within the grace period for those `before` it.
+        """Stop one container, waiting within the grace period for its predecessors to stop.
 
         Kubernetes: `killContainer`.
         """
-        container = _container(pod, step.name)
+        container = _container_named(pod, step.name)
         self.event(pod, step.name, "Normal", "Killing", step.message)
         deadline_s = asyncio.get_running_loop().time() + step.grace_s
         hook = container.lifecycle.pre_stop if container.lifecycle else None
@@ -353,7 +356,7 @@ class PodActions:
                 async with asyncio.timeout_at(deadline_s):
                     if hook is not None:
                         await self._run_hook(pod, container, "PreStopHook", hook, ip)
-                    for predecessor in before:
+                    for predecessor in predecessors:
                         await predecessor.wait()
         remaining_s = max(GRACE_MIN_S, deadline_s - asyncio.get_running_loop().time())
         await self.runtime.stop_container(pod.metadata.uid, step.name, remaining_s)
@@ -366,9 +369,9 @@ class PodActions:
         """
         run = (await self.runtime.inspect(pod.metadata.uid)).newest(step.name)
         usage = await in_thread(self.groups.usage, run) if run else None
-        used = usage.memory_bytes if usage else 0
-        current = run.limits if run else None
-        if text := memory_decrease_error(step.name, current, step.limits, used):
+        used_bytes = usage.memory_bytes if usage else 0
+        current_limits = run.limits if run else None
+        if text := memory_decrease_error(step.name, current_limits, step.limits, used_bytes):
             raise StartError("ResizeError", text, event="ResizeError")
         await self.runtime.resize_container(pod.metadata.uid, step.name, step.limits)
 
@@ -427,7 +430,7 @@ class PodActions:
         self.references.forget(pod.metadata.uid)
 
     async def _run_hook(
-        self, pod: Pod, container: Container, name: str, hook: LifecycleHandler, ip: str
+        self, pod: Pod, container: Container, hook_name: str, hook: LifecycleHandler, ip: str
     ) -> bool:
         """Run a hook; return whether it succeeded. One that the node could not run is retried."""
 
@@ -435,12 +438,20 @@ class PodActions:
             self.event(pod, "", "Warning", reason, message)
 
         errors: list[str] = []
-        run_once = partial(hooks.perform, self.prober, pod.metadata.uid, container, hook, ip, emit)
+        run_once = partial(
+            hooks.perform,
+            self.prober,
+            uid=pod.metadata.uid,
+            container=container,
+            hook=hook,
+            ip=ip,
+            emit=emit,
+        )
 
         def on_error(text: str) -> None:
             errors.append(text)
-            message = f"{name} could not be run, will retry: {text}"
-            self.event(pod, container.name, "Warning", f"Failed{name}", message)
+            message = f"{hook_name} could not be run, will retry: {text}"
+            self.event(pod, container.name, "Warning", f"Failed{hook_name}", message)
 
         async def perform() -> bool:
             if len(errors) < HOOK_RETRIES_MAX:
@@ -453,12 +464,13 @@ class PodActions:
         # `passing=()` lets no error through: each one goes to `on_error`, and is retried.
         if await run_with_retries("hook", perform, on_error, passing=(), pod=pod.metadata.name):
             return True
-        self.event(pod, container.name, "Warning", f"Failed{name}", f"{name} failed")
+        self.event(pod, container.name, "Warning", f"Failed{hook_name}", f"{hook_name} failed")
         return False
 
-    def event(self, pod: Pod, name: str, type_: str, reason: str, text: str) -> None:
-        """Emit an event for a container, or for the pod if `name` is empty."""
-        self.recorder.event(pod, type_, reason, text, field_path=_field_path(pod.spec, name))
+    def event(self, pod: Pod, container_name: str, type_: str, reason: str, text: str) -> None:
+        """Emit an event for a container, or for the pod if `container_name` is empty."""
+        field_path = field_path_of(pod.spec, container_name)
+        self.recorder.event(pod, type_, reason, text, field_path=field_path)
 
     def pod_dir(self, pod: Pod) -> Path:
         """Return the pod's directory in the agent's data directory."""
@@ -467,27 +479,16 @@ class PodActions:
     def _resolv_conf(self, pod: Pod) -> str:
         """Return the pod's resolv.conf, and emit warnings about dropped entries."""
         config = self.config
-        node = resolv_conf.read(config.resolv_conf)
-        result = resolver_of(pod, node, config.dns_address, config.cluster_domain)
+        node_resolver = resolv_conf.read(config.resolv_conf)
+        result = resolver_of(pod, node_resolver, config.dns_address, config.cluster_domain)
         for warning in result.warnings:
             self.recorder.event(pod, "Warning", "DNSConfigForming", warning)
         return result.resolver.text
 
 
-def _field_path(spec: PodSpec, name: str) -> str:
-    """Return a container's path for events, such as `spec.containers{web}`; "" if it is absent."""
-    names_by_field = {
-        "initContainers": [container.name for container in spec.init_containers],
-        "containers": [container.name for container in spec.containers],
-        "ephemeralContainers": [container.name for container in spec.ephemeral_containers],
-    }
-    fields = [field for field, names in names_by_field.items() if name in names]
-    return "".join(f"spec.{field}{{{name}}}" for field in fields)
-
-
-def _hosts(pod: Pod, name: Name, ip: str, *, shares_network: bool) -> str:
+def _hosts_file(pod: Pod, dns_name: Name, ip: str, *, shares_network: bool) -> str:
     node_hosts = HOSTS.read_text() if pod.spec.host_network else ""
-    return hosts(pod, name, ip, node_hosts, shares_network=shares_network)
+    return hosts(pod, dns_name, ip, node_hosts, shares_network=shares_network)
 
 
 def _sysctls(spec: PodSpec) -> dict[str, str]:
@@ -495,5 +496,5 @@ def _sysctls(spec: PodSpec) -> dict[str, str]:
     return {sysctl.name: sysctl.value for sysctl in sysctls}
 
 
-def _container(pod: Pod, name: str) -> Container:
+def _container_named(pod: Pod, name: str) -> Container:
     return next(container for container in all_containers(pod) if container.name == name)

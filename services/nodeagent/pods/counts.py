@@ -85,7 +85,7 @@ class Counts:
         self._probes: Counter[tuple[str, ...]] = Counter()
         self._probe_times = Timings(DEFAULT_BUCKETS_S)
         self._terminations: Counter[tuple[str, ...]] = Counter()
-        self._user_namespaced: Counter[str] = Counter()
+        self._user_namespace_sandboxes: Counter[str] = Counter()
         """Keyed by the suffix of the metric's name: "total" or "errors_total"."""
 
     @contextmanager
@@ -93,12 +93,12 @@ class Counts:
         """Count a sandbox's creation, and any failure of it, if the pod has a user namespace."""
         has_user_namespace = pod.spec.host_users is False
         if has_user_namespace:
-            self._user_namespaced["total"] += 1
+            self._user_namespace_sandboxes["total"] += 1
         try:
             yield
         except Exception:
             if has_user_namespace:
-                self._user_namespaced["errors_total"] += 1
+                self._user_namespace_sandboxes["errors_total"] += 1
             raise
 
     @contextmanager
@@ -115,9 +115,9 @@ class Counts:
         """Count an error of a runtime operation."""
         self._errors[(name,)] += 1
 
-    def record_sync(self, kind: str, duration_s: float) -> None:
+    def record_sync(self, sync_type: str, duration_s: float) -> None:
         """Record a pod sync of type `create`, `sync` or `kill`."""
-        self._syncs.add((kind,), duration_s)
+        self._syncs.add((sync_type,), duration_s)
 
     def record_start(self, duration_s: float) -> None:
         """Record the time from first seeing a pod until it runs."""
@@ -142,18 +142,18 @@ class Counts:
 
     def metrics(self) -> "Iterator[Metric]":
         """Yield all metrics except those of probes."""
-        operations = "kubelet_runtime_operations"
-        by_type = ("operation_type",)
+        prefix = "kubelet_runtime_operations"
+        label_names = ("operation_type",)
         durations = self._operations.items()
         yield labelled(
-            f"{operations}_total",
+            f"{prefix}_total",
             "Container runtime operations.",
-            by_type,
+            label_names,
             [(labels, histogram.count) for labels, histogram in durations],
         )
         errors = [(labels, self._errors[labels]) for labels, _ in durations]
         yield labelled(
-            f"{operations}_errors_total", "Failed container runtime operations.", by_type, errors
+            f"{prefix}_errors_total", "Failed container runtime operations.", label_names, errors
         )
         yield labelled(
             "kubelet_terminated_containers_total",
@@ -166,17 +166,17 @@ class Counts:
             ("errors_total", "Failed sandbox starts of pods with a user namespace."),
         ):
             name = f"kubelet_started_user_namespaced_pods_{suffix}"
-            yield labelled(name, help, (), [((), self._user_namespaced[suffix])])
+            yield labelled(name, help, (), [((), self._user_namespace_sandboxes[suffix])])
         yield labelled_histogram(
-            f"{operations}_duration_seconds",
+            f"{prefix}_duration_seconds",
             "Latency of container runtime operations.",
-            by_type,
+            label_names,
             self._operations.items(),
         )
         yield labelled_histogram(
             "kubelet_pod_worker_duration_seconds",
             "Duration of pod syncs.",
-            by_type,
+            label_names,
             self._syncs.items(),
         )
         yield labelled_histogram(

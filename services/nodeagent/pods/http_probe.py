@@ -24,9 +24,9 @@ from ..boundaries import raise_if_exhausted
 from ..runtime.connections import SocketFor, open_connection
 
 SUCCESS: Final = range(200, 400)
-WARNING: Final = range(300, 400)
+UNFOLLOWED_REDIRECT: Final = range(300, 400)
 """A redirect that is not followed is a success, with a warning."""
-REDIRECTS: Final = (301, 302, 303, 307, 308)
+FOLLOWED_REDIRECTS: Final = (301, 302, 303, 307, 308)
 REDIRECTS_MAX: Final = 10
 REDIRECT_CHARACTERS_MAX: Final = 16 << 10
 """The limit on the length of a URL plus its redirect. Above it, the redirect is not followed.
@@ -36,7 +36,7 @@ Differs from the kubelet: the limit bounds memory, since `urljoin` caches 128 UR
 INFORMATIONAL: Final = frozenset(range(100, 200)) - {101}
 """The statuses that precede the final response."""
 _STATUS_LINE: Final = re.compile(r"HTTP/(?P<version>[0-9]\.[0-9]) +(?P<status>[0-9]{3})(?: .*)?")
-_FIELD: Final = re.compile(
+_HEADER_LINE: Final = re.compile(
     r"(?P<name>[-!#$%&'*+.^_`|~0-9A-Za-z ]+):(?P<value>[^\x00-\x08\x0a-\x1f\x7f]*)"
 )
 """Matches a header line, `Name: value`, whose value has no control characters except tabs."""
@@ -82,23 +82,24 @@ def url_of(action: HTTPGetAction, ip: str, port: int) -> str:
 
 
 async def get(
-    socket_for: SocketFor, action: HTTPGetAction, ip: str, port: int, agent: str
+    socket_for: SocketFor, action: HTTPGetAction, ip: str, port: int, user_agent: str
 ) -> Response:
     """Send the request, following redirects to the same host. Raises ProbeError.
 
-    `socket_for` provides a socket that can reach the host. `agent` is the default User-Agent.
+    `socket_for` provides a socket that can reach the host.
 
     Kubernetes: `DoHTTPProbe`, `RedirectChecker`.
     """
-    first_url = url = url_of(action, ip, port)
-    headers = {"User-Agent": agent} | headers_of(action, url)
+    first_url = url_of(action, ip, port)
+    url = first_url
+    headers = {"User-Agent": user_agent} | headers_of(action, url)
     for name in UNSET_IF_EMPTY:
         if headers.get(name) == "":
             del headers[name]
     try:
         for _ in range(REDIRECTS_MAX):
             response = await _request(socket_for, url, headers)
-            if response.status not in REDIRECTS or not response.location:
+            if response.status not in FOLLOWED_REDIRECTS or not response.location:
                 return response
             if len(url) + len(response.location) > REDIRECT_CHARACTERS_MAX:
                 return response
@@ -232,7 +233,7 @@ def _parse_fields(lines: list[str]) -> dict[str, list[str]]:
     """Return the values of each header, by its name in lower case. Raises ValueError."""
     fields: dict[str, list[str]] = {}
     for line in lines:
-        field = _FIELD.fullmatch(line)
+        field = _HEADER_LINE.fullmatch(line)
         if line[0] == " " or not field:
             raise ValueError(f'malformed MIME header line: "{line}"')
         fields.setdefault(field["name"].lower(), []).append(field["value"].strip(" \t"))
@@ -242,17 +243,19 @@ def _parse_fields(lines: list[str]) -> dict[str, list[str]]:
 def _strict_head(version: str, status: str, fields: dict[str, list[str]]) -> bytes:
     """Build a head with only the Location and the body's framing. Raises ValueError."""
     encodings = fields.get("transfer-encoding", []) if version >= "1.1" else []
-    if [encoding.lower() for encoding in encodings] not in ([], ["chunked"]):
+    is_chunked = [encoding.lower() for encoding in encodings] == ["chunked"]
+    if encodings and not is_chunked:
         raise ValueError(f'unsupported transfer encoding: "{", ".join(encodings)}"')
-    size = ", ".join(dict.fromkeys(fields.get("content-length", ())))  # equal values may repeat
-    if "content-length" in fields and not size.isdecimal():
-        raise ValueError(f'bad Content-Length "{size}"')
+    distinct_lengths = dict.fromkeys(fields.get("content-length", ()))  # equal values may repeat
+    content_length = ", ".join(distinct_lengths)
+    if "content-length" in fields and not content_length.isdecimal():
+        raise ValueError(f'bad Content-Length "{content_length}"')
     location = fields.get("location", [""])[0]
     head = f"HTTP/1.1 {status} -\r\nlocation: {location}\r\n"
-    if encodings:
+    if is_chunked:
         head += "transfer-encoding: chunked\r\n"
-    elif size:
-        head += f"content-length: {size}\r\n"
+    elif content_length:
+        head += f"content-length: {content_length}\r\n"
     return f"{head}\r\n".encode("latin-1")
 
 

@@ -47,6 +47,9 @@ log = get_logger("pods")
 class PodManager:
     """Starts a worker for each pod of the node, and forwards changes to it."""
 
+    name = "pods"
+    """The manager's name in the agent's progress report, for which `left` lists the open work."""
+
     def __init__(
         self,
         pods: Informer[Pod],
@@ -56,7 +59,7 @@ class PodManager:
         tasks: asyncio.TaskGroup,
         extension: Extension | None = None,
     ) -> None:
-        self._pods = pods
+        self._informer = pods
         self._actions = actions
         self._client = client
         self._clock = clock
@@ -68,24 +71,21 @@ class PodManager:
         """If set, all new pods are rejected with this reason."""
         self.extension = extension
         self._swept_at_s: float | None = None
-        self._static: dict[str, Pod] = {}
+        self._desired_static: dict[str, Pod] = {}
         """The desired static pods, by UID."""
         self._static_pods_loaded = asyncio.Event()
-        self._granted: dict[str, PodSpec] = {}
+        self._granted_resizes: dict[str, PodSpec] = {}
         """By UID, the resizes that were accepted and are not in the pod's status yet."""
-        self._deferred: dict[str, None] = {}
+        self._deferred_resizes: dict[str, None] = {}
         """The UIDs of pods with a deferred resize, oldest first."""
-        self._adopted: frozenset[str] | None = None
-        """The UIDs of the pods that the agent found at its start; None until it has them all."""
+        self._uids_at_start: frozenset[str] | None = None
+        """The pods that the agent found at its start; None until it has tried to adopt them all."""
         self.synced = asyncio.Event()
         """Set once the pod informer has synced."""
         self._progress = client.progress
         self._progress.add(self)
         # Device allocation asks this to learn whether a pod will free its devices.
         actions.devices.plugins.is_leaving = self._is_leaving
-
-    name = "pods"
-    """The manager's name in the agent's progress report, for which `left` lists the open work."""
 
     def left(self) -> Iterator[str]:
         """Yield a description of each pod that is still starting or stopping."""
@@ -109,16 +109,16 @@ class PodManager:
             with contain_errors("adoption", uid=uid):
                 await self._adopt(uid)
                 unadopted.remove(uid)
-        self._adopted = existing
-        self._sync_static()
-        await self._pods.synced.wait()
+        self._uids_at_start = existing
+        self._start_static_pods()
+        await self._informer.synced.wait()
         # If adopting a pod failed, reserve the IP address in its status. Its worker will try again.
-        for pod in self._pods.list():
+        for pod in self._informer.list():
             if pod.metadata.uid in unadopted and pod.status.pod_ip and not pod.spec.host_network:
                 self._actions.addresses.restore(pod.metadata.uid, pod.status.pod_ip)
         # EndpointSlices may still list the pods' old addresses, so new pods get those last.
-        self._actions.addresses.avoid(pod.status.pod_ip for pod in self._pods.list())
-        self._pods.add_handler(self._on_pod_event)
+        self._actions.addresses.avoid(pod.status.pod_ip for pod in self._informer.list())
+        self._informer.add_handler(self._on_pod_event)
         self.synced.set()
         self._actions.addresses.finish_restore()
         self._progress.moved()  # wakes those who wait for `left` to become empty
@@ -149,29 +149,28 @@ class PodManager:
 
     def follow_static(self, pods: Iterable[Pod]) -> None:
         """Set the desired static pods; stop those that were removed or changed."""
-        before = self._static
-        self._static = {pod.metadata.uid: pod for pod in pods}
+        before = self._desired_static
+        self._desired_static = {pod.metadata.uid: pod for pod in pods}
         for uid, pod in before.items():  # a manifest may keep its UID when it is edited
-            if self._static.get(uid) != pod and uid in self._workers:
+            if self._desired_static.get(uid) != pod and uid in self._workers:
                 self._workers[uid].end()
         self._static_pods_loaded.set()
-        self._sync_static()
+        self._start_static_pods()
 
-    def _sync_static(self) -> None:
+    def _start_static_pods(self) -> None:
         """Start the static pods whose names are not in use.
 
         If two manifests have the same name, the pod that ran before the agent's restart wins.
         """
-        if self._adopted is None:
+        if self._uids_at_start is None:
             return
-        names = {key_of(worker.pod) for worker in self._static_workers()}
-        adopted = self._adopted
-        adopted_first = sorted(
-            self._static.values(), key=lambda pod: pod.metadata.uid not in adopted
-        )
-        for pod in adopted_first:
-            if key_of(pod) not in names:
-                names.add(key_of(pod))
+        keys_in_use = {key_of(worker.pod) for worker in self._static_workers()}
+        desired = self._desired_static.values()
+        adopted = [pod for pod in desired if pod.metadata.uid in self._uids_at_start]
+        new = [pod for pod in desired if pod.metadata.uid not in self._uids_at_start]
+        for pod in (*adopted, *new):
+            if key_of(pod) not in keys_in_use:
+                keys_in_use.add(key_of(pod))
                 self._start_worker(pod)
 
     async def _remove_orphans(self) -> None:
@@ -184,11 +183,11 @@ class PodManager:
                 log.info("removing an orphaned pod", uid=uid)
                 self._start_worker(_orphan(uid))
                 self._workers[uid].mark_removed()
-        static = {key_of(worker.pod) for worker in self._static_workers()}
-        for pod in self._pods.list():
+        static_keys = {key_of(worker.pod) for worker in self._static_workers()}
+        for pod in self._informer.list():
             if (
                 is_mirror(pod)
-                and key_of(pod) not in static
+                and key_of(pod) not in static_keys
                 and not self._extension_pod(*key_of(pod))
             ):
                 await self._remove_mirror(pod)
@@ -314,26 +313,26 @@ class PodManager:
         Kubernetes: `handlePodResourcesResize`.
         """
         uid = pod.metadata.uid
-        message = ""
+        why_deferred = ""
         if not requests_increase(pod):
-            self._granted.pop(uid, None)
-        elif self._granted.get(uid) != pod.spec:
+            self._granted_resizes.pop(uid, None)
+        elif self._granted_resizes.get(uid) != pod.spec:
             others = (other for other in self._admitted_pods() if other.metadata.uid != uid)
-            message = deferral_reason(pod, others, self.host(), [*self._deferred])
-            if not message:
-                self._granted[uid] = pod.spec
-        if message:
-            self._deferred.setdefault(uid)  # the dict is an ordered set; a pod keeps its place
+            why_deferred = deferral_reason(pod, others, self.host(), [*self._deferred_resizes])
+            if not why_deferred:
+                self._granted_resizes[uid] = pod.spec
+        if why_deferred:
+            self._deferred_resizes.setdefault(uid)  # a pod keeps its place in this ordered set
         else:
-            self._deferred.pop(uid, None)
-        return message
+            self._deferred_resizes.pop(uid, None)
+        return why_deferred
 
     def _retry_deferred(self) -> None:
         """Wake the pods whose resize is deferred.
 
         Kubernetes: `RetryPendingResizes`.
         """
-        for uid in self._deferred:
+        for uid in self._deferred_resizes:
             self.on_change(uid)
 
     def _admitted_pods(self) -> Iterator[Pod]:
@@ -342,13 +341,13 @@ class PodManager:
         Kubernetes: `getAllocatedPods`.
         """
         static = (worker.pod for worker in self._static_workers())
-        for pod in (*static, *self._pods.list()):
+        for pod in (*static, *self._informer.list()):
             if is_mirror(pod):
                 continue
             worker = self._workers.get(pod.metadata.uid)
             if admission.is_admitted(pod) or (worker is not None and worker.refusal is None):
                 newest = worker.pod if worker else pod
-                is_granted = self._granted.get(pod.metadata.uid) == newest.spec
+                is_granted = self._granted_resizes.get(pod.metadata.uid) == newest.spec
                 yield with_resize_granted(newest) if is_granted else newest
 
     async def _run_worker(self, uid: str, worker: PodWorker) -> None:
@@ -360,10 +359,10 @@ class PodManager:
             )
         finally:
             self._workers.pop(uid, None)
-            self._granted.pop(uid, None)
-            self._deferred.pop(uid, None)
+            self._granted_resizes.pop(uid, None)
+            self._deferred_resizes.pop(uid, None)
             self._retry_deferred()
-            self._sync_static()
+            self._start_static_pods()
             self._progress.moved()
 
 

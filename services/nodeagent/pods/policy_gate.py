@@ -36,14 +36,20 @@ NFNL_SUBSYS_NFTABLES = 10
 GET_TABLE = NFNL_SUBSYS_NFTABLES << 8 | 1  # NFT_MSG_GETTABLE
 GET_ELEMENT = NFNL_SUBSYS_NFTABLES << 8 | 13  # NFT_MSG_GETSETELEM
 NESTED = 0x8000
-NFTA_TABLE_NAME = 1  # also the number of NFTA_SET_ELEM_LIST_TABLE
+NFTA_TABLE_NAME = 1
+NFTA_SET_ELEM_LIST_TABLE = 1
 NFTA_SET_ELEM_LIST_SET = 2
 NFTA_SET_ELEM_LIST_ELEMENTS = 3
 NFTA_LIST_ELEM = 1
 NFTA_SET_ELEM_KEY = 1
 NFTA_DATA_VALUE = 1
-NO_NFTABLES: Final = (errno.EPROTONOSUPPORT, errno.EOPNOTSUPP, errno.EINVAL, errno.EPERM)
-BRIDGE_FILTER: Final = Path("/proc/sys/net/bridge")
+NFTABLES_UNAVAILABLE_ERRNOS: Final = (
+    errno.EPROTONOSUPPORT,
+    errno.EOPNOTSUPP,
+    errno.EINVAL,
+    errno.EPERM,
+)
+BR_NETFILTER_SYSCTLS: Final = Path("/proc/sys/net/bridge")
 WAIT_S: Final = 10.0
 """How long to wait for the proxy before emitting a pod event and retrying with backoff."""
 POLL_INITIAL_S = 0.002
@@ -58,54 +64,63 @@ class PolicyGate:
         self._config = config
         self._runtime = runtime
         self._client = client
-        table_name = policy_table.name(IPv4Network(config.cluster_cidr))
-        self._table_attribute = _text_attribute(NFTA_TABLE_NAME, table_name)
+        self._table_name = policy_table.name(IPv4Network(config.cluster_cidr))
+        self._table_query = _text_attribute(NFTA_TABLE_NAME, self._table_name)
 
     def annotations(self) -> dict[str, str]:
         """Return the Node annotation that says whether policies are enforced, or why not.
 
         It is not cached, because the proxy may load br_netfilter after the agent has started.
         """
-        limitation = "" if BRIDGE_FILTER.exists() else str(NO_BRIDGE_FILTER)
-        return {
-            policy_table.ANNOTATION: self._unsupported_reason or limitation or policy_table.ENFORCED
-        }
+        has_br_netfilter = BR_NETFILTER_SYSCTLS.exists()
+        if self._why_never_enforced:
+            return {policy_table.ANNOTATION: self._why_never_enforced}
+        if not has_br_netfilter:
+            return {policy_table.ANNOTATION: str(NO_BRIDGE_FILTER)}
+        return {policy_table.ANNOTATION: policy_table.ENFORCED}
 
-    async def wait(self, pod: Pod, ip: str) -> None:
-        """Return once the pod may have this address. Raises StartError, ApiError.
+    async def publish_ip_and_wait(self, pod: Pod, ip: str) -> None:
+        """If policies are in use, write the pod's IP to its status and wait for the proxy.
 
-        A static pod does not depend on the API server. Its traffic is blocked until its mirror pod
-        is known.
+        A static pod does not wait, because it must not depend on the API server. Its traffic is
+        blocked until its mirror pod is known. Raises StartError, ApiError.
         """
-        if self._unsupported_reason or is_static(pod) or not await self._is_needed(pod):
+        if self._why_never_enforced or is_static(pod) or not await self._must_wait(pod):
             return
+        await self._publish_ip(pod, ip)
+        await self._wait_for_proxy(pod, ip)
+
+    async def _publish_ip(self, pod: Pod, ip: str) -> None:
         meta = pod.metadata
         status = {"podIP": ip, "podIPs": [{"ip": ip}]}
         patch = {"metadata": {"uid": meta.uid}, "status": status}
         await self._client.patch(
             Pod, meta.name, patch, meta.namespace, patch_type=PatchType.MERGE, subresource="status"
         )
-        query = self._table_attribute + _pod_query(ip, meta.uid)
+
+    async def _wait_for_proxy(self, pod: Pod, ip: str) -> None:
+        """Poll until the pod is in the proxy's table. Raises StartError after WAIT_S."""
+        query = _pod_query(self._table_name, ip, pod.metadata.uid)
         loop = asyncio.get_running_loop()
         polls = 0
         deadline_s = loop.time() + WAIT_S
-        while not self._exists(GET_ELEMENT, query):
+        while not self._nftables_has(GET_ELEMENT, query):
             if loop.time() > deadline_s:
                 raise StartError("FailedCreatePodSandBox", TIMEOUT_MESSAGE)
             pause_s = doubled_s(polls, initial_s=POLL_INITIAL_S, max_s=POLL_MAX_S)
             await asyncio.sleep(pause_s)
             polls += 1
             # In a long wait, check whether the policies have been deleted meanwhile.
-            if pause_s >= POLL_MAX_S and not await self._is_needed(pod):
+            if pause_s >= POLL_MAX_S and not await self._must_wait(pod):
                 return
 
-    async def _is_needed(self, pod: Pod) -> bool:
+    async def _must_wait(self, pod: Pod) -> bool:
         """Return whether the pod must wait for the proxy.
 
         The proxy's table shows that policies are in use. Without it the API server is asked, since
         the proxy may not have seen the cluster's first NetworkPolicy yet.
         """
-        if self._exists(GET_TABLE, self._table_attribute):
+        if self._nftables_has(GET_TABLE, self._table_query):
             return True
         pages = self._client.pages(NetworkPolicy, pod.metadata.namespace, limit=1)
         try:
@@ -124,39 +139,44 @@ class PolicyGate:
         )
 
     @cached_property
-    def _unsupported_reason(self) -> str:
+    def _why_never_enforced(self) -> str:
         """Why no proxy can enforce policies for this node; empty if one can."""
         if self._runtime.name == "fake":
             return "the fake runtime has no pod network"
-        is_loopback = IPv4Network(self._config.cluster_cidr).is_loopback
-        if self._runtime.shares_network or (is_loopback and self._rootless_network is None):
+        if self._pods_share_host_network():
             return "pods share the host's network"
         if not self._runtime.uses_bridge:
             return "the container runtime has its own CNI configuration"
         try:
-            self._exists(GET_TABLE, self._table_attribute)  # only to see whether nftables responds
+            self._nftables_has(GET_TABLE, self._table_query)  # only to see whether it responds
         except OSError as error:
-            if error.errno in NO_NFTABLES:
+            if error.errno in NFTABLES_UNAVAILABLE_ERRNOS:
                 return f"nftables is not available: {error.strerror}"
         return ""
 
-    def _exists(self, request_type: int, attributes: bytes) -> bool:
+    def _pods_share_host_network(self) -> bool:
+        # Only a rootless cluster takes its pod IPs from 127/8. Unless it has a network namespace of
+        # its own, those are addresses of the host's loopback interface.
+        has_loopback_ips = IPv4Network(self._config.cluster_cidr).is_loopback
+        if self._runtime.shares_network:
+            return True
+        return has_loopback_ips and self._rootless_network is None
+
+    def _nftables_has(self, request_type: int, attributes: bytes) -> bool:
         """Query nftables for one object. Blocks for microseconds. Raises OSError."""
         body = struct.pack(">BBH", socket.AF_INET, 0, 0) + attributes  # struct nfgenmsg
         size = netlink.NLMSGHDR.size + len(body)
         if self._rootless_network is None:
-            kernel = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
+            connection = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
         else:
-            (kernel,) = self._rootless_network.sockets(
+            (connection,) = self._rootless_network.sockets(
                 socket.SOCK_RAW, family=socket.AF_NETLINK, protocol=NETLINK_NETFILTER
             )
-        with kernel:
-            kernel.send(
-                netlink.NLMSGHDR.pack(size, request_type, netlink.NLM_F_REQUEST, 0, 0) + body
-            )
-            message_type, content = next(
-                netlink.messages_in(kernel.recv(netlink.RESPONSE_BYTES_MAX))
-            )
+        with connection:
+            header = netlink.NLMSGHDR.pack(size, request_type, netlink.NLM_F_REQUEST, 0, 0)
+            connection.send(header + body)
+            response = connection.recv(netlink.RESPONSE_BYTES_MAX)
+            message_type, content = next(netlink.messages_in(response))
         if message_type != netlink.NLMSG_ERROR:
             return True
         code = -netlink.NLMSGERR.unpack_from(content)[0]
@@ -165,13 +185,15 @@ class PolicyGate:
         raise OSError(code, os.strerror(code))
 
 
-def _pod_query(ip: str, uid: str) -> bytes:
+def _pod_query(table_name: str, ip: str, uid: str) -> bytes:
     """Return the attributes that look a pod up in the proxy's set of pods."""
     value = netlink.attribute(NFTA_DATA_VALUE, policy_table.pod_key(IPv4Address(ip).packed, uid))
     key = _nested_attribute(NFTA_SET_ELEM_KEY, value)
     element = _nested_attribute(NFTA_LIST_ELEM, key)
     elements = _nested_attribute(NFTA_SET_ELEM_LIST_ELEMENTS, element)
-    return _text_attribute(NFTA_SET_ELEM_LIST_SET, policy_table.PODS) + elements
+    table = _text_attribute(NFTA_SET_ELEM_LIST_TABLE, table_name)
+    pod_set = _text_attribute(NFTA_SET_ELEM_LIST_SET, policy_table.PODS)
+    return table + pod_set + elements
 
 
 def _text_attribute(kind: int, text: str) -> bytes:

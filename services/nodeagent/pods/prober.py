@@ -103,19 +103,19 @@ class Prober:
             await session.close()
 
     async def get(
-        self, action: HTTPGetAction, ip: str, port: int, agent: str
+        self, action: HTTPGetAction, ip: str, port: int, user_agent: str
     ) -> http_probe.Response:
         """Send the request of a probe or hook. Raises ProbeError."""
-        return await http_probe.get(self.socket_for, action, ip, port, agent)
+        return await http_probe.get(self.socket_for, action, ip, port, user_agent)
 
     async def _probe_http(self, container: Container, action: HTTPGetAction, ip: str) -> Result:
         port = port_number(container, action.port)
         try:
-            agent = f"kube-probe/{self.release.name}"
-            response = await self.get(action, ip, port, agent)
+            user_agent = f"kube-probe/{self.release.name}"
+            response = await self.get(action, ip, port, user_agent)
         except http_probe.ProbeError as error:
             return False, str(error)
-        if response.status in http_probe.WARNING:  # a 3xx redirect that was not followed
+        if response.status in http_probe.UNFOLLOWED_REDIRECT:
             body = response.body.decode(errors="replace")
             return True, f"Probe terminated redirects, Response body: {body}"
         if response.status in http_probe.SUCCESS:
@@ -147,7 +147,7 @@ class NoProber(Prober):
         return _dry_run(container, probe, ip)
 
     async def get(
-        self, action: HTTPGetAction, ip: str, port: int, agent: str
+        self, action: HTTPGetAction, ip: str, port: int, user_agent: str
     ) -> http_probe.Response:
         # The request is built only so that a malformed action raises ProbeError.
         http_probe.headers_of(action, http_probe.url_of(action, ip, port))

@@ -37,6 +37,10 @@ class _ProbeState:
     is_starting: bool = False
     """The container has no probe and may still exit right after starting."""
 
+    def verdict_of(self, kind: Kind) -> Verdict:
+        """Return a probe's latest verdict, or its initial one if it has not run yet."""
+        return self.verdicts.get(kind, initial_verdict(kind))
+
     def cancel_all_but_readiness(self) -> None:
         """Cancel the liveness and startup probes of a terminating container."""
         for task in self.tasks:
@@ -53,11 +57,11 @@ class PodProbes:
     tasks: asyncio.TaskGroup
 
     def __init__(
-        self, prober: Prober, recorder: EventRecorder, changed: Callable[[], None]
+        self, prober: Prober, recorder: EventRecorder, on_change: Callable[[], None]
     ) -> None:
         self._prober = prober
         self._recorder = recorder
-        self._on_change = changed
+        self._on_change = on_change
         self._states: dict[str, _ProbeState] = {}
 
     def is_starting(self) -> bool:
@@ -128,12 +132,12 @@ class PodProbes:
             return state  # as in the kubelet, a terminating pod is not probed
 
         def on_result(kind: Kind, verdict: Verdict, output: str | None) -> None:
-            changed = verdict.passing != state.verdicts.get(kind, initial_verdict(kind)).passing
+            has_flipped = verdict.passing != state.verdict_of(kind).passing
             state.verdicts[kind] = verdict
             probe = probes_of(container)[kind]
             if output is not None:  # only a failed probe has output
                 self._warn(pod, container, "Unhealthy", f"{kind.value} probe failed: {output}")
-            if changed or (kind is Kind.STARTUP and verdict.has_failed(probe)):
+            if has_flipped or (kind is Kind.STARTUP and verdict.has_failed(probe)):
                 self._on_change()
 
         ip = observed.sandbox.ip if observed.sandbox else ""
@@ -143,8 +147,8 @@ class PodProbes:
         return state
 
     def _warn(self, pod: Pod, container: Container, reason: str, text: str) -> None:
-        field = "initContainers" if container in pod.spec.init_containers else "containers"
-        path = f"spec.{field}{{{container.name}}}"
+        list_name = "initContainers" if container in pod.spec.init_containers else "containers"
+        path = f"spec.{list_name}{{{container.name}}}"
         self._recorder.event(pod, "Warning", reason, text, field_path=path)
 
     async def _run_probe(
@@ -160,12 +164,12 @@ class PodProbes:
         probe = probes_of(container)[kind]
         await timers.sleep(max(0.0, probe.initial_delay_seconds - state.age_s))
         if kind is not Kind.STARTUP and container.startup_probe is not None:
-            startups = (task for task in state.tasks if task.get_name().startswith("Startup"))
-            startup = next(startups, None)
-            has_started = state.verdicts.get(Kind.STARTUP, initial_verdict(Kind.STARTUP)).passing
-            if startup is not None and not has_started:
-                await asyncio.wait([startup])
-        verdict = state.verdicts.get(kind, initial_verdict(kind))
+            startup_tasks = (task for task in state.tasks if task.get_name().startswith("Startup"))
+            startup_task = next(startup_tasks, None)
+            has_started = state.verdict_of(Kind.STARTUP).passing
+            if startup_task is not None and not has_started:
+                await asyncio.wait([startup_task])
+        verdict = state.verdict_of(kind)
         if kind is Kind.STARTUP and verdict.passing:
             return
         await probe_loop(
@@ -191,7 +195,7 @@ def _needs_startup_check(
     if container in pod.spec.init_containers and not is_sidecar(container):
         return False
     has_probe = container.readiness_probe is not None or container.startup_probe is not None
-    was_ready = state.verdicts.get(Kind.READINESS, initial_verdict(Kind.READINESS)).passing
+    was_ready = state.verdict_of(Kind.READINESS).passing
     has_real_process = bool(run.pid or run.is_exiting)  # `is_exiting`: it has just disappeared
     return has_real_process and not (has_probe or was_ready)
 

@@ -58,7 +58,7 @@ class ReferenceReader:
         self._tokens = tokens
         self._sources = sources
         self._allocatable = allocatable
-        self._claims: dict[str, Claims] = {}
+        self._last_claims: dict[str, Claims] = {}
         """The PVCs and PVs last read, by pod UID."""
 
     async def read(self, pod: Pod, *, fresh: bool) -> References:
@@ -77,22 +77,24 @@ class ReferenceReader:
                     await self._services.synced.wait()
             except TimeoutError:
                 raise Unavailable("the Services have not been listed yet") from None
-        maps, secrets = referenced_names(pod)
+        config_map_names, secret_names = referenced_names(pod)
         namespace = pod.metadata.namespace
         uid = pod.metadata.uid
-        watched: list[Key] = [(ConfigMap, namespace, name) for name in sorted(maps)]
-        watched += [(Secret, namespace, name) for name in sorted(secrets)]
+        watched: list[Key] = [(ConfigMap, namespace, name) for name in sorted(config_map_names)]
+        watched += [(Secret, namespace, name) for name in sorted(secret_names)]
         self._sources.follow(uid, watched)
         try:
-            self._claims[uid] = await self._fetch_claims(pod)
+            self._last_claims[uid] = await self._fetch_claims(pod)
         except ApiError as error:
-            if fresh or uid not in self._claims:
+            if fresh or uid not in self._last_claims:
                 raise
             log.warning("cannot read PVCs", pod=pod.metadata.name, why=error.message)
-        pvcs, pvs = self._claims[uid]
+        pvcs, pvs = self._last_claims[uid]
         return References(
-            config_maps=await self._read_sources(ConfigMap, maps, namespace, fresh=fresh),
-            secrets=await self._read_sources(Secret, secrets, namespace, fresh=fresh),
+            config_maps=await self._read_sources(
+                ConfigMap, config_map_names, namespace, fresh=fresh
+            ),
+            secrets=await self._read_sources(Secret, secret_names, namespace, fresh=fresh),
             tokens=await self._tokens.of(pod),
             trust_bundles=await self.trust_bundles.of(pod) if self.trust_bundles else (),
             certificates=await self.certificates.of(pod) if self.certificates else {},
@@ -121,14 +123,14 @@ class ReferenceReader:
         for cache in (self._tokens, self._sources, self.trust_bundles, self.certificates):
             if cache is not None:
                 cache.forget(uid)
-        self._claims.pop(uid, None)
+        self._last_claims.pop(uid, None)
 
     async def _fetch_claims(self, pod: Pod) -> Claims:
         # The name is "" for a volume without a PVC, and below for a PVC that is not bound.
         names = {volumes.claim_name(pod, volume) for volume in pod.spec.volumes} - {""}
         pvcs = await self._fetch(PersistentVolumeClaim, names, pod.metadata.namespace)
-        bound = {pvc.spec.volume_name for pvc in pvcs.values() if pvc is not None} - {""}
-        return pvcs, await self._fetch(PersistentVolume, bound, namespace="")
+        pv_names = {pvc.spec.volume_name for pvc in pvcs.values() if pvc is not None} - {""}
+        return pvcs, await self._fetch(PersistentVolume, pv_names, namespace="")
 
     async def _read_sources(
         self, kind: type[Source], names: Iterable[str], namespace: str, *, fresh: bool

@@ -26,7 +26,7 @@ from ..core.pods.status import guard_phase, status, status_patch, terminations
 from . import termination
 from .actions import PodActions
 
-EFFECTIVE = 1
+EFFECTIVE_ID_COLUMN = 1
 """The index of the effective ID in the Uid and Gid lines of /proc/PID/status."""
 log = get_logger("pod-reporter")
 
@@ -50,7 +50,7 @@ class Reporter:
         """Compute the status and write it if it changed; return the updated pod."""
         pod = inputs.pod
         runtime = self._actions.runtime
-        runs = [run for runs in inputs.observed.runs.values() for run in runs]
+        runs = [run for history in inputs.observed.runs.values() for run in history]
         self._users = users(pod, runs, self._users)
         # Without namespaces, images run under a system call tracer. `tracer_limit` is the warning
         # for a failed run to which the tracer refused something. It is recorded only once, because
@@ -178,11 +178,11 @@ def _read_user(pid: int) -> ContainerUser | None:
     except (FileNotFoundError, ProcessLookupError):
         return None
     parts = [line.partition(":") for line in text.splitlines()]
-    lines = {name: rest.split() for name, _, rest in parts}
+    columns_by_name = {name: rest.split() for name, _, rest in parts}
     return ContainerUser(
         linux=LinuxContainerUser(
-            uid=int(lines["Uid"][EFFECTIVE]),
-            gid=int(lines["Gid"][EFFECTIVE]),
-            supplemental_groups=tuple(int(gid) for gid in lines["Groups"]),
+            uid=int(columns_by_name["Uid"][EFFECTIVE_ID_COLUMN]),
+            gid=int(columns_by_name["Gid"][EFFECTIVE_ID_COLUMN]),
+            supplemental_groups=tuple(int(gid) for gid in columns_by_name["Groups"]),
         )
     )

@@ -54,7 +54,7 @@ class Simulator:
         """By namespace, its rules or the error in them."""
         self._config_maps = informers.of(ConfigMap, field_selector=f"metadata.name={CONFIG_MAP}")
         self._config_maps.add_handler(self._on_rules)
-        pods.add_handler(self._restore)
+        pods.add_handler(self._restore_containers)
 
     async def steer(self, inputs: Inputs) -> tuple[Inputs, Outlook]:
         """Apply the pod's simulated behaviour, and end the containers that are due to exit.
@@ -69,7 +69,7 @@ class Simulator:
         if not (is_static(pod) or is_terminal(pod) or pod.metadata.deletion_timestamp):
             await self._config_maps.synced.wait()
             if inputs.observed == Observed():  # the runtime has nothing of this pod yet
-                await self._catch_up(pod.metadata.namespace)
+                await self._wait_for_current_rules(pod.metadata.namespace)
         behaviour = self._behaviour_of(pod)
         # A run is one attempt of one container. Its `Program` says what it prints, and how long it
         # takes to stop.
@@ -92,7 +92,7 @@ class Simulator:
             return Behaviour(fails=(INVALID, rules))
         return behaviour_of(pod, rules, default_lasts_s(pod))
 
-    async def _catch_up(self, namespace: str) -> None:
+    async def _wait_for_current_rules(self, namespace: str) -> None:
         """Wait until the informer has the namespace's current rules.
 
         Pods and ConfigMaps come through separate watches, so a pod can arrive before a rule that
@@ -125,7 +125,7 @@ class Simulator:
         for pod in self._pods.list(namespace):
             self._runtime.notify(pod.metadata.uid)  # makes the pod's worker sync it again
 
-    def _restore(self, _old: Pod | None, pod: Pod | None) -> None:
+    def _restore_containers(self, _old: Pod | None, pod: Pod | None) -> None:
         """Recreate the containers of the previous agent process from their pod's status."""
         # Only the informer's first list can have pods of the previous process.
         if self._pods.synced.is_set() or pod is None or is_mirror(pod) or is_terminal(pod):

@@ -63,8 +63,7 @@ class StepRunner:
         self._actions = actions
         self._clock = clock
         self._latest_pod = latest_pod
-        self._counts = actions.prober.counts
-        """The metrics. OPERATIONS has the name under which each type of step is counted."""
+        self._metrics = actions.prober.counts
 
     @property
     def _pod(self) -> Pod:
@@ -80,12 +79,12 @@ class StepRunner:
         stops = [step for step in plan.steps if isinstance(step, StopContainer)]
         if stops:
             self._log(*stops)
-            with self._counts.track_operation(OPERATIONS[StopContainer]):
+            with self._metrics.track_operation(OPERATIONS[StopContainer]):
                 await self._actions.stop_containers(self._pod, stops, sandbox_ip(observed))
         for step in plan.steps:
             if not isinstance(step, StopContainer):
                 self._log(step)
-                with self._counts.track_operation(OPERATIONS[type(step)]):
+                with self._metrics.track_operation(OPERATIONS[type(step)]):
                     await self._perform_step(step, observed)
 
     async def release_network(self) -> None:
@@ -118,7 +117,7 @@ class StepRunner:
         try:
             with (
                 self._convert_errors("FailedCreatePodSandBox"),
-                self._counts.track_sandbox(self._pod),
+                self._metrics.track_sandbox(self._pod),
             ):
                 await self._actions.create_sandbox(self._pod)
         except StartError as error:
@@ -170,12 +169,12 @@ class StepRunner:
 
     def _record_failure(self, step: Step, name: str, error: StartError) -> None:
         """Record a failed step of a container or the sandbox, and emit an event."""
-        self._counts.record_error(OPERATIONS[type(step)])
-        before = self.failures.get(name)
+        self._metrics.record_error(OPERATIONS[type(step)])
+        previous = self.failures.get(name)
         now = self._clock.now()
         containers = all_containers(self._pod)
         image = next((container.image for container in containers if container.name == name), "")
-        self.failures[name] = next_failure(before, error.reason, str(error), now, image)
+        self.failures[name] = next_failure(previous, error.reason, str(error), now, image)
         self._emit_failure_event(name, error)
 
     def _emit_failure_event(self, name: str, error: StartError) -> None:

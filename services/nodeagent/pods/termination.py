@@ -2,7 +2,6 @@
 
 A run's termination message file is mounted into the container. A node shutdown puts a marker file
 beside it, so that a container that exits with 0 on its stop signal does not count as completed.
-`root` is always the pod's directory.
 """
 
 import os
@@ -32,10 +31,10 @@ RUNS_KEPT = 2
 
 
 def create_message_file(
-    root: Path,
+    pod_dir: Path,
     container: Container,
     attempt: int,
-    others: Iterable[BoundMount],
+    other_mounts: Iterable[BoundMount],
     owners: OwnerKeeping,
 ) -> list[BoundMount]:
     """Create a run's termination message file, and delete the files of old runs.
@@ -44,9 +43,9 @@ def create_message_file(
     terminationMessagePath, or if another mount already uses that path.
     """
     target = container.termination_message_path
-    if not target or target in {other.target for other in others}:
+    if not target or target in {other.target for other in other_mounts}:
         return []
-    path = _message_path(root, container.name, attempt)
+    path = _message_path(pod_dir, container.name, attempt)
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o755)
     for old in path.parent.iterdir():
         if int(old.stem) <= attempt - RUNS_KEPT:
@@ -56,30 +55,30 @@ def create_message_file(
     return [BoundMount(str(path), target, optional=True)]
 
 
-def mark_interrupted(root: Path, runs: Iterable[ContainerRun]) -> None:
+def mark_interrupted(pod_dir: Path, runs: Iterable[ContainerRun]) -> None:
     """Record that a shutdown is about to stop these runs. Raises OSError."""
     for run in runs:
-        path = _marker_path(root, run)
+        path = _marker_path(pod_dir, run)
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o755)
         path.touch()
         sync_directory(path.parent)
 
 
-def correct_for_reboot(root: Path, pod: Pod, observed: Observed) -> Observed:
+def correct_for_reboot(pod_dir: Path, pod: Pod, observed: Observed) -> Observed:
     """Return a pod's observed state, corrected for the effects of a reboot.
 
     A completed run that has a shutdown marker becomes a failed run. A run that the runtime has lost
     is rebuilt from the pod's status.
     """
     marked = (
-        run for run in reboot.completed_runs(pod, observed) if _marker_path(root, run).exists()
+        run for run in reboot.completed_runs(pod, observed) if _marker_path(pod_dir, run).exists()
     )
     runs = [*map(reboot.as_interrupted, marked), *reboot.lost_runs(pod, observed)]
     return observed.with_runs(runs) if runs else observed
 
 
 async def read_messages(
-    runtime: ContainerRuntime, root: Path, pod: Pod, observed: Observed, cached: dict[str, str]
+    runtime: ContainerRuntime, pod_dir: Path, pod: Pod, observed: Observed, cached: dict[str, str]
 ) -> dict[str, str]:
     """Return each exited run's termination message, by run ID. `cached` is an earlier result."""
     by_run: dict[str, str] = {}
@@ -88,19 +87,19 @@ async def read_messages(
             if run.phase is not Phase.EXITED or run.is_lost:  # a lost run has its message already
                 continue
             if (message := cached.get(run.id)) is None:
-                message = await _read_message(runtime, root, pod, container, run)
+                message = await _read_message(runtime, pod_dir, pod, container, run)
             by_run[run.id] = message
     return by_run
 
 
 async def _read_message(
-    runtime: ContainerRuntime, root: Path, pod: Pod, container: Container, run: ContainerRun
+    runtime: ContainerRuntime, pod_dir: Path, pod: Pod, container: Container, run: ContainerRun
 ) -> str:
     """Read a run's termination message from its file, or else from its log.
 
     Kubernetes: `getTerminationMessage`.
     """
-    written = _read_tail(_message_path(root, run.name, run.attempt))
+    written = _read_tail(_message_path(pod_dir, run.name, run.attempt))
     if not falls_back_to_log(container, run, written):
         return from_file(written)
     lines = runtime.logs(pod.metadata.uid, run.name, run.attempt, follow=False, tail=LOG_LINES_MAX)
@@ -119,9 +118,9 @@ def _read_tail(path: Path) -> bytes:
         return b""
 
 
-def _marker_path(root: Path, run: ContainerRun) -> Path:
-    return _message_path(root, run.name, run.attempt).with_suffix(".interrupted")
+def _marker_path(pod_dir: Path, run: ContainerRun) -> Path:
+    return _message_path(pod_dir, run.name, run.attempt).with_suffix(".interrupted")
 
 
-def _message_path(root: Path, name: str, attempt: int) -> Path:
-    return root / MESSAGES / name / str(attempt)
+def _message_path(pod_dir: Path, name: str, attempt: int) -> Path:
+    return pod_dir / MESSAGES / name / str(attempt)

@@ -65,8 +65,8 @@ INTERIM_REPORT_S = 1.0
 """Steps that take longer, such as pulls, hooks and grace periods, get interim status updates."""
 VOLUMES_REFRESH_S = 60.0
 """Resync interval for changes without events: aging tokens and CSI republishing."""
-FINISHED_RESYNC_S = 600.0
-"""Resync interval of a finished pod. It needs no refresh, and a CI cluster keeps hundreds."""
+TERMINAL_RESYNC_S = 600.0
+"""Resync interval of a terminal pod. It needs no refresh, and a CI cluster keeps hundreds."""
 RESYNC_TICK_S = 10.0
 """A resync is up to this much early, so that those of several pods run together."""
 
@@ -113,8 +113,7 @@ class PodWorker:
         """The last observed runtime state."""
         self._is_timing_start = pod.status.phase == "Pending"
         """Whether the pod's start latency is still to be recorded."""
-        self._is_removed = False
-        """Whether the Pod object no longer exists in the API."""
+        self._is_gone_from_api = False
         self._pending_work = "begins"
         """The text that `left` returns."""
         self._is_waiting = False
@@ -156,9 +155,9 @@ class PodWorker:
 
     def mark_removed(self) -> None:
         """Handle a pod that was removed from the API: kill it at once and report no status."""
-        if self._is_removed:
+        if self._is_gone_from_api:
             return
-        self._is_removed = True
+        self._is_gone_from_api = True
         meta = msgspec.structs.replace(
             self._pod.metadata,
             deletion_timestamp=self._clock.now(),
@@ -198,7 +197,7 @@ class PodWorker:
 
     def warn(self, error: str) -> None:
         """Emit an event for an error that is retried."""
-        if not self._is_removed:
+        if not self._is_gone_from_api:
             self._actions.event(self._pod, "", "Warning", "FailedSync", f"Error: {error}")
 
     def _interrupt(self) -> None:
@@ -268,8 +267,8 @@ class PodWorker:
         times = (plan.recheck_at, self._outlook.changes_at if self._outlook else None)
         recheck_at = min(filter(None, times), default=None)
         if recheck_at is None:
-            is_finished = is_terminal(self._pod) and not _is_deleted(self._pod)
-            resync_s = FINISHED_RESYNC_S if is_finished else VOLUMES_REFRESH_S
+            is_kept_terminal = is_terminal(self._pod) and not _has_deletion_timestamp(self._pod)
+            resync_s = TERMINAL_RESYNC_S if is_kept_terminal else VOLUMES_REFRESH_S
             earliest_s = resync_s - RESYNC_TICK_S
             return earliest_s + until_tick_s(RESYNC_TICK_S)
         remaining_s = (recheck_at - self._clock.now()) / timedelta(seconds=1)
@@ -281,9 +280,9 @@ class PodWorker:
         After an error, the plan is empty, so that `run` waits for the backoff.
         """
         started_s = self._clock.monotonic_s()
-        kind = "sync" if self._has_synced else "create"
-        if _is_deleted(self._pod):
-            kind = "kill"
+        sync_type = "sync" if self._has_synced else "create"
+        if _has_deletion_timestamp(self._pod):
+            sync_type = "kill"
         try:
             # An ApiError passes through. Any other error is logged, given to `warn` and suppressed.
             with contain_errors(
@@ -298,7 +297,7 @@ class PodWorker:
             log.warning("API request failed", pod=self._pod.metadata.name, why=error.message)
         finally:
             self._has_synced = True
-            self._metrics.record_sync(kind, self._clock.monotonic_s() - started_s)
+            self._metrics.record_sync(sync_type, self._clock.monotonic_s() - started_s)
         self._failed_syncs += 1  # reached after every error, including a suppressed one
         return Plan()
 
@@ -321,8 +320,10 @@ class PodWorker:
 
         Kubernetes: `SyncPod`, `SyncTerminatingPod`, `SyncTerminatedPod`.
         """
-        if self.refusal is not None and not (is_terminal(self._pod) or _is_deleted(self._pod)):
-            await self._reject(self.refusal)
+        if self.refusal is not None and not (
+            is_terminal(self._pod) or _has_deletion_timestamp(self._pod)
+        ):
+            await self._report_rejection(self.refusal)
             return Plan()
         inputs = await self._observe()
         plan = decide(inputs)
@@ -330,7 +331,9 @@ class PodWorker:
         # written, activeDeadlineSeconds counts from the start of the sandbox, which this plan may
         # stop.
         self._pod_failure = self._pod_failure or plan.ending
-        if inputs.observed.sandbox is not None and not (plan.terminal or _is_deleted(self._pod)):
+        if inputs.observed.sandbox is not None and not (
+            plan.terminal or _has_deletion_timestamp(self._pod)
+        ):
             await self._actions.resize_pod(inputs.pod, is_deferred=bool(inputs.shortage))
         if not plan.steps and self._probes.is_starting():
             # A container without probes is about to become ready, and `_probes` then requests a
@@ -349,17 +352,17 @@ class PodWorker:
     async def _clean_up_if_ended(self, inputs: Inputs, plan: Plan) -> None:
         """Release what a terminal pod still holds, and delete a pod whose plan is `finished`."""
         # No step releases the resources of a pod whose sandbox was lost or never created.
-        is_over = plan.terminal and not (plan.steps or plan.finished)
-        if is_over and inputs.observed.sandbox is None and not self._steps.is_released:
+        is_idle_terminal = plan.terminal and not (plan.steps or plan.finished)
+        if is_idle_terminal and inputs.observed.sandbox is None and not self._steps.is_released:
             await self._steps.release_network()
         if plan.finished:  # also removes resources that were created but never observed
             await self._actions.remove(self._pod)
-            if not self._is_removed:
+            if not self._is_gone_from_api:
                 await self._reporter.delete(self._pod)
 
     def _should_report(self, inputs: Inputs, plan: Plan) -> bool:
         """Return whether to write the status before performing a plan's steps."""
-        if plan.finished and (is_terminal(self._pod) or self._is_removed):
+        if plan.finished and (is_terminal(self._pod) or self._is_gone_from_api):
             return False
         if not plan.steps:
             return True
@@ -399,7 +402,9 @@ class PodWorker:
 
     async def _perform_and_report(self, plan: Plan, observed: Observed) -> None:
         """Perform a plan, with interim status updates if it takes long."""
-        reporting = self._probes.tasks.create_task(self._report_progress(plan), name="interim")
+        reporting = self._probes.tasks.create_task(
+            self._report_interim_status(plan), name="interim"
+        )
         try:
             await self._steps.perform(plan, observed)
         except Rejected as error:
@@ -411,7 +416,7 @@ class PodWorker:
         finally:
             reporting.cancel()
 
-    async def _report_progress(self, plan: Plan) -> None:
+    async def _report_interim_status(self, plan: Plan) -> None:
         """Write an interim status after a delay and at each wake-up, until cancelled."""
         await asyncio.sleep(INTERIM_REPORT_S)
         while True:
@@ -428,13 +433,13 @@ class PodWorker:
 
     async def _report(self, inputs: Inputs, plan: Plan) -> None:
         """Emit events for new waiting reasons, and write the status if it changed."""
-        if self._is_removed or is_rejected(self._pod):
+        if self._is_gone_from_api or is_rejected(self._pod):
             return
         for event in events_of(self._pod, plan):
             self._actions.event(self._pod, event.container, event.type, event.reason, event.message)
         self._adopt_written_pod(await self._reporter.report(inputs, plan))
 
-    async def _reject(self, rejection: Rejection) -> None:
+    async def _report_rejection(self, rejection: Rejection) -> None:
         """Report the pod as rejected by admission."""
         status = rejected_status(self._pod, rejection, self._clock.now())
         self._adopt_written_pod(await self._reporter.write_status(self._pod, status))
@@ -447,7 +452,7 @@ class PodWorker:
             self._metrics.record_start(self._clock.monotonic_s() - self._created_s)
         written_version = int(written.metadata.resource_version)
         known_version = int(self._pod.metadata.resource_version)
-        if written_version >= known_version and not self._is_removed:
+        if written_version >= known_version and not self._is_gone_from_api:
             if written.metadata.generation != self._pod.metadata.generation:
                 self._steps.failures.clear()
             if _desired_state(written) != _desired_state(self._pod):
@@ -458,7 +463,7 @@ class PodWorker:
             self.terminated.set()
 
 
-def _is_deleted(pod: Pod) -> bool:
+def _has_deletion_timestamp(pod: Pod) -> bool:
     return pod.metadata.deletion_timestamp is not None
 
 
@@ -468,4 +473,4 @@ def _desired_state(pod: Pod) -> object:
 
 
 def _deletion_state(pod: Pod) -> tuple[bool, int | None]:
-    return _is_deleted(pod), pod.metadata.deletion_grace_period_seconds
+    return _has_deletion_timestamp(pod), pod.metadata.deletion_grace_period_seconds

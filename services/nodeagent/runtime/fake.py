@@ -46,9 +46,8 @@ from .protocol import (
 from .pulling import reference_of
 from .refusals import granted_capabilities, refuse_root
 
-# The exit codes after SIGKILL and SIGTERM.
-KILLED = 137
-TERMINATED = 143
+SIGKILL_EXIT_CODE = 137
+SIGTERM_EXIT_CODE = 143
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,7 +131,8 @@ class FakeRuntime(ContainerRuntime):
         )
 
     async def create_sandbox(self, config: SandboxConfig) -> None:
-        self._world.pods.setdefault(config.uid, _Pod(config)).sandbox = Sandbox(config.ip)
+        pod = self._world.pods.setdefault(config.uid, _Pod(config))
+        pod.sandbox = Sandbox(config.ip)
 
     async def start_container(
         self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
@@ -184,7 +184,7 @@ class FakeRuntime(ContainerRuntime):
             with suppress(TimeoutError):
                 async with asyncio.timeout(wait_s):
                     await run.ended.wait()
-        self._end_run(uid, run, TERMINATED if exits_in_time else KILLED)
+        self._end_run(uid, run, SIGTERM_EXIT_CODE if exits_in_time else SIGKILL_EXIT_CODE)
 
     def exit(self, uid: str, name: str, code: int) -> None:
         """Make a running container exit."""
@@ -205,7 +205,8 @@ class FakeRuntime(ContainerRuntime):
         config = SandboxConfig(
             uid=meta.uid, name=meta.name, namespace=meta.namespace, hostname="", ip=""
         )
-        pod = self._world.pods[meta.uid] = _Pod(config, observed.sandbox)
+        pod = _Pod(config, observed.sandbox)
+        self._world.pods[meta.uid] = pod
         for name, states in observed.runs.items():
             pod.runs[name] = [_Run(state, Program()) for state in states]
             for run in pod.runs[name]:
@@ -225,7 +226,7 @@ class FakeRuntime(ContainerRuntime):
         pod = self._world.pods.get(uid)
         if pod is not None:
             for name in list(pod.runs):
-                await self.stop_container(uid, name, 0)  # no grace period
+                await self.stop_container(uid, name, grace_s=0)
         self._world.pods.pop(uid, None)
 
     async def storage(self, uid: str) -> Mapping[str, Storage]:

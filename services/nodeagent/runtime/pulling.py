@@ -11,7 +11,8 @@ from typing import Protocol
 
 from pybernetes.engine.core.logins import Login, key_of, matching
 from pybernetes.engine.core.mirrors import mirrors_of
-from pybernetes.engine.core.references import Reference, is_loaded, parse
+from pybernetes.engine.core.references import Reference, is_loaded
+from pybernetes.engine.core.references import parse as parse_reference
 from pybernetes.engine.images.docker_login import DockerLogin
 from pybernetes.formats.platforms import architecture_mismatch
 
@@ -52,7 +53,7 @@ class Pulls:
         """
         self._ignored_mirrors = mirrors(ignored_mirrors)
         self._docker_login = None if docker_login is None else DockerLogin(docker_login)
-        self._verified: deque[tuple[Reference, frozenset[str]]] = deque(maxlen=VERIFIED_MAX)
+        self._pulls_by_digest: deque[tuple[Reference, frozenset[str]]] = deque(maxlen=VERIFIED_MAX)
         """Each reference that was pulled by digest, and the keys of its pod's credentials."""
 
     async def ensure(self, store: ImageStore, config: ContainerConfig, emit: EmitEvent) -> Image:
@@ -60,36 +61,36 @@ class Pulls:
 
         Kubernetes: `EnsureImageExists`.
         """
-        name = f'"{config.image}"'
+        quoted_image = f'"{config.image}"'
         policy = config.pull_policy
         image = await store.find_image(config.image)
-        if image is not None and (policy != "Always" or self._is_current(store, config, image)):
+        if image is not None and (policy != "Always" or self._can_skip_pull(store, config, image)):
             present_message = "already present on machine and can be accessed by the pod"
-            emit("Pulled", f"Container image {name} {present_message}")
+            emit("Pulled", f"Container image {quoted_image} {present_message}")
             return image
         if policy == "Never":
-            text = f"Container image {name} is not present with pull policy of Never"
+            text = f"Container image {quoted_image} is not present with pull policy of Never"
             emit("ErrImageNeverPull", text)
             raise StartError("ErrImageNeverPull", text)
         reference = reference_of(config.image)
-        emit("Pulling", f"Pulling image {name}")
+        emit("Pulling", f"Pulling image {quoted_image}")
         self._warn_of_ignored_mirrors(reference, emit)
         started_s = asyncio.get_running_loop().time()
         logins = (*matching(reference, config.logins), *await self._node_logins(reference, emit))
         try:
             pulled = await store.pull_image(config, logins)
         except StartError as error:
-            emit("Failed", f"Failed to pull image {name}: {error}")
+            emit("Failed", f"Failed to pull image {quoted_image}: {error}")
             raise
         if reference.digest:
-            self._verified.append((reference, _credential_keys(reference, config)))
+            self._pulls_by_digest.append((reference, _credential_keys(reference, config)))
         duration = _format_duration(asyncio.get_running_loop().time() - started_s)
         took = f"in {duration} ({duration} including waiting)"
         size = f"Image size: {pulled.size_bytes} bytes."
-        emit("Pulled", f"Successfully pulled image {name} {took}. {size}")
+        emit("Pulled", f"Successfully pulled image {quoted_image} {took}. {size}")
         return pulled
 
-    def _is_current(self, store: ImageStore, config: ContainerConfig, image: Image) -> bool:
+    def _can_skip_pull(self, store: ImageStore, config: ContainerConfig, image: Image) -> bool:
         """Return whether `imagePullPolicy: Always` can skip the pull of an image that is present.
 
         That holds for an image that was built or loaded locally. Differs: it also
@@ -102,7 +103,7 @@ class Pulls:
         keys = _credential_keys(reference, config)
         return store.checks_access or any(
             pulled_reference == reference and keys_at_pull <= keys
-            for pulled_reference, keys_at_pull in self._verified
+            for pulled_reference, keys_at_pull in self._pulls_by_digest
         )
 
     def _warn_of_ignored_mirrors(self, reference: Reference, emit: EmitEvent) -> None:
@@ -133,7 +134,7 @@ def warn_of_architecture(name: str, architecture: str, emit: EmitEvent) -> None:
 def reference_of(name: str) -> Reference:
     """Parse an image reference. Raises StartError with the kubelet's message."""
     try:
-        return parse(name)
+        return parse_reference(name)
     except ValueError as error:
         text = f'couldn\'t parse image name "{name}": {error}'
         raise StartError(

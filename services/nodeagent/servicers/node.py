@@ -126,7 +126,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         if not start.command:
             raise BadRequest("you must specify at least 1 command for the container")
         pod, name = await self._resolve_container(start.container)
-        self._require_container(pod)
+        self._refuse_host_process(pod)
         uid = pod.metadata.uid
         command = list(start.command)
 
@@ -136,8 +136,8 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
                     uid, name, command, tty=start.tty, stdin=start.stdin
                 )
 
-        session = open_session()  # `serve` awaits this
-        async with aclosing(self._sessions.serve((uid, name), start, session, requests)) as outputs:
+        opening = open_session()  # `serve` awaits this
+        async with aclosing(self._sessions.serve((uid, name), start, opening, requests)) as outputs:
             async for output in outputs:
                 yield output
 
@@ -148,11 +148,11 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         authorize(context)
         start = await _read_start(requests)
         pod, name = await self._resolve_container(start.container)
-        self._require_container(pod)
+        self._refuse_host_process(pod)
         uid = pod.metadata.uid
         start.ClearField("command")
-        session = self._runtime.attach(uid, name, stdin=start.stdin)  # `serve` awaits this
-        async with aclosing(self._sessions.serve((uid, name), start, session, requests)) as outputs:
+        opening = self._runtime.attach(uid, name, stdin=start.stdin)  # `serve` awaits this
+        async with aclosing(self._sessions.serve((uid, name), start, opening, requests)) as outputs:
             async for output in outputs:
                 yield output
 
@@ -178,9 +178,9 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         measurement = await self._meter.measure(set(request.pod_uids))
         pods = {run.uid: pb.PodUsage(uid=run.uid) for run in measurement.runs}
         for run, usage in measurement.runs.items():
-            pods[run.uid].containers[run.container].CopyFrom(_usage(usage))
+            pods[run.uid].containers[run.container].CopyFrom(_usage_message(usage))
         return pb.UsageReply(
-            window_s=measurement.window_s, node=_usage(measurement.node), pods=pods.values()
+            window_s=measurement.window_s, node=_usage_message(measurement.node), pods=pods.values()
         )
 
     async def Freeze(
@@ -200,7 +200,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
             self._extension is not None and self._extension.find(meta.namespace, meta.name) is pod
         )
 
-    def _require_container(self, pod: Pod) -> None:
+    def _refuse_host_process(self, pod: Pod) -> None:
         if self._is_host_process(pod):
             raise BadRequest(f"pod {pod.metadata.name} shows a host process and has no container")
 
@@ -208,7 +208,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         """Connect to the requested port. Raises OSError."""
         if not start.pod:
             return await localhost.dial_first((self._node_ip,), start.port)
-        pod = await self._find(start.namespace, start.pod, start.pod_uid)
+        pod = await self._find_pod(start.namespace, start.pod, start.pod_uid)
         if self._is_host_process(pod):
             return await localhost.dial_first(("127.0.0.1", self._node_ip), start.port)
         uid = pod.metadata.uid
@@ -222,7 +222,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
             return await localhost.connect_or_close(sock, sandbox.ip, start.port)
         return await localhost.dial_first((sandbox.ip,), start.port)
 
-    async def _find(self, namespace: str, name: str, uid: str) -> Pod:
+    async def _find_pod(self, namespace: str, name: str, uid: str) -> Pod:
         """Look up a pod, waiting for the informer to sync if needed. Raises NotFound."""
         pod = self._pods.find(namespace, name, uid)
         if pod is None:
@@ -236,7 +236,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
 
     async def _resolve_container(self, ref: pb.ContainerRef) -> tuple[Pod, str]:
         """Resolve a ContainerRef to a pod and a container name."""
-        pod = await self._find(ref.namespace, ref.pod, ref.pod_uid)
+        pod = await self._find_pod(ref.namespace, ref.pod, ref.pod_uid)
         if ref.container:
             if ref.container not in container_names(pod):
                 raise NotFound(f"container {ref.container} is not valid for pod {ref.pod}")
@@ -253,12 +253,14 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         with _convert_runtime_errors("finding a log"):
             observed = await self._runtime.inspect(pod.metadata.uid)
         runs = observed.runs.get(name, ())
-        status = _status(pod, name)
+        status = _container_status(pod, name)
         if previous:
             # The "previous" run is the one in lastState. That is normally the second newest, but it
             # is the newest while the container waits to restart.
-            last = status.last_state.terminated
-            is_newest_in_last_state = runs and last and last.container_id == runs[-1].id
+            last_terminated = status.last_state.terminated
+            is_newest_in_last_state = (
+                runs and last_terminated and last_terminated.container_id == runs[-1].id
+            )
             if not is_newest_in_last_state:
                 runs = runs[:-1]
             exited = [run for run in runs if run.phase is Phase.EXITED]
@@ -290,8 +292,8 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         elif request.HasField("since_seconds"):
             with suppress(OverflowError):  # before the earliest datetime: no filtering
                 since = self._clock.now() - timedelta(seconds=request.since_seconds)
-        size = request.limit_bytes if request.HasField("limit_bytes") else None
-        return Selection(since=since, with_times=request.timestamps, bytes_left=size)
+        limit_bytes = request.limit_bytes if request.HasField("limit_bytes") else None
+        return Selection(since=since, with_times=request.timestamps, bytes_left=limit_bytes)
 
 
 def container_names(pod: Pod) -> list[str]:
@@ -330,7 +332,7 @@ def _convert_runtime_errors(what: str) -> AbstractContextManager[None]:
     return contain_errors(what, raise_as(Internal), passing=(ApiError,))
 
 
-def _usage(usage: MeasuredUsage) -> pb.Usage:
+def _usage_message(usage: MeasuredUsage) -> pb.Usage:
     return pb.Usage(cpu_nanocores=usage.cpu_nanocores, memory_bytes=usage.memory_bytes)
 
 
@@ -342,7 +344,7 @@ async def _read_start(requests: AsyncIterator[Any]) -> Any:
     return first.start
 
 
-def _status(pod: Pod, name: str) -> ContainerStatus:
+def _container_status(pod: Pod, name: str) -> ContainerStatus:
     status = pod.status
     statuses = (
         *status.init_container_statuses,

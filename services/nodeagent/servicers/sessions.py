@@ -29,7 +29,7 @@ CANNOT_EXECUTE = 126
 
 log = get_logger("sessions")
 
-Container = tuple[str, str]
+ContainerKey = tuple[str, str]
 """A pod's UID and a container's name."""
 
 
@@ -38,11 +38,11 @@ class Sessions:
 
     def __init__(self, tasks: asyncio.TaskGroup) -> None:
         self._tasks = tasks
-        self._detached: dict[Container, list[asyncio.Task[None]]] = {}
+        self._detached: dict[ContainerKey, list[asyncio.Task[None]]] = {}
 
     async def serve(
         self,
-        container: Container,
+        container: ContainerKey,
         start: pb.ExecStart,
         starting: Awaitable[ExecSession],
         requests: AsyncIterator[pb.ExecInput],
@@ -64,7 +64,7 @@ class Sessions:
             text = f'container not found ("{name}")' if is_absent else str(error)
             yield pb.ExecOutput(exit=pb.ExecExit(code=CANNOT_EXECUTE, error=text))
             return
-        running = self._tasks.create_task(session.run(), name="exec")
+        session_task = self._tasks.create_task(session.run(), name="exec")
         try:
             yield pb.ExecOutput(started=True)
             async with TaskGroup() as tasks:
@@ -76,22 +76,22 @@ class Sessions:
         finally:
             session.detach()
             if not session.has_ended:
-                self._track_detached(container, running)
+                self._track_detached(container, session_task)
 
-    def _track_detached(self, container: Container, running: asyncio.Task[None]) -> None:
+    def _track_detached(self, container: ContainerKey, session_task: asyncio.Task[None]) -> None:
         """Count a session without a client against its container's limit until it ends."""
         detached = self._detached.setdefault(container, [])
-        detached.append(running)
+        detached.append(session_task)
         if len(detached) > DETACHED_MAX:
             log.warning("killing the oldest command without a client", container=container)
             detached[-DETACHED_MAX - 1].cancel()  # any older ones are already cancelled
 
         def forget(_: object) -> None:
-            detached.remove(running)
+            detached.remove(session_task)
             if not detached:
                 del self._detached[container]
 
-        running.add_done_callback(forget)
+        session_task.add_done_callback(forget)
 
 
 class _Session:

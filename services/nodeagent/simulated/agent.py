@@ -23,7 +23,7 @@ from .pods import Pods
 
 WINDOW_S: Final = 10.0
 """The period over which a reply claims that the usage was measured."""
-NANOCORES: Final = 1_000_000_000
+NANOCORES_PER_CORE: Final = 1_000_000_000
 
 Caller = grpc.aio.ServicerContext[Any, Any]
 
@@ -44,13 +44,13 @@ class SimulatedAgent(pb_grpc.NodeAgentServicer):
         if nodes:
             for pod in tracked.values():
                 if (node := nodes.get(pod.node)) is not None:
-                    node.cpu_nanocores += round(loads.cpu(pod.usage) * NANOCORES)
+                    node.cpu_nanocores += round(loads.cpu(pod.usage) * NANOCORES_PER_CORE)
                     node.memory_bytes += pod.usage.memory_bytes
         return pb.UsageReply(
             window_s=WINDOW_S,
             nodes=nodes,
             pods=(
-                pb.PodUsage(uid=uid, containers=_usages(tracked[uid].usage, loads))
+                pb.PodUsage(uid=uid, containers=_usage_by_container(tracked[uid].usage, loads))
                 for uid in request.pod_uids
                 if uid in tracked
             ),
@@ -96,11 +96,11 @@ class SimulatedAgent(pb_grpc.NodeAgentServicer):
         yield
 
 
-def _usages(usage: PodUsage, loads: Loads) -> dict[str, pb.Usage]:
+def _usage_by_container(usage: PodUsage, loads: Loads) -> dict[str, pb.Usage]:
     """Divide a pod's usage equally among its running containers."""
     count = len(usage.containers) or 1
     share = pb.Usage(
-        cpu_nanocores=round(loads.cpu(usage) * NANOCORES / count),
+        cpu_nanocores=round(loads.cpu(usage) * NANOCORES_PER_CORE / count),
         memory_bytes=usage.memory_bytes // count,
     )
     return dict.fromkeys(usage.containers, share)

@@ -60,7 +60,7 @@ class Feed:
 
     async def run(self) -> None:
         """List and watch pods until cancelled."""
-        await list_and_watch(self._cursor, self._list_or_watch, _report, self._rng)
+        await list_and_watch(self._cursor, self._list_or_watch, _log_interruption, self._rng)
 
     async def relist_node(self, node: str) -> None:
         """Relist the pods of one node. Raises ApiError."""
@@ -111,5 +111,5 @@ class Feed:
         self._client.progress.moved()
 
 
-def _report(error: ApiError) -> None:
+def _log_interruption(error: ApiError) -> None:
     log.info("interrupted", reason=error.reason, message=error.message)

@@ -29,9 +29,8 @@ from .workers import work
 
 WORKERS: Final = 64
 """Concurrent writes: as many as the scheduler's, so that new nodes keep up with pending pods."""
-HEARTBEATS: Final = 3
-"""Heartbeats per `silence` period."""
-SILENCED_S: Final = 1
+BEATS_PER_SILENCE: Final = 3
+UNREACHABLE_LEASE_S: Final = 1
 """The Lease duration of an unreachable node, so that the default grace period applies."""
 
 log = get_logger("nodes")
@@ -57,19 +56,19 @@ class Nodes:
         """Called with a node's name when it is first managed, or becomes reachable again."""
         self._client = client
         self._settings = settings
-        self._agent = agent
+        self._agent_address = agent
         self._release = release
         self._clock = clock
         self._rng = rng
         self._blocks = Blocks()
-        self._due_s: dict[str, float] = {}
+        self._next_beat_s: dict[str, float] = {}
         """The time of each node's next heartbeat."""
-        self._written: dict[str, int] = {}
+        self._patched_version: dict[str, int] = {}
         """The resourceVersion that our last patch gave each node, to detect a stale cache."""
         self._unreachable: set[str] = set()
         self._queue: WorkQueue[str] = WorkQueue(rng=rng, moved=client.progress.moved)
-        self._cache = informers.of(Node, label_selector=nodes.LABEL)
-        self._cache.add_handler(self._on_node_event)
+        self._node_cache = informers.of(Node, label_selector=nodes.LABEL)
+        self._node_cache.add_handler(self._on_node_event)
         # `client.progress` tells whether the cluster has settled. For that it calls our `left`.
         client.progress.add(self)
 
@@ -89,12 +88,12 @@ class Nodes:
         """Apply new settings. Raises ApiError."""
         self._settings = settings
         await self.register()
-        for node in self._cache.list():
+        for node in self._node_cache.list():
             self._queue.add(node.metadata.name)
 
     async def register(self) -> None:
         """Create the configured nodes that are missing. Raises ApiError."""
-        await self._cache.synced.wait()
+        await self._node_cache.synced.wait()
         # All workers take their next node from this one generator. A group of identical nodes has a
         # fixed `count`, or is autoscaled and starts with `min` nodes.
         missing = (
@@ -124,18 +123,18 @@ class Nodes:
             except AlreadyExists:
                 continue  # the informer will deliver it
             # Renew at once, or the node is soon marked NotReady.
-            self._due_s[node.metadata.name] = self._random_beat_s()
+            self._next_beat_s[node.metadata.name] = self._random_beat_s()
             await self._renew_lease(node, self._settings.silence_s, is_new=True)
 
     def _addresses(self, block: Block) -> NodeAddresses:
-        return NodeAddresses(block.cidr, block.node_ip, self._agent)
+        return NodeAddresses(block.cidr, block.node_ip, self._agent_address)
 
     def _on_node_event(self, old: Node | None, new: Node | None) -> None:
         name = (new or old or Node()).metadata.name
         if new is None:
             self._blocks.release(name)
-            self._due_s.pop(name, None)
-            self._written.pop(name, None)
+            self._next_beat_s.pop(name, None)
+            self._patched_version.pop(name, None)
             self._unreachable.discard(name)
             return
         if name not in self._blocks:
@@ -150,7 +149,7 @@ class Nodes:
 
     async def _sync(self, name: str) -> None:
         """Bring a node and its Lease up to date."""
-        node = self._cache.get("", name)
+        node = self._node_cache.get("", name)
         block = self._blocks.get(name)
         if node is None or block is None:
             return
@@ -161,14 +160,14 @@ class Nodes:
         if nodes.is_unreachable(node):
             if name not in self._unreachable:
                 self._unreachable.add(name)
-                await self._renew_lease(node, SILENCED_S)
+                await self._renew_lease(node, UNREACHABLE_LEASE_S)
             return
         if name in self._unreachable:
             self._unreachable.discard(name)
-            self._due_s.pop(name, None)
+            self._next_beat_s.pop(name, None)
             self.on_reachable(name)
         await self._beat(node)
-        if int(node.metadata.resource_version) < self._written.get(name, 0):
+        if int(node.metadata.resource_version) < self._patched_version.get(name, 0):
             return  # the cache lacks our last patch, so we would send that patch again
         addresses = self._addresses(block)
         for subresource, patch in nodes.repair_patches(
@@ -177,24 +176,24 @@ class Nodes:
             written = await self._client.patch(
                 Node, name, patch, patch_type=PatchType.STRATEGIC, subresource=subresource
             )
-            self._written[name] = int(written.metadata.resource_version)
+            self._patched_version[name] = int(written.metadata.resource_version)
 
     async def _beat(self, node: Node) -> None:
         """Renew a node's Lease if it is due, and schedule the next renewal."""
         name = node.metadata.name
         now_s = self._clock.monotonic_s()
-        if self._due_s.get(name, now_s) <= now_s:
-            is_first = name not in self._due_s
+        is_first = name not in self._next_beat_s
+        if is_first or self._next_beat_s[name] <= now_s:
             await self._renew_lease(
                 node, self._settings.silence_s, is_new=not node.status.conditions
             )
-            next_s = now_s + self._settings.silence_s / HEARTBEATS
-            self._due_s[name] = self._random_beat_s() if is_first else next_s
-        self._queue.recheck_after(name, self._due_s[name] - now_s)
+            next_s = now_s + self._settings.silence_s / BEATS_PER_SILENCE
+            self._next_beat_s[name] = self._random_beat_s() if is_first else next_s
+        self._queue.recheck_after(name, self._next_beat_s[name] - now_s)
 
     def _random_beat_s(self) -> float:
         """Return a random time for a node's second heartbeat, which spreads the load."""
-        period_s = self._settings.silence_s / HEARTBEATS
+        period_s = self._settings.silence_s / BEATS_PER_SILENCE
         return self._clock.monotonic_s() + period_s * self._rng.random()
 
     async def _renew_lease(self, node: Node, duration_s: int, *, is_new: bool = False) -> None:

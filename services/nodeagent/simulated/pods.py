@@ -137,7 +137,7 @@ class Pods:
 
         The key None stands for the pods without such a load.
         """
-        self._pending: dict[str, Pod] = {}
+        self._queued_pods: dict[str, Pod] = {}
         """The latest version of each pod that is waiting in the queue."""
         self._queue: WorkQueue[str] = WorkQueue(rng=rng, moved=self._on_queue_progress)
         self._has_room = asyncio.Event()
@@ -145,7 +145,7 @@ class Pods:
         self._feed = Feed(client, self, rng)
         self._relist_queue: WorkQueue[str] = WorkQueue(rng=rng, moved=client.progress.moved)
         """Nodes whose pods must be relisted."""
-        self._missed: set[str] = set()
+        self._skipped_nodes: set[str] = set()
         """Nodes whose pods were skipped because the node was unknown or unreachable."""
         # `client.progress` tracks whether this service is idle. It calls our method `left` to list
         # the work that is left. Each queue calls its `moved` callback when it makes progress.
@@ -187,27 +187,28 @@ class Pods:
         uid = pod.metadata.uid
         block = self._nodes.block(pod.spec.node_name)
         if block is None:  # this process does not simulate the node, or not yet
-            self._missed.add(pod.spec.node_name)
+            self._skipped_nodes.add(pod.spec.node_name)
             return
         tracked = self._tracked.get(uid)
         if tracked is None:
             # A pod that is already running, as after a restart of this process, keeps its IP.
             address = "" if is_terminal(pod.status) else pod.status.pod_ip
             offset = block.reserve(address) if address else None
-            tracked = self._tracked[uid] = TrackedPod(pod, offset)
+            tracked = TrackedPod(pod, offset)
+            self._tracked[uid] = tracked
         revision = int(pod.metadata.resource_version)
         if revision <= tracked.revision:
             return
         behaviour = behaviour_of(pod, self.rules)
-        if uid not in self._pending and is_steady(pod, behaviour):
+        if uid not in self._queued_pods and is_steady(pod, behaviour):
             tracked.revision = revision
             self._set_usage(tracked, usage_of(pod.status, behaviour))
         else:
-            self._pending[uid] = pod
+            self._queued_pods[uid] = pod
             self._queue.add(uid)
 
     def forget(self, uid: str) -> None:
-        self._pending.pop(uid, None)
+        self._queued_pods.pop(uid, None)
         if tracked := self._tracked.pop(uid, None):
             self._set_usage(tracked, NO_USAGE)
             self._free_address(tracked)
@@ -216,13 +217,13 @@ class Pods:
         return self._tracked.keys()
 
     def _on_node_reachable(self, name: str) -> None:
-        if name in self._missed:
-            self._missed.discard(name)
+        if name in self._skipped_nodes:
+            self._skipped_nodes.discard(name)
             self._relist_queue.add(name)
 
     async def caught_up(self) -> None:
         """Wait until few enough pods are pending, since each holds a full object."""
-        while len(self._pending) > PENDING_MAX:
+        while len(self._queued_pods) > PENDING_MAX:
             self._has_room.clear()
             await self._has_room.wait()
 
@@ -234,7 +235,7 @@ class Pods:
 
     async def _sync(self, uid: str) -> None:
         """Bring a pod's status up to date, or remove the pod."""
-        queued_pod = self._pending.pop(uid, None)
+        queued_pod = self._queued_pods.pop(uid, None)
         tracked = self._tracked.get(uid)
         if tracked is None:
             return
@@ -242,7 +243,7 @@ class Pods:
             return
         if not self._nodes.is_reachable(tracked.node):
             tracked.revision = 0  # so that the pod is evaluated again when its node is relisted
-            self._missed.add(tracked.node)
+            self._skipped_nodes.add(tracked.node)
             return
         try:
             # The timer of a scheduled transition queues only the UID, so the pod must be fetched.

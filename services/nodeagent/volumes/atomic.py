@@ -40,39 +40,41 @@ def write(directory: Path, files: Iterable[File], group: int | None, owners: Own
         digest.update(
             repr((file.path, file.mode, file.user)).encode() + b"\0" + file.content + b"\0"
         )
-    target = directory / f"..{digest.hexdigest()[:16]}"
-    data = directory / DATA
-    is_linked = data.is_symlink() and os.readlink(data) == target.name
-    if not (is_linked and _is_whole(target, ordered)):
-        remove_tree(target)
-        _write_version(target, ordered, owners)
-        set_group(target, group, owners, read_only=True)
+    version_dir = directory / f"..{digest.hexdigest()[:16]}"
+    data_link = directory / DATA
+    is_linked = data_link.is_symlink() and os.readlink(data_link) == version_dir.name
+    if not (is_linked and _is_complete(version_dir, ordered)):
+        remove_tree(version_dir)
+        _write_version(version_dir, ordered, owners)
+        set_group(version_dir, group, owners, read_only=True)
         temporary = directory / f"{DATA}.new"
         temporary.unlink(missing_ok=True)
-        temporary.symlink_to(target.name)
-        temporary.rename(data)
-    _link_and_prune(directory, target, {file.path.split("/", 1)[0] for file in ordered})
+        temporary.symlink_to(version_dir.name)
+        temporary.rename(data_link)
+    _link_and_prune(directory, version_dir, {file.path.split("/", 1)[0] for file in ordered})
 
 
-def _is_whole(target: Path, files: Iterable[File]) -> bool:
+def _is_complete(version_dir: Path, files: Iterable[File]) -> bool:
     """Return whether a version is complete: a power loss leaves unsynced files empty."""
-    sizes = {target / file.path: len(file.content) for file in files}  # a path may repeat
+    sizes = {version_dir / file.path: len(file.content) for file in files}  # a path may repeat
     try:
-        return target.is_dir() and all(path.stat().st_size == size for path, size in sizes.items())
+        return version_dir.is_dir() and all(
+            path.stat().st_size == size for path, size in sizes.items()
+        )
     except FileNotFoundError:
         return False
 
 
-def _write_version(target: Path, files: Iterable[File], owners: OwnerKeeping) -> None:
-    target.mkdir()
-    set_mode(target, DIRECTORY_MODE, owners)
+def _write_version(version_dir: Path, files: Iterable[File], owners: OwnerKeeping) -> None:
+    version_dir.mkdir()
+    set_mode(version_dir, DIRECTORY_MODE, owners)
     for file in files:
-        path = target / file.path
+        path = version_dir / file.path
         # Create the missing directories from the top down: "a" and "a/b" for the file "a/b/c".
-        for parent in reversed(path.relative_to(target).parents[:-1]):
-            if not (target / parent).exists():
-                (target / parent).mkdir()
-                set_mode(target / parent, DIRECTORY_MODE, owners)
+        for parent in reversed(path.relative_to(version_dir).parents[:-1]):
+            if not (version_dir / parent).exists():
+                (version_dir / parent).mkdir()
+                set_mode(version_dir / parent, DIRECTORY_MODE, owners)
         path.write_bytes(file.content)
         set_mode(path, file.mode, owners, user=file.user or 0)
         if file.user is not None and is_root():
@@ -83,18 +85,18 @@ def _write_version(target: Path, files: Iterable[File], owners: OwnerKeeping) ->
                 path.chmod(file.mode | stat.S_IRGRP | stat.S_IROTH)
 
 
-def _link_and_prune(directory: Path, target: Path, top_names: Set[str]) -> None:
+def _link_and_prune(directory: Path, version_dir: Path, top_names: Set[str]) -> None:
     """Create the top-level symlinks, and remove old and unfinished versions."""
     for name in sorted(top_names):
         # The name may be taken by a mount point, which then hides this file, as in the kubelet.
         if not os.path.lexists(directory / name):
             (directory / name).symlink_to(Path(DATA) / name)
             # The link gets its file's owner, because of the sysctl fs.protected_symlinks.
-            owner = (target / name).stat().st_uid if is_host_root() else 0
+            owner = (version_dir / name).stat().st_uid if is_host_root() else 0
             if owner:
                 os.lchown(directory / name, owner, -1)
     for path in directory.iterdir():
-        if path.name in top_names or path.name in (DATA, target.name):
+        if path.name in top_names or path.name in (DATA, version_dir.name):
             continue
         if path.is_symlink():
             path.unlink()

@@ -11,10 +11,10 @@ returns the mounts of one container, and `remove` cleans up.
 
 The functions share these parameters:
 
-- `root`: a pod's directory `volumes/UID`.
+- `pod_dir`: a pod's directory `volumes/UID`.
 - `content`: the description of one volume. It is `Empty` (emptyDir), `Written` (files that the
   agent writes, as for a ConfigMap), `Host` (hostPath) or `Local` (a PV on this node).
-- `group`: the pod's fsGroup, and `policy` its fsGroupChangePolicy.
+- `policy`: the pod's fsGroupChangePolicy.
 - `owners`: whether files have real owners, or whether the owners that containers see are only
   recorded, because the node cannot use chown.
 """
@@ -57,75 +57,78 @@ STAGED = "csi"
 """The directory of CSI staging paths."""
 KUBELET_STAGED = "plugins/kubernetes.io/csi"
 """The directory of staging paths for CSI drivers that use /var/lib/kubelet."""
-NOT_SUPPORTED = (errno.ENOSYS, errno.EINVAL)
+UNSUPPORTED_ERRNOS = (errno.ENOSYS, errno.EINVAL)
 
 
 def prepare(
-    root: Path,
+    pod_dir: Path,
     contents: Iterable[Content],
-    group: int | None = None,
+    fs_group: int | None = None,
     *,
     owners: OwnerKeeping,
     policy: str = "",
-    counted: Callable[[str], AbstractContextManager[object]] = nullcontext,
+    track_mount: Callable[[str], AbstractContextManager[object]] = nullcontext,
 ) -> dict[str, Path]:
     """Create or update the volumes that are host directories or paths; return their paths.
 
-    They are owned by `group`; the policy `OnRootMismatch` skips a volume whose root already
-    matches. `counted` is entered with each volume's name during its setup. Raises NotMounted.
+    They are owned by `fs_group`; the policy `OnRootMismatch` skips a volume whose root already
+    matches. `track_mount` is entered with each volume's name during its setup. Raises NotMounted.
     """
     volume_paths: dict[str, Path] = {}
-    if not root.is_dir():
-        root.parent.mkdir(parents=True, exist_ok=True)
-        root.parent.chmod(0o700)  # pod data is private from the host's other users
+    if not pod_dir.is_dir():
+        pod_dir.parent.mkdir(parents=True, exist_ok=True)
+        pod_dir.parent.chmod(0o700)  # pod data is private from the host's other users
     for content in contents:
         if not isinstance(content, Empty | Written | Host | Local):
             continue
         try:
-            with counted(content.name):
-                volume_paths[content.name] = _prepare(
-                    root / content.name, content, group, policy, owners
+            with track_mount(content.name):
+                volume_paths[content.name] = _prepare_volume(
+                    pod_dir / content.name, content, fs_group, policy, owners
                 )
         except (OSError, ConfigError) as error:
             raise setup_error(label(content), error) from error
     return volume_paths
 
 
-def _prepare(
+def _prepare_volume(
     directory: Path,
     content: Empty | Written | Host | Local,
-    group: int | None,
+    fs_group: int | None,
     policy: str,
     owners: OwnerKeeping,
 ) -> Path:
     """Create or update one volume, and return its path, which need not be `directory`."""
-    root = directory.parent
+    pod_dir = directory.parent
     match content:
         case Empty():
-            _prepare_empty_dir(directory, content, group, owners)
+            _prepare_empty_dir(directory, content, fs_group, owners)
         case Written(files=files, in_memory=in_memory):
-            # `atomic.DATA` is the `..data` symlink, which exists once the volume has been written.
             # A volume that an older release has written to the disk stays there.
-            if in_memory and not (directory / atomic.DATA).is_symlink():
-                directory = memory.ensure_folder(_data_dir(root), root.name) / directory.name
+            if in_memory and not _has_been_written(directory):
+                directory = memory.ensure_folder(_data_dir(pod_dir), pod_dir.name) / directory.name
             if not content.error:
                 directory.mkdir(parents=True, exist_ok=True)
                 # The modes are the kubelet's; containers mount the volume read-only anyway.
                 set_mode(directory, 0o1777 if in_memory else 0o777, owners)
-                ownership.set_group(directory, group, owners, read_only=True, deep=False)
-                atomic.write(directory, files, group, owners)
-            elif not (directory / atomic.DATA).is_symlink():
+                ownership.set_group(directory, fs_group, owners, read_only=True, deep=False)
+                atomic.write(directory, files, fs_group, owners)
+            elif not _has_been_written(directory):
                 # An error is fatal only before the first write. Later, the old files stay.
                 raise ConfigError(content.error)
         case Host():
-            return paths.prepare_host_path(content, _data_dir(root))
+            return paths.prepare_host_path(content, _data_dir(pod_dir))
         case Local():
-            return _prepare_local(content, group, policy, owners)
+            return _prepare_local(content, fs_group, policy, owners)
     return directory
 
 
+def _has_been_written(directory: Path) -> bool:
+    return (directory / atomic.DATA).is_symlink()
+
+
 def bind(
-    root: Path,
+    pod_dir: Path,
     container: str,
     mounts: Iterable[Mount],
     volume_paths: Mapping[str, Path],
@@ -141,16 +144,18 @@ def bind(
     """
     bind_mounts = []
     host_log_mounts = []
-    data_dir = _data_dir(root)
+    data_dir = _data_dir(pod_dir)
     # Of the volumes outside the pod's directory, the cluster owns the dynamically provisioned PVs
     # (`may_create`). The others, hostPaths and static PVs, belong to the host.
-    outside = [content for content in contents if isinstance(content, Host | Local)]
-    provisioned = {pv.name: pv.path for pv in outside if isinstance(pv, Local) and pv.may_create}
-    on_host = {content.name for content in outside} - provisioned.keys()
-    sources = _sources(data_dir, container, [*mounts], volume_paths)
+    outside_pod_dir = [content for content in contents if isinstance(content, Host | Local)]
+    provisioned = {
+        pv.name: pv.path for pv in outside_pod_dir if isinstance(pv, Local) and pv.may_create
+    }
+    on_host = {content.name for content in outside_pod_dir} - provisioned.keys()
+    sources = _mounts_with_sources(data_dir, container, [*mounts], volume_paths)
     for number, (mount, volume_path) in enumerate(sources):
         source = volume_path
-        mount_point = root / MOUNTS / container / str(number)
+        mount_point = pod_dir / MOUNTS / container / str(number)
         if source == log_links.root_of(data_dir):
             # The pod mounts /var/log. Each node has its own version of that directory, so the
             # entries of the host's real /var/log (`paths.LOGS`) are added as further mounts.
@@ -162,7 +167,7 @@ def bind(
                     BoundMount(str(path), f"{mount.target}/{name}", mount.read_only)
                     for name, path in host_entries.items()
                 ]
-        propagation = _enable_propagation(source, mount, root, warn) if mount.propagation else ""
+        propagation = _enable_propagation(source, mount, pod_dir, warn) if mount.propagation else ""
         if mount.sub_path:
             source = _prepare_sub_path(source, mount, container, mount_point, owners)
         if mount.recursive_read_only and is_root():
@@ -185,7 +190,7 @@ def bind(
     return bind_mounts + [bound for bound in host_log_mounts if bound.target not in targets]
 
 
-def _sources(
+def _mounts_with_sources(
     data_dir: Path, container: str, mounts: list[Mount], volume_paths: Mapping[str, Path]
 ) -> Iterator[tuple[Mount, Path]]:
     """Yield each mount with the path of its volume on the host.
@@ -218,9 +223,9 @@ def root_of(data_dir: Path, uid: str) -> Path:
     return data_dir.absolute() / "volumes" / uid
 
 
-def _data_dir(root: Path) -> Path:
+def _data_dir(pod_dir: Path) -> Path:
     """Return the data directory that has a pod's volumes: the inverse of `root_of`."""
-    return root.parents[1]
+    return pod_dir.parents[1]
 
 
 def pods(data_dir: Path) -> set[str]:
@@ -246,29 +251,29 @@ def unmount_all(data_dir: Path) -> None:
     mounting.unmount_below(data_dir / KUBELET_STAGED)
 
 
-def unbind(root: Path) -> None:
+def unbind(pod_dir: Path) -> None:
     """Remove the bind mounts of a pod whose containers have all exited. Raises OSError."""
-    mounting.unmount_below(root / MOUNTS)
+    mounting.unmount_below(pod_dir / MOUNTS)
 
 
-def remove(root: Path) -> None:
+def remove(pod_dir: Path) -> None:
     """Remove a pod's volumes; mounted data is unmounted, never deleted. Raises OSError."""
-    release(root)
-    remove_tree(root)
+    release(pod_dir)
+    remove_tree(pod_dir)
 
 
-def release(root: Path) -> None:
+def release(pod_dir: Path) -> None:
     """Like `remove`, but keep the termination messages of a terminal pod. Raises OSError."""
-    if root.is_dir():
-        mounting.unmount_below(root)
-        for path in root.iterdir():
+    if pod_dir.is_dir():
+        mounting.unmount_below(pod_dir)
+        for path in pod_dir.iterdir():
             if path.name != MESSAGES:
                 container_files.remove(path)
-    memory.remove(_data_dir(root), root.name)
+    memory.remove(_data_dir(pod_dir), pod_dir.name)
 
 
 def _prepare_empty_dir(
-    directory: Path, content: Empty, group: int | None, owners: OwnerKeeping
+    directory: Path, content: Empty, fs_group: int | None, owners: OwnerKeeping
 ) -> None:
     """Create an emptyDir, and mount memory on it if its medium says so and the agent is root."""
     if not directory.is_dir():
@@ -278,11 +283,13 @@ def _prepare_empty_dir(
         # Where owners are only recorded, no tmpfs is mounted, so imitate a tmpfs's sticky bit.
         is_sticky = content.in_memory and owners.are_recorded
         set_mode(temporary, 0o1777 if is_sticky else 0o777, owners)
-        ownership.set_group(temporary, group, owners)
+        ownership.set_group(temporary, fs_group, owners)
         temporary.rename(directory)
     if not content.in_memory or not is_root() or os.path.ismount(directory):
         return
-    options = "mode=1777" if group is None else f"mode=3777,gid={user_namespace.nearest_gid(group)}"
+    options = (
+        "mode=1777" if fs_group is None else f"mode=3777,gid={user_namespace.nearest_gid(fs_group)}"
+    )
     if content.page_bytes:
         options += f",pagesize={content.page_bytes}"
         mounting.mount("nodev", directory, "hugetlbfs", options=options)
@@ -290,7 +297,7 @@ def _prepare_empty_dir(
         mounting.mount_memory(directory, f"{options},size={content.size_bytes or '100%'}")
 
 
-def _prepare_local(content: Local, group: int | None, policy: str, owners: OwnerKeeping) -> Path:
+def _prepare_local(content: Local, fs_group: int | None, policy: str, owners: OwnerKeeping) -> Path:
     """Prepare a local PV's directory, apply the fsGroup, and return its path."""
     path = paths.prepare_local_path(content)
     if content.may_create:
@@ -300,7 +307,7 @@ def _prepare_local(content: Local, group: int | None, policy: str, owners: Owner
         # Note on a new volume that its files will have real owners.
         volume_owners.mark_if_empty(path)
     if not content.read_only and not path.is_block_device():
-        ownership.ensure(path, group, owners, policy=policy)
+        ownership.ensure(path, fs_group, owners, policy=policy)
     return path
 
 
@@ -335,7 +342,7 @@ def _bind_read_only(source: Path, mount: Mount, mount_point: Path) -> Path:
     try:
         mounting.make_read_only(mount_point)
     except OSError as error:
-        if error.errno not in NOT_SUPPORTED:
+        if error.errno not in UNSUPPORTED_ERRNOS:
             raise
         if not mount.if_possible:
             text = "requested recursive read-only mode, but it is not supported by the runtime"
@@ -343,7 +350,9 @@ def _bind_read_only(source: Path, mount: Mount, mount_point: Path) -> Path:
     return mount_point
 
 
-def _enable_propagation(source: Path, mount: Mount, root: Path, warn: Callable[[str], None]) -> str:
+def _enable_propagation(
+    source: Path, mount: Mount, pod_dir: Path, warn: Callable[[str], None]
+) -> str:
     """Return the propagation that a mount can have. Raises ConfigError.
 
     A volume in the pod's own directory is made a shared mount if necessary. Unlike in Kubernetes,
@@ -353,7 +362,7 @@ def _enable_propagation(source: Path, mount: Mount, root: Path, warn: Callable[[
     only_receives = mount.propagation == "HostToContainer"
     if parent_mount.is_shared:
         return mount.propagation
-    if not (source.is_relative_to(root) and is_root()):
+    if not (source.is_relative_to(pod_dir) and is_root()):
         if only_receives and parent_mount.is_slave:
             return mount.propagation
         if not only_receives and user_namespace.is_inside():

@@ -32,6 +32,9 @@ RECORD: Final = "frozen.json"
 BUSY_S: Final = 30.0
 """How long a freeze waits for a container that is starting, which includes its image pull."""
 
+_PV_REMOVAL: Final = ""
+"""Stands for the removal of a PV where a pod's UID is expected."""
+
 T = TypeVar("T")
 
 
@@ -42,17 +45,17 @@ class Freezer:
         self.pods: Callable[[], Iterable[Pod]] = tuple
         """Returns the node's pods. It returns none until the agent replaces it at startup."""
         self._runtime = runtime
-        self._record = data_dir / RECORD
+        self._record_path = data_dir / RECORD
         self._lock = asyncio.Lock()
         """Held during a freeze."""
-        self._freezes = 0
+        self._freeze_count = 0
         """The number of freezes that have begun."""
         self._busy: Counter[str] = Counter()
-        """The number of active `changing` blocks, by pod UID; "" counts removals of PVs."""
+        """The number of active `changing` blocks, by pod UID or `_PV_REMOVAL`."""
         self._block_finished = asyncio.Event()
 
     @asynccontextmanager
-    async def changing(self, uid: str = "") -> AsyncIterator[None]:
+    async def changing(self, uid: str = _PV_REMOVAL) -> AsyncIterator[None]:
         """Wait for a freeze to end, and delay the next one until the block is done.
 
         The block starts a process in the pod `uid`; without a UID, it removes a PV.
@@ -69,16 +72,16 @@ class Freezer:
         """Run a probe and return its result; repeat it if its pod was frozen meanwhile."""
         while True:
             await self._wait_until_thawed(uid)
-            before = self._freezes
+            count_before = self._freeze_count
             result = await probe()
-            if before == self._freezes or uid not in self._affected_pods():
+            if count_before == self._freeze_count or uid not in self._affected_pods():
                 return result
 
     @asynccontextmanager
     async def frozen(self) -> AsyncIterator[int]:
         """Freeze the PVs for a block; yield the number of stopped containers. Raises ApiError."""
         async with self._lock:
-            self._freezes += 1
+            self._freeze_count += 1
             await self._wait_idle()
             uids = self._affected_pods()
             observed = [await self._runtime.inspect(uid) for uid in uids]
@@ -98,40 +101,40 @@ class Freezer:
     def thaw(self) -> None:
         """Continue the processes that this agent or an earlier one has stopped."""
         # The record is missing if nothing is paused, and a power loss may have damaged it.
-        with suppress(FileNotFoundError, msgspec.DecodeError):  # damaged by a power loss
-            processes.resume(msgspec.json.decode(self._record.read_bytes(), type=processes.Stopped))
-            self._record.unlink()
+        with suppress(FileNotFoundError, msgspec.DecodeError):
+            processes.resume(
+                msgspec.json.decode(self._record_path.read_bytes(), type=processes.Stopped)
+            )
+            self._record_path.unlink()
 
     def _stop(self, pids: Collection[int], uids: Collection[str]) -> processes.Threads:
-        """Pause the containers with these PIDs, and the exec processes of the pods with these
-        UIDs.
-        """
-        return processes.stop(pids, self._save, self._runtime.exec_pids(uids))
+        """Pause the containers' processes, and the pods' exec commands."""
+        return processes.stop(pids, self._write_record, self._runtime.exec_pids(uids))
 
-    def _save(self, stopped: processes.Stopped) -> None:
-        replace_file(self._record, msgspec.json.encode(stopped), fsync=False)
+    def _write_record(self, stopped: processes.Stopped) -> None:
+        replace_file(self._record_path, msgspec.json.encode(stopped), fsync=False)
 
     async def _wait_until_thawed(self, uid: str) -> None:
-        while self._lock.locked() and (not uid or uid in self._affected_pods()):
+        while self._lock.locked() and (uid == _PV_REMOVAL or uid in self._affected_pods()):
             async with self._lock:  # only to wait until the freeze releases it
                 pass
 
     async def _wait_idle(self) -> None:
-        busy = ""
+        blocking_work = ""
         try:
             async with asyncio.timeout(BUSY_S):
-                while busy := self._first_busy():
+                while blocking_work := self._describe_blocking_work():
                     self._block_finished.clear()
                     await self._block_finished.wait()
         except TimeoutError:
-            raise Unavailable(f"{busy} after {BUSY_S:g} s; try again later") from None
+            raise Unavailable(f"{blocking_work} after {BUSY_S:g} s; try again later") from None
 
-    def _first_busy(self) -> str:
+    def _describe_blocking_work(self) -> str:
         """Describe some work that a freeze must wait for; empty if there is none."""
         descriptions = {
             uid: f"the pod {name} is still starting" for uid, name in self._affected_pods().items()
         }
-        descriptions[""] = "a PV is still being removed"
+        descriptions[_PV_REMOVAL] = "a PV is still being removed"
         return next((descriptions[uid] for uid in self._busy if uid in descriptions), "")
 
     def _affected_pods(self) -> dict[str, str]:

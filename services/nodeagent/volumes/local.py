@@ -47,16 +47,16 @@ class LocalVolumes:
     ) -> None:
         self._freezer = freezer
         self._client = client
-        self._node = config.node_name
+        self._node_name = config.node_name
         self._data_dir = config.data_dir
         self._root = provisioned.root_of(config.data_dir)
         selector = f"{local_volumes.NODE}={config.node_name}"
-        self._volumes = informers.of(PersistentVolume, label_selector=selector)
+        self._pv_cache = informers.of(PersistentVolume, label_selector=selector)
         self._queue: WorkQueue[str] = WorkQueue(moved=client.progress.moved)
         self._running_copies: dict[str, asyncio.StreamWriter] = {}
         """The standard input of each copying process, by PV name. Closing it aborts the copy."""
-        self._volumes.add_index("source", lambda volume: (source_of(volume),))
-        self._volumes.add_handler(self._on_volume_event)
+        self._pv_cache.add_index("source", lambda volume: (source_of(volume),))
+        self._pv_cache.add_handler(self._on_volume_event)
         # The progress tracker calls `left` to learn whether this agent still has work to do.
         client.progress.add(self)
 
@@ -80,11 +80,11 @@ class LocalVolumes:
         while True:
             name = await self._queue.get()
             try:
-                volume = self._volumes.get("", name)
+                volume = self._pv_cache.get("", name)
                 if volume is not None and awaits_cleanup(volume):
                     await self._remove(volume)
                 elif volume is not None and source_of(volume):
-                    await self._fill(volume)
+                    await self._copy_and_report(volume)
             except (errors.ApiError, OSError) as error:
                 log.warning("cannot update the volume", volume=name, why=str(error))
                 self._queue.retry(name, error)
@@ -103,7 +103,7 @@ class LocalVolumes:
         if new is not None and (awaits_cleanup(new) or (new_source and not old_source)):
             self._queue.add(new.metadata.name)
 
-    async def _fill(self, volume: PersistentVolume) -> None:
+    async def _copy_and_report(self, volume: PersistentVolume) -> None:
         """Copy a PV's source, and report the result in its annotations."""
         name = volume.metadata.name
         failure = ""
@@ -111,7 +111,7 @@ class LocalVolumes:
             await self._copy(source_of(volume), volume)
             provisioned.mark_used(self._data_dir)
         except (OSError, ConfigError) as error:
-            subject = f'volume "{source_of(volume)}" on node "{self._node}"'
+            subject = f'volume "{source_of(volume)}" on node "{self._node_name}"'
             failure = f"failed to copy {subject}: {error}"
             log.warning("cannot copy the volume", volume=name, why=failure)
             self._queue.recheck_after(name, COPY_RETRY_S)
@@ -119,7 +119,7 @@ class LocalVolumes:
 
     async def _copy(self, source_name: str, volume: PersistentVolume) -> None:
         """Create a PV's directory as a copy, unless it exists. Raises OSError, ConfigError."""
-        source = self._volumes.get("", source_name)
+        source = self._pv_cache.get("", source_name)
         target = self._root / volume.metadata.name
         if target.exists():
             return
@@ -139,17 +139,17 @@ class LocalVolumes:
 
     async def _remove(self, volume: PersistentVolume) -> None:
         name = volume.metadata.name
-        if self._volumes.by_index("source", name):  # it is still being copied
+        if self._pv_cache.by_index("source", name):  # it is still being copied
             return
         path = self._root / name
-        partial = _partial_path(path)
+        partial_dir = _partial_path(path)
         should_delete_data = volume.spec.persistent_volume_reclaim_policy == "Delete"
         if should_delete_data and provisioned.is_managed(volume) and path.exists():
             require_no_mounts(path)  # the rename would move a mount from where its owner put it
             async with self._freezer.changing():  # waits while the volumes are frozen
-                path.rename(partial)  # so that no copy starts from a half-removed directory
-        if partial.exists():
-            await asyncio.to_thread(container_files.remove, partial)
+                path.rename(partial_dir)  # so that no copy starts from a half-removed directory
+        if partial_dir.exists():
+            await asyncio.to_thread(container_files.remove, partial_dir)
             log.info("directory removed", volume=name)
         provisioned.forget(self._data_dir, name)
         await remove_finalizer(self._client, volume)

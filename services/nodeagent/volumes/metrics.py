@@ -49,7 +49,7 @@ class VolumeMetrics:
 
     def __init__(self, has_driver: Callable[[str], bool]) -> None:
         self._has_driver = has_driver
-        self._mounts = Timings(MOUNT_BUCKETS_S)
+        self._mount_timings = Timings(MOUNT_BUCKETS_S)
         self._plugins: dict[str, dict[str, str]] = {}
         """Plugin names by pod and volume. A PVC's plugin is known only once its PV is."""
         self._mounted: dict[str, set[str]] = {}
@@ -69,7 +69,7 @@ class VolumeMetrics:
     def record_unresolved(self, pod: Pod, index: int) -> None:
         """Count a failed mount for the pod's used volume at `index`, which cannot be resolved."""
         if plugin := plugin_of(used_volumes(pod)[index]):
-            self._count(plugin, FAILURE, 0.0)
+            self._record_mount(plugin, FAILURE, 0.0)
 
     @contextmanager
     def track_mount(self, uid: str, volume: str) -> Iterator[None]:
@@ -79,12 +79,12 @@ class VolumeMetrics:
         try:
             yield
         except Exception:
-            self._count(plugin, FAILURE, perf_counter() - started_s)
+            self._record_mount(plugin, FAILURE, perf_counter() - started_s)
             raise
         mounted = self._mounted.setdefault(uid, set())
         if volume not in mounted:
             mounted.add(volume)
-            self._count(plugin, SUCCESS, perf_counter() - started_s)
+            self._record_mount(plugin, SUCCESS, perf_counter() - started_s)
 
     def record_in_use(self, uid: str) -> None:
         """Record that all resolved volumes of a pod are set up."""
@@ -120,12 +120,12 @@ class VolumeMetrics:
             "storage_operation_duration_seconds",
             "Duration of volume operations.",
             ("volume_plugin", "operation_name", "status", "migrated"),
-            self._mounts.items(),
+            self._mount_timings.items(),
         )
 
-    def _count(self, plugin: str, status: str, duration_s: float) -> None:
+    def _record_mount(self, plugin: str, status: str, duration_s: float) -> None:
         kind, _, driver = plugin.partition(":")
         if kind == CSI and not self._has_driver(driver):
             # Unregistered drivers share one label, since users can choose arbitrary driver names.
             plugin = CSI
-        self._mounts.add((plugin, "volume_mount", status, "false"), duration_s)
+        self._mount_timings.add((plugin, "volume_mount", status, "false"), duration_s)

@@ -37,13 +37,15 @@ class NodePaths:
     def __init__(self, config: Config) -> None:
         self._extra_mounts = extra_mounts.parse(config.extra_mounts)
         self._data_dir = config.data_dir.absolute()
-        self._has_private = config.private_host_paths
+        self._keeps_missing_paths_private = config.private_host_paths
         # Docker or a CRI runtime can mount paths that this user cannot see, such as Docker's logs.
         self._lacks_root = config.is_rootless and config.runtime not in ("docker", "cri")
 
     def applies_to(self, contents: Iterable[Content]) -> bool:
         """Whether one of these volumes may be elsewhere than its path says."""
-        moves_paths = bool(self._extra_mounts) or self._has_private or self._lacks_root
+        moves_paths = (
+            bool(self._extra_mounts) or self._keeps_missing_paths_private or self._lacks_root
+        )
         return moves_paths and any(isinstance(content, Host | Local) for content in contents)
 
     def locate(self, content: Content) -> Content:
@@ -59,7 +61,9 @@ class NodePaths:
                 return replace(content, path=str(mount.host_path), read_only=read_only)
             # The agent creates the directory of a provisioned PV itself, at its first mount.
             is_provisioned = isinstance(content, Local) and content.may_create
-            if not is_provisioned and (self._is_private(path) or self._needs_root(content)):
+            if not is_provisioned and (
+                self._is_private(path) or self._needs_root_to_create(content)
+            ):
                 return replace(content, path=str(self._create_private(path)))
         except OSError as error:
             raise setup_error(label(content), error) from error
@@ -67,14 +71,14 @@ class NodePaths:
 
     def forbidden_paths(self, contents: Iterable[Content]) -> list[str]:
         """Return the paths that become private only because the agent's user may not stat them."""
-        if self._has_private:  # such paths are then private by configuration
+        if self._keeps_missing_paths_private:  # such paths are then private by configuration
             return []
         return [
             content.path
             for content in contents
             if isinstance(content, Host | Local)
-            and self._needs_root(content)
-            and _is_forbidden(content.path)
+            and self._needs_root_to_create(content)
+            and _is_stat_denied(content.path)
         ]
 
     def add_nested(
@@ -112,17 +116,17 @@ class NodePaths:
         return sorted(by_target.values(), key=lambda entry: entry.target)
 
     def _is_private(self, path: Path) -> bool:
-        return self._has_private and self._is_absent(path)
+        return self._keeps_missing_paths_private and self._has_no_place(path)
 
-    def _needs_root(self, content: Host | Local) -> bool:
+    def _needs_root_to_create(self, content: Host | Local) -> bool:
         """Whether a missing path must be private, because only root could create it on the host."""
         path = Path(content.path)
-        if not self._lacks_root or not self._is_absent(path) or _can_create(path):
+        if not self._lacks_root or not self._has_no_place(path) or _can_create(path):
             return False
         is_created_on_demand = isinstance(content, Host) and content.type in paths.CREATING_TYPES
         return is_created_on_demand or os.path.lexists(self._private_path(path))
 
-    def _is_absent(self, path: Path) -> bool:
+    def _has_no_place(self, path: Path) -> bool:
         """Whether the host lacks a path, and the node has no other place for it."""
         # `redirect` moves /var/lib/kubelet and /var/log into the node's data directory.
         has_place = os.path.lexists(path) or paths.redirect(path, self._data_dir) != path
@@ -143,7 +147,7 @@ class NodePaths:
         return private
 
 
-def _is_forbidden(path: str) -> bool:
+def _is_stat_denied(path: str) -> bool:
     """Whether this process may not find out if a path exists."""
     try:
         os.lstat(path)

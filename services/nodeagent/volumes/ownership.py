@@ -47,12 +47,12 @@ def set_group(
     if group is None or not (is_root() or owners.are_recorded):
         return
     group = nearest_gid(group)  # capped at the highest GID of this user namespace
-    mode = READ_BITS if read_only else WRITE_BITS
+    added_bits = READ_BITS if read_only else WRITE_BITS
     if deep and path.is_dir():
-        for _, subdirectories, files, directory in os.fwalk(path, topdown=False):
+        for _, subdirectories, files, dir_fd in os.fwalk(path, topdown=False):
             for name in (*files, *subdirectories):
-                _set_entry_group(name, directory, group, mode, owners)
-    _set_entry_group(str(path), None, group, mode, owners)
+                _set_entry_group(name, dir_fd, group, added_bits, owners)
+    _set_entry_group(str(path), None, group, added_bits, owners)
 
 
 def ensure(path: Path, group: int | None, owners: OwnerKeeping, *, policy: str) -> None:
@@ -70,33 +70,35 @@ def _root_matches(path: Path, group: int, owners: OwnerKeeping) -> bool:
     required = WRITE_BITS | DIRECTORY_BITS
     if owners.are_recorded:
         record = record_of(path, owners)
-        return record is None or (record.gid, record.mode & required) == (group, required)
+        if record is None:
+            return True
+        return record.gid == group and record.mode & required == required
     has_group = info.st_gid == nearest_gid(group)
     return has_group and info.st_mode & required == required and path.is_dir()
 
 
 def _set_entry_group(
-    name: str, directory: int | None, group: int, mode: int, owners: OwnerKeeping
+    name: str, dir_fd: int | None, group: int, added_bits: int, owners: OwnerKeeping
 ) -> None:
-    """Set the group of one file, and add the bits of `mode` to its mode.
+    """Set the group of one file, and add `added_bits` to its mode.
 
-    `name` is relative to the descriptor `directory`, or is a path if that is None.
+    `name` is relative to `dir_fd`, or is a path if that is None.
     """
     try:
-        descriptor = os.open(name, O_PATH | os.O_NOFOLLOW, dir_fd=directory)
+        descriptor = os.open(name, O_PATH | os.O_NOFOLLOW, dir_fd=dir_fd)
     except FileNotFoundError:  # a running container has removed it
         return
     try:
         entry_stat = os.fstat(descriptor)
         fd_path = path_of(descriptor)  # /proc/self/fd/N, which a rename cannot redirect
-        added = mode | DIRECTORY_BITS if stat.S_ISDIR(entry_stat.st_mode) else mode
+        bits = added_bits | DIRECTORY_BITS if stat.S_ISDIR(entry_stat.st_mode) else added_bits
         if owners.are_recorded:
             if record := ownership_records.read(fd_path, entry_stat.st_mode):
-                ownership_records.write(fd_path, Ownership(record.uid, group, record.mode | added))
+                ownership_records.write(fd_path, Ownership(record.uid, group, record.mode | bits))
         elif stat.S_ISLNK(entry_stat.st_mode):
-            os.chown(name, -1, group, dir_fd=directory, follow_symlinks=False)
+            os.chown(name, -1, group, dir_fd=dir_fd, follow_symlinks=False)
         else:
             os.chown(fd_path, -1, group)
-            os.chmod(fd_path, stat.S_IMODE(entry_stat.st_mode) | added)
+            os.chmod(fd_path, stat.S_IMODE(entry_stat.st_mode) | bits)
     finally:
         os.close(descriptor)

@@ -69,7 +69,7 @@ class PodCertificates:
             if not state.needs_request(self._clock.now()):
                 continue
             try:
-                states[source_id] = replace(state, pending=await self._request(pod, source))
+                states[source_id] = replace(state, pending=await self._create_request(pod, source))
             except ApiError as error:
                 log.warning("certificate not requested", pod=pod.metadata.name, why=error.message)
                 if state.issued is None:
@@ -83,7 +83,7 @@ class PodCertificates:
         self._states.pop(uid, None)
 
     @cached_property
-    def _cache(self) -> Informer[PodCertificateRequest]:
+    def _request_cache(self) -> Informer[PodCertificateRequest]:
         selector = f"spec.nodeName={self._node_name}"
         cache = self._informers.of(PodCertificateRequest, field_selector=selector)
         cache.add_handler(self._on_request_event)
@@ -102,16 +102,15 @@ class PodCertificates:
 
     def _update_state(self, pod: Pod, state: State) -> State:
         """Return the state after the signer's response, if any, and record warnings as Events."""
-        request = self._cache.get(
-            pod.metadata.namespace, state.pending.name if state.pending else ""
-        )
-        state, refusals = apply_response(state, request, self._cache.revision)
+        pending_name = state.pending.name if state.pending else ""
+        request = self._request_cache.get(pod.metadata.namespace, pending_name)
+        state, refusals = apply_response(state, request, self._request_cache.revision)
         state, deadline_warnings = check_deadlines(state, self._clock.now())
         for reason, message in (*refusals, *deadline_warnings):
             self._recorder.event(pod, "Warning", reason, message)
         return state
 
-    async def _request(self, pod: Pod, source: PodCertificateProjection) -> Pending:
+    async def _create_request(self, pod: Pod, source: PodCertificateProjection) -> Pending:
         namespace = pod.metadata.namespace
         name = pod.spec.service_account_name or "default"
         account = await self._client.get(ServiceAccount, name, namespace)

@@ -82,16 +82,16 @@ class PodVolumes:
         self.drivers = Registry(client, config)
         self._csi = CsiMounter(client, config, self.drivers, runtime.owners)
         self._disks = Disks(runtime.owners)
-        self._started = SystemClock().now().replace(microsecond=0)
+        self._agent_started_at = SystemClock().now().replace(microsecond=0)
         self.metrics = VolumeMetrics(lambda name: self.driver(name) is not None)
         self.on_change: Callable[[str], None] = lambda _uid: None
         """Called with the UID of a pod whose volumes have become available or need an update."""
-        self._waiting: dict[str, set[str]] = {}
-        """The UIDs of pods that wait for a CSI driver, by driver name."""
+        self._uids_awaiting_driver: dict[str, set[str]] = {}
+        """By the name of a CSI driver that has not registered yet."""
         self.drivers.on_driver = self._on_driver_registered
-        self._written: dict[str, list[Written]] = {}
+        self._last_written: dict[str, list[Written]] = {}
         """The files last written, by pod UID."""
-        self._pinned: dict[str, set[str]] = {}
+        self._pinned_images: dict[str, set[str]] = {}
         """The image volumes whose layers the runtime keeps from being removed, by pod UID."""
         self._fs_group_applied: set[str] = set()
         """Pods whose `fsGroup` has been applied once; later syncs use OnRootMismatch."""
@@ -115,14 +115,14 @@ class PodVolumes:
         Kubernetes: `WaitForAttachAndMount`.
         """
         uid = pod.metadata.uid
-        declared = self._resolve_contents(pod, references, ip, is_mounted=uid in self._written)
+        declared = self._resolve_contents(pod, references, ip, is_mounted=uid in self._last_written)
         declared = [await self._ensure_pv_directory(pod, volume, references) for volume in declared]
         resolved = declared
         if self._node_paths.applies_to(declared):
             resolved = await in_thread(lambda: [*map(self._node_paths.locate, declared)])
             if self.are_pending(pod):
                 await self._warn_of_hidden_paths(pod, declared)
-        volume_paths = await self._prepare(pod, resolved)
+        volume_paths = await self._prepare_on_host(pod, resolved)
         for volume in resolved:
             if isinstance(volume, Csi | Remote):
                 with self.metrics.track_mount(uid, volume.name):
@@ -152,11 +152,11 @@ class PodVolumes:
         container_mounts = mounts(container, variables, volumes.resolved)
         if self._config.runtime == "fake":
             return ContainerVolumes()
-        root = self._root(pod)
+        pod_dir = self._pod_dir(pod)
         warnings: list[str] = []
         bound = await in_thread(
             files.bind,
-            root,
+            pod_dir,
             container.name,
             container_mounts,
             volumes.paths,
@@ -181,12 +181,12 @@ class PodVolumes:
         written = [
             volume for volume in resolved if isinstance(volume, Written) and not volume.error
         ]
-        if self._written.get(uid) != written:
-            await self._prepare(pod, written)
+        if self._last_written.get(uid) != written:
+            await self._prepare_on_host(pod, written)
         for volume in resolved:
             if isinstance(volume, Csi):
                 await self._mount_csi_or_nfs(pod, volume, again=True)
-            elif isinstance(volume, Image) and volume.name not in self._pinned.get(uid, ()):
+            elif isinstance(volume, Image) and volume.name not in self._pinned_images.get(uid, ()):
                 await self._mount_image(pod, volume, references)
 
     async def clear_memory(self, pod: Pod) -> None:
@@ -195,7 +195,7 @@ class PodVolumes:
             return
         for volume in pod.spec.volumes:
             if volume.empty_dir is not None and volume.empty_dir.medium:
-                await in_thread(container_files.remove, self._root(pod) / volume.name)
+                await in_thread(container_files.remove, self._pod_dir(pod) / volume.name)
 
     def pods(self) -> set[str]:
         """Return the UIDs of all pods that have volumes on this node."""
@@ -206,21 +206,21 @@ class PodVolumes:
 
         Unlike `remove`, this keeps the termination messages of the pod's containers.
         """
-        root = files.root_of(self._config.data_dir, uid)
-        await self._csi.unmount_all(root)
-        await in_thread(files.release, root)
+        pod_dir = files.root_of(self._config.data_dir, uid)
+        await self._csi.unmount_all(pod_dir)
+        await in_thread(files.release, pod_dir)
         self.metrics.forget(uid)
 
     async def remove(self, uid: str) -> None:
         """Remove all volumes of a pod; persistent data is kept. Raises OSError."""
-        root = files.root_of(self._config.data_dir, uid)
-        await self._csi.unmount_all(root)
-        await in_thread(files.remove, root)
+        pod_dir = files.root_of(self._config.data_dir, uid)
+        await self._csi.unmount_all(pod_dir)
+        await in_thread(files.remove, pod_dir)
         self.metrics.forget(uid)
         self._fs_group_applied.discard(uid)
         self._mounted_pods.discard(uid)
-        self._written.pop(uid, None)
-        self._pinned.pop(uid, None)
+        self._last_written.pop(uid, None)
+        self._pinned_images.pop(uid, None)
 
     def _resolve_contents(
         self, pod: Pod, references: References, ip: str, *, is_mounted: bool
@@ -253,13 +253,13 @@ class PodVolumes:
         """Give a provisioned PV its directory, which the first mount creates. Raises NotMounted."""
         if not isinstance(content, Local):
             return content
-        volume = references.persistent_volumes[content.volume]
+        pv = references.persistent_volumes[content.volume]
         data_dir = self._config.data_dir
-        if volume is None or not provisioned.is_managed(volume):
+        if pv is None or not provisioned.is_managed(pv):
             return content
 
         def create(local: Local) -> tuple[Local, bool]:
-            path = provisioned.locate(data_dir, volume)
+            path = provisioned.locate(data_dir, pv)
             is_new = not path.exists()
             local = replace(local, path=str(path))
             paths.prepare_local_path(local)
@@ -273,14 +273,14 @@ class PodVolumes:
             raise setup_error(label(content), error) from error
         # A PV that is older than this agent may have had data, for example before the cluster was
         # restored from a backup. So warn if its directory was missing.
-        created_at = volume.metadata.creation_timestamp
-        predates_agent = created_at is not None and created_at < self._started
+        created_at = pv.metadata.creation_timestamp
+        predates_agent = created_at is not None and created_at < self._agent_started_at
         if is_new and predates_agent:
             text = f'Volume "{label(content)}" starts empty: this node has never had its directory'
             self._recorder.event(pod, "Warning", "EmptyVolume", text)
         return content
 
-    async def _prepare(self, pod: Pod, resolved: Sequence[Content]) -> dict[str, Path]:
+    async def _prepare_on_host(self, pod: Pod, resolved: Sequence[Content]) -> dict[str, Path]:
         """Set up the volumes that are the host's directories, files or disks; return the paths."""
         uid = pod.metadata.uid
         group = fs_group(pod)
@@ -290,25 +290,25 @@ class PodVolumes:
         written = [volume for volume in resolved if isinstance(volume, Written)]
         if self._config.runtime == "fake":  # fake containers read no files
             resolved = [volume for volume in resolved if volume not in written]
-        root = self._root(pod)
+        pod_dir = self._pod_dir(pod)
         track_mount = partial(self.metrics.track_mount, uid)
         volume_paths = await in_thread(
             files.prepare,
-            root,
+            pod_dir,
             resolved,
             group,
             owners=self._runtime.owners,
             policy=policy,
-            counted=track_mount,
+            track_mount=track_mount,
         )
         for volume in resolved:
             if isinstance(volume, Local) and await in_thread(_is_disk, volume):
                 try:
-                    path = await self._disks.mount(volume, root / volume.name, group, policy)
+                    path = await self._disks.mount(volume, pod_dir / volume.name, group, policy)
                 except (ConfigError, OSError) as error:
                     raise setup_error(label(volume), error) from error
                 volume_paths[volume.name] = path
-        self._written[uid] = written
+        self._last_written[uid] = written
         if group is not None:
             self._fs_group_applied.add(uid)
         return volume_paths
@@ -316,7 +316,7 @@ class PodVolumes:
     async def _mount_image(self, pod: Pod, volume: Image, references: References) -> Path:
         """Mount an image volume and return its path. Raises StartError or NotMounted."""
         uid = pod.metadata.uid
-        target = self._root(pod) / volume.name
+        target = self._pod_dir(pod) / volume.name
         is_new = not await in_thread(layers.is_mounted, target, self._runtime.owners)
         names = [secret.name for secret in pod.spec.image_pull_secrets]
         logins = logins_of(secret_data(references, name, optional=True) for name in names)
@@ -336,7 +336,7 @@ class PodVolumes:
         layer_dirs = await self._runtime.image_layers(
             uid, config, emit if is_new else discard_event
         )
-        self._pinned.setdefault(uid, set()).add(volume.name)
+        self._pinned_images.setdefault(uid, set()).add(volume.name)
         try:
             return await in_thread(layers.mount, layer_dirs, target, self._runtime.owners)
         except OSError as error:
@@ -349,15 +349,15 @@ class PodVolumes:
 
         With `again`, a mounted CSI volume is republished if its driver has `requiresRepublish`.
         """
-        root = self._root(pod)
+        pod_dir = self._pod_dir(pod)
         try:
             if isinstance(volume, Remote):
-                return await remote.mount(volume, root / volume.name)
+                return await remote.mount(volume, pod_dir / volume.name)
             if self.driver(volume.driver) is None:
                 # The pod is tried again as soon as the driver registers.
-                self._waiting.setdefault(volume.driver, set()).add(pod.metadata.uid)
-            path = await self._csi.mount(pod, volume, root, again=again)
-            if await self._csi.grow(pod, volume, root):
+                self._uids_awaiting_driver.setdefault(volume.driver, set()).add(pod.metadata.uid)
+            path = await self._csi.mount(pod, volume, pod_dir, again=again)
+            if await self._csi.grow(pod, volume, pod_dir):
                 prefix = f'MountVolume.NodeExpandVolume succeeded for volume "{volume.volume}"'
                 text = f"{prefix} {self._config.node_name}"
                 self._recorder.event(pod, "Normal", "FileSystemResizeSuccessful", text)
@@ -368,10 +368,10 @@ class PodVolumes:
             raise setup_error(label(volume), error) from error
 
     def _on_driver_registered(self, name: str) -> None:
-        for uid in sorted(self._waiting.pop(name, ())):
+        for uid in sorted(self._uids_awaiting_driver.pop(name, ())):
             self.on_change(uid)
 
-    def _root(self, pod: Pod) -> Path:
+    def _pod_dir(self, pod: Pod) -> Path:
         return files.root_of(self._config.data_dir, pod.metadata.uid)
 
 

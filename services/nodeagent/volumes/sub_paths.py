@@ -38,11 +38,11 @@ def open_or_create_inside(volume: Path, relative: str, owners: OwnerKeeping) -> 
     record = record_of(volume, owners)
     mode = stat.S_IMODE(record.mode if record else volume.stat().st_mode)
 
-    def open_or_create(directory: int, name: str) -> int:
+    def open_or_create(dir_fd: int, name: str) -> int:
         try:
-            return _open_component(directory, name)
+            return _open_component(dir_fd, name)
         except FileNotFoundError:
-            return _create_component(directory, name, mode, owners)
+            return _create_component(dir_fd, name, mode, owners)
 
     return _descend(volume, relative, open_or_create)
 
@@ -71,34 +71,34 @@ def _descend(volume: Path, relative: str, open_component: Callable[[int, str], i
     path = Path(os.path.realpath(root / relative))  # the only place where symlinks are followed
     if not path.is_relative_to(root):
         raise ConfigError("the path points outside its volume")
-    current = os.open(root, OPEN_FLAGS)
+    current_fd = os.open(root, OPEN_FLAGS)
     for name in path.relative_to(root).parts:
         try:
-            child = open_component(current, name)
+            child_fd = open_component(current_fd, name)
         finally:
-            os.close(current)
-        current = child
-    return current
+            os.close(current_fd)
+        current_fd = child_fd
+    return current_fd
 
 
-def _open_component(directory: int, name: str) -> int:
-    fd = os.open(name, OPEN_FLAGS, dir_fd=directory)
+def _open_component(dir_fd: int, name: str) -> int:
+    fd = os.open(name, OPEN_FLAGS, dir_fd=dir_fd)
     if stat.S_ISLNK(os.fstat(fd).st_mode):  # replaced by a symlink since it was resolved
         os.close(fd)
         raise ConfigError("the path contains a symlink that was created concurrently")
     return fd
 
 
-def _create_component(directory: int, name: str, mode: int, owners: OwnerKeeping) -> int:
+def _create_component(dir_fd: int, name: str, mode: int, owners: OwnerKeeping) -> int:
     """Create a directory with `mode` inside an open directory, and return its descriptor."""
-    os.mkdir(name, dir_fd=directory)
-    fd = _open_component(directory, name)
+    os.mkdir(name, dir_fd=dir_fd)
+    fd = _open_component(dir_fd, name)
     if stat.S_ISDIR(os.fstat(fd).st_mode):
         os.chmod(path_of(fd), mode)
         # If the parent has a record, the new directory needs one too. It belongs to root, and
         # inherits the group of a setgid parent.
-        if parent := record_of(path_of(directory), owners):
-            group = parent.gid if parent.mode & stat.S_ISGID else 0
+        if parent_record := record_of(path_of(dir_fd), owners):
+            group = parent_record.gid if parent_record.mode & stat.S_ISGID else 0
             record = ownership_records.Ownership(uid=0, gid=group, mode=stat.S_IFDIR | mode)
             ownership_records.write(path_of(fd), record)
     return fd

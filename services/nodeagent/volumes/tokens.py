@@ -23,7 +23,7 @@ from pybernetes.primitives.dataclass import dataclass
 from ..core.pods.environment import TokenKey
 from ..core.volumes.written import token_keys
 
-REFRESH_AT = 0.8
+REFRESH_FRACTION = 0.8
 """The fraction of its lifetime after which a token is refreshed, as in Kubernetes."""
 AGE_MAX = timedelta(hours=24)
 """The age at which a token is refreshed regardless, as in Kubernetes."""
@@ -49,7 +49,7 @@ class Tokens:
         self._cache: dict[str, dict[TokenKey, _CachedToken]] = {}
         """The tokens by pod UID, and then by audience and lifetime."""
         self._generation = ""
-        self._outdated: set[str] = set()
+        self._outdated_uids: set[str] = set()
         """The UIDs of running pods that still need tokens of this generation."""
         self.on_refreshed: Callable[[], None] = lambda: None
         """Called when the last outdated pod has received tokens of this generation."""
@@ -59,15 +59,15 @@ class Tokens:
         generation = node.metadata.annotations.get(REFRESH_TOKENS, "")
         is_new = generation != self._generation
         self._generation = generation
-        if is_new or self._outdated:
+        if is_new or self._outdated_uids:
             uids = {pod.metadata.uid for pod in running() if token_keys(pod)}
             # A new generation outdates every pod. Otherwise only drop the pods that have stopped.
-            self._outdated = uids if is_new else self._outdated & uids
-        return set(self._outdated)
+            self._outdated_uids = uids if is_new else self._outdated_uids & uids
+        return set(self._outdated_uids)
 
     def annotations(self) -> dict[str, str]:
         """Return the Node annotation that reports a token refresh request as completed."""
-        is_done = self._generation and not self._outdated
+        is_done = self._generation and not self._outdated_uids
         return {TOKENS_REFRESHED: self._generation} if is_done else {}
 
     async def of(self, pod: Pod) -> Mapping[TokenKey, str]:
@@ -82,14 +82,14 @@ class Tokens:
             if cached is not None and now < cached.refresh_at and self._is_current(cached):
                 continue
             try:
-                tokens[key] = await self._request(pod, key, now)
+                tokens[key] = await self._fetch_token(pod, key, now)
             except ApiError as error:
                 if cached is None or now >= cached.expires_at:
                     raise
                 log.warning("token not renewed", pod=pod.metadata.name, why=error.message)
-        if pod.metadata.uid in self._outdated and all(map(self._is_current, tokens.values())):
-            self._outdated.remove(pod.metadata.uid)
-            if not self._outdated:
+        if pod.metadata.uid in self._outdated_uids and all(map(self._is_current, tokens.values())):
+            self._outdated_uids.remove(pod.metadata.uid)
+            if not self._outdated_uids:
                 self.on_refreshed()
         return {key: tokens[key].token for key in keys}
 
@@ -100,12 +100,17 @@ class Tokens:
     def _is_current(self, token: _CachedToken) -> bool:
         return token.generation == self._generation
 
-    async def _request(self, pod: Pod, key: TokenKey, requested_at: datetime) -> _CachedToken:
+    async def _fetch_token(self, pod: Pod, key: TokenKey, requested_at: datetime) -> _CachedToken:
         generation = self._generation  # read first: it may change during the request
         status = await request(self._client, pod, key)
         expires_at = timestamps.parse(status["expirationTimestamp"])
-        refresh_in = min((expires_at - requested_at) * REFRESH_AT, AGE_MAX)
-        return _CachedToken(status["token"], requested_at + refresh_in, expires_at, generation)
+        refresh_in = min((expires_at - requested_at) * REFRESH_FRACTION, AGE_MAX)
+        return _CachedToken(
+            token=status["token"],
+            refresh_at=requested_at + refresh_in,
+            expires_at=expires_at,
+            generation=generation,
+        )
 
 
 async def request(client: ObjectsClient, pod: Pod, key: TokenKey) -> Json:

@@ -151,7 +151,7 @@ def test_a_layer_that_has_lost_its_xattrs_is_unpacked_again(
 async def test_a_large_image_is_checked_after_the_start(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(images, "QUICK_ENTRIES_MAX", 1)
+    monkeypatch.setattr(images, "CHECK_AT_START_FILES_MAX", 1)
     monkeypatch.setattr(images, "CHECK_DELAY_S", 0)
     store = await asyncio.to_thread(loaded, tmp_path / "one")
     DAMAGE["deleted"](layers_of(store)[-1])

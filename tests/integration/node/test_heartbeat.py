@@ -141,7 +141,7 @@ async def test_a_node_is_ready_before_its_lease_can_be_written(
     async def refuse(*_arguments: object) -> None:
         raise NotFound('namespaces "kube-node-lease" not found')
 
-    monkeypatch.setattr(bench.heartbeat, "_renew", refuse)
+    monkeypatch.setattr(bench.heartbeat, "_renew_lease", refuse)
     with pytest.raises(NotFound):
         await bench.beat()
     assert bench.conditions()["Ready"] == "True"

@@ -66,7 +66,7 @@ def move_finished_pods(put: Function, self: Any, key: bytes, value: bytes, lease
     return put(self, key, value, lease)
 
 
-@bug("I5", "services.nodeagent.runtime.process.runtime:ProcessRuntime._start")
+@bug("I5", "services.nodeagent.runtime.process.runtime:ProcessRuntime._start_run")
 async def start_twice(start: Function, self: Any, uid: str, run: Any) -> None:
     """The node starts the containers of the StatefulSet twice."""
     await start(self, uid, run)

@@ -42,14 +42,14 @@ class Allocation:
     needs_pre_start: bool = False
 
 
-def requests(pod: Pod, resources: Container[str]) -> Iterator[Request]:
+def requests(pod: Pod, plugin_resources: Container[str]) -> Iterator[Request]:
     """Yield a pod's requests for these resources, in start order, unless DRA provides them."""
     claim_status = pod.status.extended_resource_claim_status
     mappings = claim_status.request_mappings if claim_status else ()
     provided_by_dra = {(mapping.container_name, mapping.resource_name) for mapping in mappings}
     for container in (*pod.spec.init_containers, *pod.spec.containers):
         for name, amount in sorted(container.resources.limits.items()):
-            if name not in resources or (container.name, name) in provided_by_dra:
+            if name not in plugin_resources or (container.name, name) in provided_by_dra:
                 continue
             if count := int(quantity.parse(amount)):
                 is_init = container in pod.spec.init_containers and not is_sidecar(container)
@@ -58,14 +58,14 @@ def requests(pod: Pod, resources: Container[str]) -> Iterator[Request]:
 
 def shortage(needed: Iterable[Request], free: Mapping[str, Collection[str]]) -> str:
     """Return why the free, healthy devices are too few for a pod; empty if they are enough."""
-    allocated: dict[str, int] = {}
+    taken: dict[str, int] = {}
     for request in needed:
-        available = len(free[request.resource]) - allocated.get(request.resource, 0)
+        available = len(free[request.resource]) - taken.get(request.resource, 0)
         if request.count > available:
             numbers = f"Requested: {request.count}, Available: {available}"
             return f"requested number of devices unavailable for {request.resource}. {numbers}"
         if not request.is_temporary:
-            allocated[request.resource] = allocated.get(request.resource, 0) + request.count
+            taken[request.resource] = taken.get(request.resource, 0) + request.count
     return ""
 
 

@@ -22,14 +22,17 @@ from ..resources.groups import PERIOD_US, pod_path, quota_of, shares_of
 from ..resources.traffic import Traffic
 from .families import Family
 
-NANOS: Final = 1e9
+NANOS_PER_S: Final = 1e9
 LABELS: Final = ("container", "id", "image", "name", "namespace", "pod")
 NODE_LABELS: Final = ("", "/", "", "", "", "")
 """The values of `LABELS` for the node itself."""
 
 USAGE_METRICS: Final[Mapping[str, tuple[str, Callable[[Usage], float]]]] = {
-    "cpu_user_seconds_total": ("CPU time in user mode.", lambda usage: usage.user_ns / NANOS),
-    "cpu_system_seconds_total": ("CPU time in kernel mode.", lambda usage: usage.system_ns / NANOS),
+    "cpu_user_seconds_total": ("CPU time in user mode.", lambda usage: usage.user_ns / NANOS_PER_S),
+    "cpu_system_seconds_total": (
+        "CPU time in kernel mode.",
+        lambda usage: usage.system_ns / NANOS_PER_S,
+    ),
     "memory_usage_bytes": ("Memory in use, caches included.", lambda usage: usage.memory_bytes),
     "memory_working_set_bytes": (
         "Working set memory.",
@@ -57,12 +60,12 @@ THROTTLING_METRICS: Final[Mapping[str, tuple[str, Callable[[Usage], float]]]] = 
     ),
     "cpu_cfs_throttled_seconds_total": (
         "Total time throttled.",
-        lambda usage: usage.throttled_ns / NANOS,
+        lambda usage: usage.throttled_ns / NANOS_PER_S,
     ),
 }
 """Metrics reported for the node, for pods, and for those containers that have a CPU limit."""
 
-NETWORK: Final = {
+NETWORK_METRICS: Final = {
     "receive_bytes_total": "rx_bytes",
     "receive_packets_total": "rx_packets",
     "receive_packets_dropped_total": "rx_dropped",
@@ -74,7 +77,7 @@ NETWORK: Final = {
 }
 """The field of `Traffic` for each metric, named without the `container_network_` prefix."""
 
-DISK: Final = {
+DISK_METRICS: Final = {
     "reads_bytes_total": ("Bytes read from a block device.", "read_bytes"),
     "writes_bytes_total": ("Bytes written to a block device.", "written_bytes"),
     "reads_total": ("Reads from a block device.", "reads"),
@@ -113,11 +116,18 @@ def groups_of(
     }
     for container in (*status.init_container_statuses, *status.container_statuses):
         if container.name in usage and container.name in specs:
-            id_ = container.container_id.partition("://")[2]
+            container_id = container.container_id.partition("://")[2]
             image = container.image or specs[container.name].image
             running = container.state.running
             yield Group(
-                labels=(container.name, f"{path}/{id_}", image, id_, meta.namespace, meta.name),
+                labels=(
+                    container.name,
+                    f"{path}/{container_id}",
+                    image,
+                    container_id,
+                    meta.namespace,
+                    meta.name,
+                ),
                 usage=usage[container.name],
                 started_at=running.started_at if running and running.started_at else now,
                 limits=limits_of(pod, specs[container.name]),
@@ -134,7 +144,7 @@ def cadvisor_metrics(groups: Sequence[Group], now_s: float) -> Iterator[Family]:
         "container_cpu_usage_seconds_total",
         "Cumulative CPU time.",
         (*LABELS, "cpu"),
-        [((*group.labels, "total"), group.usage.cpu_ns / NANOS, None) for group in groups],
+        [((*group.labels, "total"), group.usage.cpu_ns / NANOS_PER_S, None) for group in groups],
     )
     yield from _usage_families(USAGE_METRICS, groups)
     yield from _usage_families(
@@ -149,13 +159,13 @@ def cadvisor_metrics(groups: Sequence[Group], now_s: float) -> Iterator[Family]:
     )
     yield _family("last_seen", "Time when the container was last seen.", groups, lambda _: now_s)
     yield from _limit_families(groups)
-    for name, counter in NETWORK.items():
+    for name, field_name in NETWORK_METRICS.items():
         yield Family(
             f"container_network_{name}",
             f"Network counter per interface: {name.removesuffix('_total').replace('_', ' ')}.",
             (*LABELS, "interface"),
             [
-                ((*group.labels, traffic.name), getattr(traffic, counter), None)
+                ((*group.labels, traffic.name), getattr(traffic, field_name), None)
                 for group in groups
                 for traffic in group.traffic
             ],
@@ -170,8 +180,8 @@ def disk_metrics(groups: Sequence[Group], devices: Mapping[str, str]) -> Iterato
         for disk in group.usage.disks
         if disk.device in devices
     ]
-    for name, (help, counter) in DISK.items():
-        values = [(labels, getattr(disk, counter), None) for labels, disk in rows]
+    for name, (help, field_name) in DISK_METRICS.items():
+        values = [(labels, getattr(disk, field_name), None) for labels, disk in rows]
         yield Family(f"container_fs_{name}", help, (*LABELS, "device"), values)
 
 
@@ -185,9 +195,11 @@ def machine_metrics(
         ("swap_bytes", "Swap capacity of the machine.", swap_bytes),
     ):
         yield Family(f"machine_{name}", help, (), [((), value, None)])
-    versions = ("kernelVersion", "osVersion")
+    label_names = ("kernelVersion", "osVersion")
     values = [((kernel, os_image), 1.0, None)]
-    yield Family("cadvisor_version_info", "Kernel and operating system versions.", versions, values)
+    yield Family(
+        "cadvisor_version_info", "Kernel and operating system versions.", label_names, values
+    )
 
 
 def _usage_families(

@@ -31,7 +31,7 @@ class _ConditionText(NamedTuple):
     event: str
 
 
-_PRESSURES: Final = {
+_PRESSURE_TEXTS: Final = {
     "MemoryPressure": {
         True: _ConditionText(
             "KubeletHasInsufficientMemory",
@@ -74,7 +74,7 @@ def conditions(health: Health, node: Node, now: datetime) -> list[Json]:
     pressures = (health.memory_pressure, health.disk_pressure, health.pid_pressure)
     computed = [
         _condition(node, now, name, has_pressure, texts[has_pressure])
-        for (name, texts), has_pressure in zip(_PRESSURES.items(), pressures, strict=True)
+        for (name, texts), has_pressure in zip(_PRESSURE_TEXTS.items(), pressures, strict=True)
     ]
     # `events` chooses the event reasons of the Ready condition itself.
     ready = _ConditionText("KubeletReady", "kubelet is posting ready status", event="")
@@ -89,13 +89,13 @@ def events(node: Node, computed: Sequence[Json]) -> Iterator[str]:
     The initial Ready condition produces no event.
     """
     for condition in computed:
-        before = find_condition(node, condition["type"])
-        if before is not None and before.status == condition["status"]:
+        reported = find_condition(node, condition["type"])
+        if reported is not None and reported.status == condition["status"]:
             continue
         is_true = condition["status"] == "True"
         if condition["type"] != READY:
-            yield _PRESSURES[condition["type"]][is_true].event
-        elif before is not None:
+            yield _PRESSURE_TEXTS[condition["type"]][is_true].event
+        elif reported is not None:
             yield "NodeReady" if is_true else "NodeNotReady"
 
 
@@ -107,16 +107,18 @@ def find_condition(node: Node, type_: str) -> NodeCondition | None:
 
 
 def _condition(node: Node, now: datetime, type_: str, is_true: bool, text: _ConditionText) -> Json:
-    before = find_condition(node, type_)
+    reported = find_condition(node, type_)
     value = "True" if is_true else "False"
-    since = before.last_transition_time if before and before.status == value else None
+    transitioned_at = (
+        reported.last_transition_time if reported and reported.status == value else None
+    )
     return {
         "type": type_,
         "status": value,
         "reason": text.reason,
         "message": text.message,
         "lastHeartbeatTime": timestamps.format(now),
-        "lastTransitionTime": timestamps.format(since or now),
+        "lastTransitionTime": timestamps.format(transitioned_at or now),
     }
 
 

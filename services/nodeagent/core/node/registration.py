@@ -64,15 +64,18 @@ class Registration:
 
         Kubernetes: `initialNode`.
         """
-        taints = {"taints": list(self.taints)} if self.taints else {}
-        provider = {"providerID": self.provider_id} if self.provider_id else {}
+        spec: Json = {"podCIDR": self.pod_cidr, "podCIDRs": [self.pod_cidr]}
+        if self.provider_id:
+            spec["providerID"] = self.provider_id
+        if self.taints:
+            spec["taints"] = list(self.taints)
         tree: Json = {
             "metadata": {
                 "name": self.name,
                 "labels": {**self._default_labels(), **self.labels},
                 "annotations": dict(self.annotations),
             },
-            "spec": {"podCIDR": self.pod_cidr, "podCIDRs": [self.pod_cidr], **provider, **taints},
+            "spec": spec,
         }
         if self.cloud is not None:
             tree["metadata"]["annotations"] |= self.cloud.annotations()
@@ -88,19 +91,21 @@ class Registration:
             tree["status"] = {"addresses": addresses}
         return tree
 
-    def repair_patch(self, node: Node, extra: Mapping[str, str | None]) -> Json:
+    def repair_patch(self, node: Node, changing_annotations: Mapping[str, str | None]) -> Json:
         """Return a patch that restores the fields that the agent maintains; empty if none differ.
 
-        `extra` holds the annotations that change while the agent runs; a value of None removes one.
+        A value of None in `changing_annotations` removes that annotation.
         """
         # `OWN` lists the well-known labels that a node may set, such as its zone and hostname.
-        configured = {key: value for key, value in self.labels.items() if key in node_labels.OWN}
+        well_known_labels = {
+            key: value for key, value in self.labels.items() if key in node_labels.OWN
+        }
         # None removes an annotation. Only a node with a cloud provider replaces None by a value.
-        cloud: dict[str, str | None] = dict.fromkeys(CLOUD_ANNOTATIONS)
+        cloud_annotations: dict[str, str | None] = dict.fromkeys(CLOUD_ANNOTATIONS)
         if self.cloud:
-            cloud.update(self.cloud.annotations())
-        desired_labels = {**self._default_labels(), **configured}
-        desired_annotations = {**self.annotations, **cloud, **extra}
+            cloud_annotations.update(self.cloud.annotations())
+        desired_labels = {**self._default_labels(), **well_known_labels}
+        desired_annotations = {**self.annotations, **cloud_annotations, **changing_annotations}
 
         metadata = {}
         if changes := _differences(desired_labels, node.metadata.labels):

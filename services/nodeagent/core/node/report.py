@@ -118,18 +118,22 @@ def with_extended(resources: NodeCapacity, node: Node) -> NodeCapacity:
 
 
 def images_of(images: Iterable[Image], limit: int) -> list[Json]:
-    """Return the `limit` largest images (-1 for all) for the Node's status.
-
-    Among an image's names, those with a digest ("nginx@sha256:...") come before those with a tag.
-    """
-    ordered = sorted(images, key=lambda image: (-image.size_bytes, image.id))
+    """Return the `limit` largest images (-1 for all) for the Node's status."""
+    largest_first = sorted(images, key=lambda image: (-image.size_bytes, image.id))
+    reported = largest_first if limit < 0 else largest_first[:limit]
     return [
         {
-            "names": sorted(image.names, key=lambda name: "@" not in name)[:IMAGE_NAMES_MAX],
+            "names": _digests_first(image.names)[:IMAGE_NAMES_MAX],
             "sizeBytes": image.size_bytes,
         }
-        for image in (ordered if limit < 0 else ordered[:limit])
+        for image in reported
     ]
+
+
+def _digests_first(names: Sequence[str]) -> list[str]:
+    with_digest = [name for name in names if "@" in name]  # such as "nginx@sha256:..."
+    with_tag = [name for name in names if "@" not in name]
+    return with_digest + with_tag
 
 
 def handlers_of(handlers: Iterable[Handler]) -> list[Json]:
@@ -162,9 +166,11 @@ def status(
 
     `streams` says whether the node serves exec, attach and port-forward.
     """
-    optional: Json = {"swap": {"capacity": machine.swap_kib << 10}} if machine.swap_kib else {}
+    optional_node_info: Json = (
+        {"swap": {"capacity": machine.swap_kib << 10}} if machine.swap_kib else {}
+    )
     if not release.disables("KubeletInUserNamespace"):
-        optional["runningInUserNamespace"] = machine.is_in_user_namespace
+        optional_node_info["runningInUserNamespace"] = machine.is_in_user_namespace
     features = node_features(release, streams=streams)
     declared = {} if features is None else {"declaredFeatures": [*features]}
     addresses = [{"type": "InternalIP", "address": node_ip}]
@@ -188,7 +194,7 @@ def status(
             "kubeProxyVersion": "",
             "operatingSystem": "linux",
             "architecture": go_architecture(machine.architecture),
-            **optional,
+            **optional_node_info,
         },
     }
 
@@ -222,12 +228,12 @@ def needs_report(
 def patch(node: Node, desired: Json, conditions: Sequence[Json]) -> Json:
     """Return the strategic merge patch that updates the Node's status."""
     removed = {name: None for name in node.status.allocatable if name not in desired["allocatable"]}
-    status = {
+    status_patch = {
         **desired,
         "allocatable": {**desired["allocatable"], **removed},
         "conditions": conditions,
     }
-    return {"metadata": {"uid": node.metadata.uid}, "status": status}
+    return {"metadata": {"uid": node.metadata.uid}, "status": status_patch}
 
 
 def _comparable(node_status: NodeStatus) -> tuple[object, ...]:

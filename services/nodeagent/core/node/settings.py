@@ -171,7 +171,10 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         if self.merge_default_eviction_settings:
             hard = {**DEFAULT_HARD, **hard}
         return thresholds(
-            hard, self.eviction_soft, self.eviction_soft_grace_period, self.eviction_minimum_reclaim
+            hard=hard,
+            soft=self.eviction_soft,
+            graces=self.eviction_soft_grace_period,
+            reclaims=self.eviction_minimum_reclaim,
         )
 
     def _check_shutdown(self) -> None:
@@ -205,7 +208,7 @@ def settings_of(tree: object) -> tuple[Settings, tuple[str, ...]]:
         raise ValueError(f"{min(unknown, key=str)}: unknown field")
     values = {name: tree[name] for name in keys & supported if tree[name] is not None}
     try:
-        settings = msgspec.convert(values, Settings, dec_hook=_convert)
+        settings = msgspec.convert(values, Settings, dec_hook=_decode_custom_type)
     except msgspec.ValidationError as error:
         # msgspec ends its message with the field's path, which goes first here.
         text, _, path = str(error).partition(" - at `$.")
@@ -213,7 +216,7 @@ def settings_of(tree: object) -> tuple[Settings, tuple[str, ...]]:
     return settings, tuple(sorted(keys - supported))
 
 
-def _convert(type_: type, value: Any) -> Any:
+def _decode_custom_type(type_: type, value: Any) -> Any:
     """Decode a value for one of the field types that msgspec does not know."""
     if type_ is Seconds:
         return Seconds(durations.parse(value) / _NANOSECONDS_PER_S)

@@ -97,7 +97,8 @@ def insufficient_resource(pod: Pod, active: Sequence[Pod], host: Host) -> Reject
         return None
     requests = {PODS: 1, **requested(pod.spec)}
     used_total = {PODS: len(active)}
-    if len(requests) > 1:  # other pods' requests matter only if this pod has requests too
+    has_requests = requests.keys() != {PODS}
+    if has_requests:  # otherwise the other pods' requests do not matter
         for other in active:
             used_total = plus(used_total, requested(with_allocated_resources(other).spec))
     for name, amount in requests.items():
@@ -118,10 +119,10 @@ def _check_pressure(pod: Pod, host: Host) -> Rejection | None:
     """
     if not host.pressures or is_critical(pod):
         return None
-    if host.pressures == {MEMORY} and (
-        qos_class(pod) != "BestEffort" or tolerates(pod.spec.tolerations, MEMORY_TAINT)
-    ):
-        return None
+    if host.pressures == {MEMORY}:
+        is_best_effort = qos_class(pod) == "BestEffort"
+        if not is_best_effort or tolerates(pod.spec.tolerations, MEMORY_TAINT):
+            return None
     names = " ".join(sorted(host.pressures))
     return Rejection("Evicted", f"The node had condition: [{names}]. ")
 

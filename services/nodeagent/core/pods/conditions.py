@@ -1,8 +1,7 @@
 """Computes the pod conditions that the node agent (our kubelet) owns, for `status.py`. No I/O.
 
-`inits` are the statuses of a pod's init containers and sidecars, and `mains` are those of its
-regular containers. A "run" is one start of a container. An "ending" is the agent's own reason to
-fail a pod, such as an eviction.
+A "run" is one start of a container. An "ending" is the agent's own reason to fail a pod, such as an
+eviction.
 
 A `Report` has all that the status is computed from: `inputs` holds the pod and what the runtime
 shows of it (`observed`), and `plan` holds what the agent has decided to do next.
@@ -28,7 +27,7 @@ from .restarts import reset_of
 
 BY_KUBELET = "TerminationByKubelet"
 """The reason of a DisruptionTarget condition that this agent, and no controller, has set."""
-OWNED = (
+OWNED_TYPES = (
     "PodReadyToStartContainers",
     "Initialized",
     "Ready",
@@ -54,20 +53,22 @@ _FALSE = _State(is_true=False)
 def conditions(
     report: Report,
     phase: str,
-    inits: Sequence[ContainerStatus],
-    mains: Sequence[ContainerStatus],
+    init_statuses: Sequence[ContainerStatus],
+    main_statuses: Sequence[ContainerStatus],
 ) -> tuple[PodCondition, ...]:
     """Return the conditions that the agent owns, followed by the pod's other conditions."""
     pod = report.inputs.pod
     now = report.inputs.now
     # For a pod that is deleted before all its containers have started, a kubelet keeps reporting
     # ContainersNotReady instead of PodFailed. So such a pod is treated as Pending here.
-    has_started_or_ended = is_terminal(pod) or all(status.container_id for status in mains)
+    has_started_or_ended = is_terminal(pod) or all(status.container_id for status in main_statuses)
     is_aborted = pod.metadata.deletion_timestamp is not None and not has_started_or_ended
-    containers_ready = _containers_ready(pod, "Pending" if is_aborted else phase, inits, mains)
+    containers_ready = _containers_ready(
+        pod, "Pending" if is_aborted else phase, init_statuses, main_statuses
+    )
     states = {
         "PodReadyToStartContainers": _sandbox_ready(report.inputs, phase),
-        "Initialized": _initialization(report.inputs, phase, inits, mains),
+        "Initialized": _initialization(report.inputs, phase, init_statuses, main_statuses),
         "Ready": _readiness_gates(pod) if containers_ready.is_true else containers_ready,
         "ContainersReady": containers_ready,
         "PodScheduled": _TRUE,
@@ -80,14 +81,14 @@ def conditions(
     states.update(_resize_states(report))
 
     computed = [_condition(pod, now, name, state) for name, state in states.items()]
-    owned = {*OWNED, *states}
+    owned = {*OWNED_TYPES, *states}
     others = [condition for condition in pod.status.conditions if condition.type not in owned]
     return (*computed, *others)
 
 
 def is_owned(condition: PodCondition) -> bool:
     """Return whether the agent computes a condition; DisruptionTarget has several writers."""
-    return condition.type in OWNED or condition.reason == BY_KUBELET
+    return condition.type in OWNED_TYPES or condition.reason == BY_KUBELET
 
 
 def is_initialised(pod: Pod, status: ContainerStatus) -> bool:
@@ -127,7 +128,10 @@ def _terminal_state(phase: str) -> _State:
 
 
 def _containers_ready(
-    pod: Pod, phase: str, inits: Sequence[ContainerStatus], mains: Sequence[ContainerStatus]
+    pod: Pod,
+    phase: str,
+    init_statuses: Sequence[ContainerStatus],
+    main_statuses: Sequence[ContainerStatus],
 ) -> _State:
     """Return the state of ContainersReady, which covers sidecars and regular containers.
 
@@ -136,8 +140,8 @@ def _containers_ready(
     if phase in ("Succeeded", "Failed"):
         return _terminal_state(phase)
     sidecar_names = [init.name for init in pod.spec.init_containers if is_sidecar(init)]
-    sidecars = [status for status in inits if status.name in sidecar_names]
-    unready = " ".join(status.name for status in (*sidecars, *mains) if not status.ready)
+    sidecars = [status for status in init_statuses if status.name in sidecar_names]
+    unready = " ".join(status.name for status in (*sidecars, *main_statuses) if not status.ready)
     if not unready:
         return _TRUE
     message = f"containers with unready status: [{unready}]"
@@ -166,7 +170,10 @@ def _readiness_gates(pod: Pod) -> _State:
 
 
 def _initialization(
-    inputs: Inputs, phase: str, inits: Sequence[ContainerStatus], mains: Sequence[ContainerStatus]
+    inputs: Inputs,
+    phase: str,
+    init_statuses: Sequence[ContainerStatus],
+    main_statuses: Sequence[ContainerStatus],
 ) -> _State:
     """Return the state of Initialized. Kubernetes: `GeneratePodInitializedCondition`."""
     if phase == "Succeeded":
@@ -177,11 +184,15 @@ def _initialization(
     # sidecars stop, so its condition stays true, and this one must too.
     if is_stopping and was_true(pod, "Initialized"):
         return _TRUE
-    missing = " ".join(status.name for status in inits if not is_initialised(pod, status))
-    has_main_started = any(status.container_id and not status.state.waiting for status in mains)
-    if not missing or has_main_started:
+    incomplete = " ".join(
+        status.name for status in init_statuses if not is_initialised(pod, status)
+    )
+    has_main_started = any(
+        status.container_id and not status.state.waiting for status in main_statuses
+    )
+    if not incomplete or has_main_started:
         return _TRUE
-    message = f"containers with incomplete status: [{missing}]"
+    message = f"containers with incomplete status: [{incomplete}]"
     return _State(is_true=False, reason="ContainersNotInitialized", message=message)
 
 
@@ -192,11 +203,10 @@ def _all_containers_restarting(inputs: Inputs, phase: str) -> _State:
     """
     if phase in ("Succeeded", "Failed"):
         return _terminal_state(phase)
-    # `reset` describes the latest restart of all containers, if there was one. `is_earlier(run)`
-    # means that the run dates from before that restart, and so is yet to be replaced.
+    # A run from before the latest restart of all containers is yet to be replaced.
     reset = reset_of(inputs.pod, inputs.observed)
     newest = [inputs.observed.newest(container.name) for container in inputs.pod.spec.containers]
-    is_restarting = reset is not None and any(run and reset.is_earlier(run) for run in newest)
+    is_restarting = reset is not None and any(run and reset.is_after(run) for run in newest)
     if not is_restarting:
         return _FALSE
     message = "container exited with restart policy rule"
@@ -226,7 +236,7 @@ def _condition(pod: Pod, now: datetime, name: str, state: _State) -> PodConditio
     Kubernetes: `updateLastTransitionTime`.
     """
     value = "True" if state.is_true else "False"
-    before = next((reported for reported in pod.status.conditions if reported.type == name), None)
+    previous = next((reported for reported in pod.status.conditions if reported.type == name), None)
     condition = PodCondition(
         type=name,
         status=value,
@@ -235,6 +245,6 @@ def _condition(pod: Pod, now: datetime, name: str, state: _State) -> PodConditio
         observed_generation=pod.metadata.generation,
         last_transition_time=now,
     )
-    if before is None or before.status != value:
+    if previous is None or previous.status != value:
         return condition
-    return msgspec.structs.replace(condition, last_transition_time=before.last_transition_time)
+    return msgspec.structs.replace(condition, last_transition_time=previous.last_transition_time)

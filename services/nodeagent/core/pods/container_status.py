@@ -56,7 +56,7 @@ def container_status(report: Report, container: Container, *, init: bool) -> Con
     """
     runs = report.inputs.observed.runs.get(container.name, ())
     newest = runs[-1] if runs else None
-    waiting = report.plan.waiting.get(container.name)
+    why_waiting = report.plan.waiting.get(container.name)
     common = ContainerStatus(
         name=container.name,
         image=container.image,
@@ -66,28 +66,28 @@ def container_status(report: Report, container: Container, *, init: bool) -> Con
             device_status for name, device_status in report.devices if name == container.name
         ),
     )
-    if newest is None and (last_reported := _final_status(report, container.name)):
+    if newest is None and (last_reported := _last_reported_if_finished(report, container.name)):
         return last_reported
     if newest is None:
         return msgspec.structs.replace(
-            common, state=ContainerState(waiting=_waiting_state(report, waiting))
+            common, state=ContainerState(waiting=_waiting_state(report, why_waiting))
         )
     state = _state(report, newest)
-    last = _state(report, runs[-2]) if len(runs) > 1 else ContainerState()
-    if newest.phase is Phase.EXITED and waiting is not None:
+    last_state = _state(report, runs[-2]) if len(runs) > 1 else ContainerState()
+    if newest.phase is Phase.EXITED and why_waiting is not None:
         # The container waits for its restart, so its exit is shown as `lastState`.
-        last = state
-        state = ContainerState(waiting=_waiting_state(report, waiting))
-    running = newest.phase is Phase.RUNNING
+        last_state = state
+        state = ContainerState(waiting=_waiting_state(report, why_waiting))
+    is_running = newest.phase is Phase.RUNNING
     health = report.inputs.health.get(container.name)
-    started = running and (health is None or health.started)
+    started = is_running and (health is None or health.started)
     ready = started and (health is None or health.ready)
     if init and not is_sidecar(container):
         ready = newest.has_initialised
     return msgspec.structs.replace(
         common,
         state=state,
-        last_state=last,
+        last_state=last_state,
         ready=ready,
         restart_count=newest.attempt,
         image=newest.image or container.image,
@@ -103,7 +103,7 @@ def container_status(report: Report, container: Container, *, init: bool) -> Con
     )
 
 
-def _final_status(report: Report, name: str) -> ContainerStatus | None:
+def _last_reported_if_finished(report: Report, name: str) -> ContainerStatus | None:
     """Return the last reported status of a finished pod's container that has no runs left.
 
     None means that the pod is not finished, or that the container was last reported as running.
@@ -123,10 +123,10 @@ def _final_status(report: Report, name: str) -> ContainerStatus | None:
     return next(matching, None) if is_terminal(pod) or is_ending else None
 
 
-def _waiting_state(report: Report, waiting: tuple[str, str] | None) -> ContainerStateWaiting:
+def _waiting_state(report: Report, why_waiting: tuple[str, str] | None) -> ContainerStateWaiting:
     """Return the waiting state for a reason and message; without them, that of a new container."""
-    if waiting is not None:
-        reason, message = waiting
+    if why_waiting is not None:
+        reason, message = why_waiting
         return ContainerStateWaiting(reason=reason, message=message)
     has_inits = bool(report.inputs.pod.spec.init_containers)
     return ContainerStateWaiting(reason="PodInitializing" if has_inits else "ContainerCreating")
@@ -142,13 +142,12 @@ def _state(report: Report, run: ContainerRun) -> ContainerState:
     )
     default_reason = "Error" if run.exit_code else "Completed"
     message = ": ".join(filter(None, (run.message, report.messages.get(run.id))))
+    message_bytes_max = MESSAGES_BYTES_MAX // container_count
     return ContainerState(
         terminated=ContainerStateTerminated(
             exit_code=run.exit_code,
             reason=run.reason or default_reason,
-            message=message.encode()[: MESSAGES_BYTES_MAX // container_count].decode(
-                errors="ignore"
-            ),
+            message=message.encode()[:message_bytes_max].decode(errors="ignore"),
             started_at=run.started_at,
             finished_at=run.finished_at,
             container_id=run.id,

@@ -89,8 +89,8 @@ def _plan_live_pod(inputs: Inputs) -> Plan:
     """Plan the next steps for a pod that is not terminating."""
     observed = inputs.observed
     reset = reset_of(inputs.pod, inputs.observed)
-    if outcome := _terminal_phase(inputs, reset):
-        return _plan_finish(inputs, outcome)
+    if final_phase := _terminal_phase(inputs, reset):
+        return _plan_finish(inputs, final_phase)
     if observed.sandbox is None:
         if observed.runs and not _may_start_over(inputs, reset):
             return _plan_failure(inputs, SANDBOX_LOST)
@@ -98,9 +98,11 @@ def _plan_live_pod(inputs: Inputs) -> Plan:
         if failure is not None and failure.retry_at > inputs.now:
             return Plan(recheck_at=failure.retry_at)
         return Plan((CreateSandbox(),))
-    stale = [run.name for run in observed.running() if _predates_reset(run, reset)]
-    if stale:
-        return Plan(tuple(StopContainer(name, grace_s=0, message="killing") for name in stale))
+    predating_reset = [run.name for run in observed.running() if _predates_reset(run, reset)]
+    if predating_reset:
+        return Plan(
+            tuple(StopContainer(name, grace_s=0, message="killing") for name in predating_reset)
+        )
     plan = _plan_init(inputs, _current_runs(observed, reset)) or _plan_containers(inputs, reset)
     if plan.terminal:
         return plan
@@ -129,7 +131,7 @@ def _current_runs(observed: Observed, reset: Reset | None) -> Observed:
     current = current.since(reset.at if reset else None)
     # A container that was still starting at the reset must be restarted too.
     were_starting = reset.late if reset else ()
-    runs = {name: runs for name, runs in current.runs.items() if name not in were_starting}
+    runs = {name: history for name, history in current.runs.items() if name not in were_starting}
     return Observed(current.sandbox, runs)
 
 
@@ -151,7 +153,7 @@ def _terminal_phase(inputs: Inputs, reset: Reset | None) -> str:
 
 
 def _predates_reset(run: ContainerRun, reset: Reset | None) -> bool:
-    return reset is not None and reset.is_earlier(run)
+    return reset is not None and reset.is_after(run)
 
 
 def _plan_init(inputs: Inputs, current: Observed) -> Plan | None:
@@ -171,26 +173,26 @@ def _plan_init(inputs: Inputs, current: Observed) -> Plan | None:
         return _plan_start(inputs, spec.init_containers[0].name)
     # The last one that has started decides whether the next may. Sidecars are kept running
     # meanwhile.
-    last, run = started[-1]
+    last_started, run = started[-1]
     plans = [
         _plan_container(inputs, init, sidecar_run)
         for init, sidecar_run in started
         if is_sidecar(init)
     ]
-    if is_sidecar(last):
-        health = inputs.health.get(last.name)
+    if is_sidecar(last_started):
+        health = inputs.health.get(last_started.name)
         is_done = run.phase is Phase.RUNNING and (health is None or health.started)
     else:
         is_done = run.has_initialised
         if run.phase is Phase.EXITED and not is_done:
             # An OOM-killed init container has failed even if its exit code is 0.
-            if not should_restart(last, spec.restart_policy, run.exit_code or UNKNOWN_CODE):
+            if not should_restart(last_started, spec.restart_policy, run.exit_code or UNKNOWN_CODE):
                 return _plan_finish(inputs, "Failed")
-            plans.append(_plan_restart(inputs, last, run))
-    if is_done and last is spec.init_containers[-1]:
+            plans.append(_plan_restart(inputs, last_started, run))
+    if is_done and last_started is spec.init_containers[-1]:
         return None
     if is_done:
-        following = spec.init_containers[spec.init_containers.index(last) + 1]
+        following = spec.init_containers[spec.init_containers.index(last_started) + 1]
         plans.append(_plan_start(inputs, following.name))
     return _merge(plans)
 
@@ -220,15 +222,15 @@ def _plan_container(inputs: Inputs, container: Container, run: ContainerRun) -> 
         if should_restart(container, policy, run.exit_code):
             return _plan_restart(inputs, container, run)
         return Plan()
-    kind = "Init container" if is_sidecar(container) else "Container"
+    subject = "Init container" if is_sidecar(container) else "Container"
     if run.is_outdated(container.image):
-        message = f"{kind} {container.name} definition changed, will be restarted"
+        message = f"{subject} {container.name} definition changed, will be restarted"
         stop = StopContainer(container.name, spec_grace_s(inputs.pod), message)
         return Plan((stop, StartContainer(container.name, run.attempt + 1)))
     health = inputs.health.get(container.name)
     if health is None or health.failed is None:
         return Plan()
-    message = f"{kind} {container.name} failed {health.failed.value.lower()} probe"
+    message = f"{subject} {container.name} failed {health.failed.value.lower()} probe"
     policy = container.restart_policy or policy
     if policy != "Never":
         message += ", will be restarted"
@@ -247,8 +249,8 @@ def _plan_start(inputs: Inputs, name: str) -> Plan:
     failure = inputs.failures.get(name)
     if failure is not None and failure.retry_at > inputs.now:
         return Plan(recheck_at=failure.retry_at, waiting={name: failure.waiting_status})
-    before = inputs.observed.newest(name)
-    return Plan((StartContainer(name, before.attempt + 1 if before else 0),))
+    previous_run = inputs.observed.newest(name)
+    return Plan((StartContainer(name, previous_run.attempt + 1 if previous_run else 0),))
 
 
 def _plan_restart(inputs: Inputs, container: Container, run: ContainerRun) -> Plan:
@@ -257,15 +259,15 @@ def _plan_restart(inputs: Inputs, container: Container, run: ContainerRun) -> Pl
     Kubernetes: `doBackOff`.
     """
     backoff = inputs.backoffs.get(container.name, Backoff())
-    until = backoff.until(run)
-    if until <= inputs.now or run.is_outdated(container.image):
+    restart_at = backoff.until(run)
+    if restart_at <= inputs.now or run.is_outdated(container.image):
         return _plan_start(inputs, container.name)
-    pod = inputs.pod.metadata
+    meta = inputs.pod.metadata
     message = (
         f"back-off {_format_duration(backoff.delay_s)} restarting failed container={container.name}"
-        f" pod={pod.name}_{pod.namespace}({pod.uid})"
+        f" pod={meta.name}_{meta.namespace}({meta.uid})"
     )
-    return Plan(recheck_at=until, waiting={container.name: ("CrashLoopBackOff", message)})
+    return Plan(recheck_at=restart_at, waiting={container.name: ("CrashLoopBackOff", message)})
 
 
 def _plan_finish(inputs: Inputs, terminal: str) -> Plan:
@@ -326,5 +328,5 @@ def _merge(plans: Iterable[Plan]) -> Plan:
     return Plan(
         steps=tuple(step for plan in plans for step in plan.steps),
         recheck_at=min(rechecks, default=None),
-        waiting={name: message for plan in plans for name, message in plan.waiting.items()},
+        waiting={name: why for plan in plans for name, why in plan.waiting.items()},
     )

@@ -108,21 +108,23 @@ def environment(
     env = service_variables(references.services, linked_namespace)
     for source in container.env_from:
         if source.config_map_ref is not None:
-            ref = source.config_map_ref
-            data = config_map_data(references, ref.name, optional=bool(ref.optional))
+            map_ref = source.config_map_ref
+            data = config_map_data(references, map_ref.name, optional=bool(map_ref.optional))
         elif source.secret_ref is not None:
-            secret = source.secret_ref
-            data = _secret_texts(references, secret.name, optional=bool(secret.optional))
+            secret_ref = source.secret_ref
+            data = _secret_texts(references, secret_ref.name, optional=bool(secret_ref.optional))
         else:
             continue
         env |= {source.prefix + key: value for key, value in data.items()}
-    total = 0
+    total_length = 0
     for variable in container.env:
-        value = _value(pod, container, variable, references, env, host_ip=host_ip, pod_ip=pod_ip)
+        value = _variable_value(
+            pod, container, variable, references, env, host_ip=host_ip, pod_ip=pod_ip
+        )
         if value is not None:
             env[variable.name] = value
-            total += len(value)
-            _check_total_length(total, "environment variables")
+            total_length += len(value)
+            _check_total_length(total_length, "environment variables")
     if invalid := next((name for name, value in env.items() if "\0" in name + value), None):
         raise ConfigError(f"environment variable {invalid!r} holds a NUL byte")
     return env
@@ -131,7 +133,7 @@ def environment(
 def expand(text: str, variables: Mapping[str, str], subject: str = "a value") -> str:
     """Replace $(NAME) by its value; $$ escapes, an unknown name stays as it is.
 
-    Raises ConfigError, which names `subject`, if references make the text longer than EXPANDED_MAX.
+    Raises ConfigError, which names `subject`, if the text grows beyond EXPANDED_MAX.
     """
     growth = 0  # how many characters the replacements so far have added
     too_long = f"{subject} expands to more than {EXPANDED_MAX >> 10} KiB"
@@ -154,18 +156,18 @@ def expand(text: str, variables: Mapping[str, str], subject: str = "a value") ->
     return expanded
 
 
-def _expand_words(words: Sequence[str], variables: Mapping[str, str], field: str) -> list[str]:
+def _expand_words(words: Sequence[str], variables: Mapping[str, str], field_name: str) -> list[str]:
     expanded = []
-    total = 0
+    total_length = 0
     for index, word in enumerate(words):
-        expanded.append(expand(word, variables, f"{field}[{index}]"))
-        total += len(expanded[-1])
-        _check_total_length(total, f"elements of {field}")
+        expanded.append(expand(word, variables, f"{field_name}[{index}]"))
+        total_length += len(expanded[-1])
+        _check_total_length(total_length, f"elements of {field_name}")
     return expanded
 
 
-def _check_total_length(total: int, subject: str) -> None:
-    if total > EXPANDED_TOTAL_MAX:
+def _check_total_length(total_length: int, subject: str) -> None:
+    if total_length > EXPANDED_TOTAL_MAX:
         raise ConfigError(f"the {subject} expand to more than {EXPANDED_TOTAL_MAX >> 20} MiB")
 
 
@@ -272,23 +274,20 @@ def resource_value(
     return str(math.ceil(amount / divisor))
 
 
-def _value(
+def _variable_value(
     pod: Pod,
     container: Container,
     variable: EnvVar,
     references: References,
-    env: Mapping[str, str],
+    earlier_variables: Mapping[str, str],
     *,
     host_ip: str,
     pod_ip: str,
 ) -> str | None:
-    """Return a variable's value; None if its optional source is missing.
-
-    `env` has the variables that were defined before it.
-    """
+    """Return a variable's value; None if its optional source is missing."""
     source = variable.value_from
     if source is None:
-        return expand(variable.value, env, f"environment variable {variable.name}")
+        return expand(variable.value, earlier_variables, f"environment variable {variable.name}")
     if source.field_ref is not None:
         return field_value(pod, source.field_ref.field_path, host_ip, pod_ip)
     if source.resource_field_ref is not None:

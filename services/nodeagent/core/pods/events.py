@@ -7,7 +7,7 @@ here follow from those two. Steps such as starting a container emit their own ev
 
 from collections.abc import Iterator
 
-from pybernetes.api.core_v1 import Pod
+from pybernetes.api.core_v1 import Pod, PodSpec
 from pybernetes.primitives.dataclass import dataclass
 
 from ..volumes.ephemeral import all_containers
@@ -57,3 +57,14 @@ def events_of(pod: Pod, plan: Plan) -> Iterator[PodEvent]:
             yield PodEvent(name, "Warning", "Failed", f"Error: {PULL_BACKOFF}")
     if plan.ending == DEADLINE_EXCEEDED and not is_terminal(pod):
         yield PodEvent("", "Normal", plan.ending.reason, plan.ending.message)
+
+
+def field_path_of(spec: PodSpec, name: str) -> str:
+    """Return a container's path for events, such as `spec.containers{web}`; "" if it is absent."""
+    names_by_field = {
+        "initContainers": [container.name for container in spec.init_containers],
+        "containers": [container.name for container in spec.containers],
+        "ephemeralContainers": [container.name for container in spec.ephemeral_containers],
+    }
+    fields = [field for field, names in names_by_field.items() if name in names]
+    return "".join(f"spec.{field}{{{name}}}" for field in fields)

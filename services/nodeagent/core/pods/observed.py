@@ -152,9 +152,9 @@ class Observed:
                     started_at=convert(run.started_at),
                     finished_at=run.finished_at and convert(run.finished_at),
                 )
-                for run in runs
+                for run in history
             )
-            for name, runs in self.runs.items()
+            for name, history in self.runs.items()
         }
         return Observed(sandbox, runs)
 

@@ -106,15 +106,15 @@ class Plan:
     ending: PodFailure | None = None
     """Why the node is terminating the pod, if it is."""
 
-    def during(self, running: "Plan") -> "Plan":
+    def during(self, in_progress: "Plan") -> "Plan":
         """Return this plan, adjusted for reporting a status while an earlier plan is in progress.
 
-        `running` is that earlier plan. Until it is complete, the status never shows the pod as
-        ended. A container that it stops and starts again is shown as waiting, because the API
-        server would not let the container leave the state `terminated`.
+        Until the earlier plan is complete, the status never shows the pod as ended. A container
+        that it stops and starts again is shown as waiting, because the API server would not let the
+        container leave the state `terminated`.
         """
-        stopped = {step.name for step in running.steps if isinstance(step, StopContainer)}
-        started = {step.name for step in running.steps if isinstance(step, StartContainer)}
+        stopped = {step.name for step in in_progress.steps if isinstance(step, StopContainer)}
+        started = {step.name for step in in_progress.steps if isinstance(step, StartContainer)}
         replaced = stopped & started
         waiting = dict.fromkeys(replaced, ("ContainerCreating", ""))
         waiting.update(self.waiting)

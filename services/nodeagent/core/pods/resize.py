@@ -137,12 +137,14 @@ def requests_increase(pod: Pod) -> bool:
 
     Kubernetes: `isResizeIncreasingRequests`.
     """
-    before = with_allocated_resources(pod)
-    if before is pod:
+    allocated_pod = with_allocated_resources(pod)
+    if allocated_pod is pod:
         return False
-    current = requested(pod.spec)
-    previous = requested(before.spec)
-    return any(current.get(name, 0) > previous.get(name, 0) for name in (CPU, MEMORY))
+    desired_requests = requested(pod.spec)
+    allocated_requests = requested(allocated_pod.spec)
+    return any(
+        desired_requests.get(name, 0) > allocated_requests.get(name, 0) for name in (CPU, MEMORY)
+    )
 
 
 def resize(
@@ -164,9 +166,8 @@ def resize(
     actual: dict[str, ResourceRequirements] = {}
     for container, run in running:
         from_status = _reported_resources(run, reported.get(container.name))
-        actual[container.name] = from_status or started_with.get(
-            container.name, container.resources
-        )
+        at_start = started_with.get(container.name, container.resources)
+        actual[container.name] = from_status or at_start
     if shortage:
         return Resize(
             pending=(DEFERRED, shortage),
@@ -176,7 +177,7 @@ def resize(
             },
         )
     changes: list[Change] = []
-    resources: dict[str, ResourceRequirements] = {}
+    to_report: dict[str, ResourceRequirements] = {}
     infeasible: list[str] = []
     for container, run in running:
         name = container.name
@@ -186,19 +187,19 @@ def resize(
         cgroup_differs = run.limits and container_values(run.limits) != container_values(desired)
         enforces_limits = run.limits is not None
         if not enforces_limits and actual[name].limits != container.resources.limits:
-            resources[name] = actual[name]
+            to_report[name] = actual[name]
             infeasible.append(name)
         elif needs_restart or cgroup_differs:
-            resources[name] = actual[name]
-            changes.append(Change(name, desired, needs_restart))
+            to_report[name] = actual[name]
+            changes.append(Change(name, limits=desired, restarts=needs_restart))
         else:  # there is nothing to apply, so the desired resources are the actual ones
-            resources[name] = container.resources
+            to_report[name] = container.resources
     if infeasible:
         message = (
             f"this node does not enforce cpu or memory limits (containers: {', '.join(infeasible)})"
         )
-        return Resize(pending=(INFEASIBLE, message), resources=resources)
-    return Resize(tuple(changes), resources=resources)
+        return Resize(pending=(INFEASIBLE, message), resources=to_report)
+    return Resize(tuple(changes), resources=to_report)
 
 
 def memory_decrease_error(
@@ -208,12 +209,13 @@ def memory_decrease_error(
 
     Kubernetes: `validateMemoryResizeAction`.
     """
-    before = current.memory_bytes if current else 0
-    limit = desired.memory_bytes
-    is_decrease = limit and (not before or limit < before)  # 0 means unlimited
-    if not is_decrease or used_bytes < limit:
+    current_limit = current.memory_bytes if current else 0
+    desired_limit = desired.memory_bytes
+    # A limit of 0 means unlimited.
+    is_decrease = desired_limit and (not current_limit or desired_limit < current_limit)
+    if not is_decrease or used_bytes < desired_limit:
         return ""
-    prefix = f'attempting to set container "{name}" memory limit ({limit})'
+    prefix = f'attempting to set container "{name}" memory limit ({desired_limit})'
     return f"cannot decrease memory limits: {prefix} below current usage ({used_bytes})"
 
 
@@ -228,10 +230,10 @@ def condition_deletions(
 
 def resize_events(pod: Pod, desired: PodStatus) -> Iterator[tuple[str, str, str]]:
     """Yield (type, reason, message) of the resize Events for the new status `desired`."""
-    before = {condition.type: condition for condition in pod.status.conditions}
-    current = {condition.type: condition for condition in desired.conditions}
-    pending = current.get(PENDING)
-    was_pending = before.get(PENDING)
+    old_conditions = {condition.type: condition for condition in pod.status.conditions}
+    new_conditions = {condition.type: condition for condition in desired.conditions}
+    pending = new_conditions.get(PENDING)
+    was_pending = old_conditions.get(PENDING)
     if pending is not None and (was_pending is None or was_pending.reason != pending.reason):
         text = _event_message(pod, f"Pod resize {pending.reason}", pending.message)
         yield "Warning", f"Resize{pending.reason}", text
@@ -240,7 +242,7 @@ def resize_events(pod: Pod, desired: PodStatus) -> Iterator[tuple[str, str, str]
     has_started = _changes_allocation(pod, desired)
     if has_started:
         yield "Normal", "ResizeStarted", _event_message(pod, "Pod resize started")
-    if IN_PROGRESS not in current and (has_started or IN_PROGRESS in before):
+    if IN_PROGRESS not in new_conditions and (has_started or IN_PROGRESS in old_conditions):
         yield "Normal", "ResizeCompleted", _event_message(pod, "Pod resize completed")
 
 
@@ -298,19 +300,20 @@ def _reported_resources(
 
 
 def _needs_restart(
-    pod: Pod, container: Container, run: ContainerRun, before: ResourceRequirements
+    pod: Pod, container: Container, run: ContainerRun, actual_resources: ResourceRequirements
 ) -> bool:
     """Return whether a resource changes whose resizePolicy is RestartContainer.
 
-    Two comparisons are needed. Comparing the spec with `before`, the container's actual resources,
-    reveals changes that affect no cgroup, such as that of a memory request. Comparing the cgroup
-    values reveals changes that come from the pod-level resources.
+    Two comparisons are needed. Comparing the spec with `actual_resources` reveals changes that
+    affect no cgroup, such as that of a memory request. Comparing the cgroup values reveals changes
+    that come from the pod-level resources.
     """
-    desired = container_values(limits_of(pod, container))
-    actual = container_values(run.limits) if run.limits else desired
+    desired_values = container_values(limits_of(pod, container))
+    actual_values = container_values(run.limits) if run.limits else desired_values
     cgroup_differs = {
-        CPU: (actual.shares, actual.quota_us) != (desired.shares, desired.quota_us),
-        MEMORY: actual.memory_bytes != desired.memory_bytes,
+        CPU: (actual_values.shares, actual_values.quota_us)
+        != (desired_values.shares, desired_values.quota_us),
+        MEMORY: actual_values.memory_bytes != desired_values.memory_bytes,
     }
     restarting_resources = (
         policy.resource_name
@@ -319,7 +322,8 @@ def _needs_restart(
     )
     return any(
         cgroup_differs.get(name)
-        or _request_and_limit(before, name) != _request_and_limit(container.resources, name)
+        or _request_and_limit(actual_resources, name)
+        != _request_and_limit(container.resources, name)
         for name in restarting_resources
     )
 

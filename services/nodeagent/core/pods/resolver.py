@@ -4,7 +4,6 @@ Source: kubelet, pkg/kubelet/network/dns/dns.go; limits: pkg/apis/core/validatio
 """
 
 from collections.abc import Iterable
-from itertools import accumulate
 from typing import Final, NamedTuple
 
 from pybernetes.api.core_v1 import Pod
@@ -118,12 +117,8 @@ def _fit_to_limits(resolver: Resolver) -> ResolverResult:
     searches = tuple(
         domain for domain in resolver.searches[:SEARCHES_MAX] if len(domain) <= DOMAIN_CHARS_MAX
     )
-    # Keep the domains that fit on the search line. `ends` is the line's length after each domain
-    # and the space that follows it.
-    ends = accumulate(len(domain) + 1 for domain in searches)
-    searches = tuple(
-        domain for domain, end in zip(searches, ends, strict=True) if end - 1 <= SEARCH_CHARS_MAX
-    )
+    while len(" ".join(searches)) > SEARCH_CHARS_MAX:
+        searches = searches[:-1]
     if searches != resolver.searches:
         warnings.append(
             "Search Line limits were exceeded, some search paths have been omitted,"

@@ -20,7 +20,7 @@ from .observed import ContainerRun, Observed, Phase
 
 BACKOFF_INITIAL_S = 10
 BACKOFF_MAX_S = 300
-RESET_AFTER_S = 600
+BACKOFF_EXPIRES_AFTER_S = 600
 """After running this long, a container restarts immediately and its backoff starts over.
 
 Source: kubelet's HasExpiredFunc.
@@ -54,8 +54,8 @@ class Backoff:
 
     def until(self, run: ContainerRun) -> datetime:
         """Return the earliest time at which the exited `run` may be restarted."""
-        ended = run.finished_at or run.started_at
-        return ended if _ran_for_long(run) else ended + timedelta(seconds=self.delay_s)
+        ended_at = run.finished_at or run.started_at
+        return ended_at if _ran_for_long(run) else ended_at + timedelta(seconds=self.delay_s)
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,12 +78,13 @@ class Failure:
 
 
 def next_failure(
-    before: Failure | None, reason: str, message: str, now: datetime, image: str = ""
+    previous: Failure | None, reason: str, message: str, now: datetime, image: str = ""
 ) -> Failure:
     """Return the state after one more failure, with exponential backoff."""
-    count = before.count if before else 0
+    count = previous.count if previous else 0
     delay_s = doubled_s(count, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S)
-    return Failure(reason, message, now + timedelta(seconds=delay_s), count + 1, image)
+    retry_at = now + timedelta(seconds=delay_s)
+    return Failure(reason, message, retry_at=retry_at, count=count + 1, image=image)
 
 
 def should_restart(container: Container, policy: str, exit_code: int) -> bool:
@@ -91,7 +92,7 @@ def should_restart(container: Container, policy: str, exit_code: int) -> bool:
 
     Precedence: its restartPolicyRules, its restartPolicy, then the pod's restartPolicy.
 
-    Kubernetes: `ContainerShouldRestart`.
+    Kubernetes: `ShouldContainerBeRestarted`, `ContainerShouldRestart`.
     """
     if _matching_rule(container, exit_code) is not None:
         return True  # both actions, Restart and RestartAllContainers, restart this container
@@ -110,8 +111,8 @@ class Reset:
     Their newest run began after `at`, but it must be restarted like an earlier one.
     """
 
-    def is_earlier(self, run: ContainerRun) -> bool:
-        """Return whether a container's newest run counts as older than this reset."""
+    def is_after(self, run: ContainerRun) -> bool:
+        """Return whether this reset counts as later than a container's newest run."""
         return run.name in self.late or run.started_before(self.at)
 
 
@@ -135,9 +136,8 @@ def reset_of(pod: Pod, observed: Observed) -> Reset | None:
         # The container that triggered the reset has restarted already, so no run counts as late.
         return Reset(exited_at)
     names = [container.name for container in pod.spec.containers]
-    return Reset(
-        exited_at, frozenset(name for name in names if _is_late(observed, name, exited_at))
-    )
+    late = frozenset(name for name in names if _is_late(observed, name, exited_at))
+    return Reset(at=exited_at, late=late)
 
 
 def _is_late(observed: Observed, name: str, reset_at: datetime) -> bool:
@@ -167,4 +167,5 @@ def _matching_rule(container: Container, exit_code: int) -> ContainerRestartRule
 
 
 def _ran_for_long(run: ContainerRun) -> bool:
-    return ((run.finished_at or run.started_at) - run.started_at).total_seconds() > RESET_AFTER_S
+    ended_at = run.finished_at or run.started_at
+    return (ended_at - run.started_at).total_seconds() > BACKOFF_EXPIRES_AFTER_S

@@ -49,12 +49,12 @@ def security_of(pod: Pod, container: Container, *, seccomp_default: bool = False
     apparmor = next(
         (context.app_armor_profile for context in contexts if context.app_armor_profile), None
     )
-    non_root = [
+    non_root_settings = [
         context.run_as_non_root for context in contexts if context.run_as_non_root is not None
     ]
     default_seccomp = RUNTIME_DEFAULT if seccomp_default else UNCONFINED
     base = Security(
-        must_not_be_root=bool(non_root and non_root[0]),
+        must_not_be_root=bool(non_root_settings and non_root_settings[0]),
         seccomp=_profile_name(seccomp) or default_seccomp,
         apparmor=_profile_name(apparmor),
     )

@@ -1,8 +1,7 @@
 """Computes the status that the agent reports for a pod, and the patch that writes it. Pure.
 
 A `Report` has the `inputs` of one sync, which include the pod and what the runtime has observed,
-and the `plan` that was made from them. `inits` are the statuses of a pod's init containers and
-sidecars, and `mains` are those of its regular containers. `pods/reporter.py` sends the patch.
+and the `plan` that was made from them. `pods/reporter.py` sends the patch.
 
 Source: kubelet, pkg/kubelet/kubelet_pods.go and pkg/kubelet/status.
 """
@@ -59,19 +58,19 @@ def status(report: Report) -> PodStatus:
     inputs = report.inputs
     plan = report.plan
     pod = inputs.pod
-    inits = tuple(
+    init_statuses = tuple(
         container_status(report, container, init=True) for container in pod.spec.init_containers
     )
-    mains = tuple(
+    main_statuses = tuple(
         container_status(report, container, init=False)
         for container in sorted(pod.spec.containers, key=lambda container: container.name)
     )
     phase = pod.status.phase
     if not is_terminal(pod):
         # `plan.terminal` is "Succeeded" or "Failed" once no container will run again.
-        phase = plan.terminal or _phase(inputs, inits, mains)
+        phase = plan.terminal or _live_phase(inputs, init_statuses, main_statuses)
     if phase in ("Succeeded", "Failed"):
-        inits, mains = _terminate_waiting(pod, inits, mains)
+        init_statuses, main_statuses = _terminate_waiting(pod, init_statuses, main_statuses)
     # `observed.sandbox` is the sandbox that exists. `shown_sandbox` is the same one, but None until
     # the pod's volumes are mounted, because a kubelet would create it only then.
     ip = inputs.shown_sandbox.ip if inputs.shown_sandbox else pod.status.pod_ip
@@ -89,14 +88,14 @@ def status(report: Report) -> PodStatus:
         phase=phase,
         reason=cause.reason,
         message=cause.message,
-        conditions=conditions(report, phase, inits, mains),
+        conditions=conditions(report, phase, init_statuses, main_statuses),
         host_ip=report.node_ip,
         host_ips=(HostIP(ip=report.node_ip),),
         pod_ip=ip,
         pod_ips=(PodIP(ip=ip),) if ip else (),
         start_time=start_time(inputs),
-        init_container_statuses=_hide_init_reruns(pod, inits),
-        container_statuses=mains,
+        init_container_statuses=_hide_init_reruns(pod, init_statuses),
+        container_statuses=main_statuses,
         ephemeral_container_statuses=tuple(
             replace(container_status(report, container, init=False), ready=False, started=None)
             for container in sorted(ephemeral_containers(pod), key=lambda container: container.name)
@@ -138,7 +137,7 @@ def _allocated_resources(pod: Pod) -> dict[str, str]:
     }
 
 
-def _phase(inputs: Inputs, inits: Statuses, mains: Statuses) -> str:
+def _live_phase(inputs: Inputs, init_statuses: Statuses, main_statuses: Statuses) -> str:
     """Return the phase of a non-terminal pod; a terminating pod keeps its phase.
 
     Kubernetes: `getPhase`.
@@ -149,15 +148,15 @@ def _phase(inputs: Inputs, inits: Statuses, mains: Statuses) -> str:
         return pod.status.phase or "Pending"
     # Runs from before the current sandbox do not count: after a reboot, a pod initialises again.
     in_this_sandbox = inputs.observed.since(sandbox.created_at if sandbox else None)
-    has_main_run_in_sandbox = any(in_this_sandbox.newest(main.name) for main in mains)
-    for container, init in zip(pod.spec.init_containers, inits, strict=True):
+    has_main_run_in_sandbox = any(in_this_sandbox.newest(main.name) for main in main_statuses)
+    for container, init in zip(pod.spec.init_containers, init_statuses, strict=True):
         is_started_sidecar = is_sidecar(container) and (init.started or has_main_run_in_sandbox)
         if init.state.running and not is_started_sidecar:
             return "Pending"
-    return "Running" if all(main.container_id for main in mains) else "Pending"
+    return "Running" if all(main.container_id for main in main_statuses) else "Pending"
 
 
-def _hide_init_reruns(pod: Pod, inits: Statuses) -> Statuses:
+def _hide_init_reruns(pod: Pod, init_statuses: Statuses) -> Statuses:
     """Keep the old, terminated status of an init container that runs again after a reboot.
 
     The API server lets a container leave the terminated state only if it may restart, or if the pod
@@ -165,8 +164,8 @@ def _hide_init_reruns(pod: Pod, inits: Statuses) -> Statuses:
     container has finished again.
     """
     if can_restart_all(pod.spec):
-        return inits
-    reported = {status.name: status for status in pod.status.init_container_statuses}
+        return init_statuses
+    reported = {entry.name: entry for entry in pod.status.init_container_statuses}
 
     def status_to_show(container: Container, new: ContainerStatus) -> ContainerStatus:
         old = reported.get(new.name, new)
@@ -177,10 +176,12 @@ def _hide_init_reruns(pod: Pod, inits: Statuses) -> Statuses:
         )
         return new if may_restart else old
 
-    return tuple(map(status_to_show, pod.spec.init_containers, inits))
+    return tuple(map(status_to_show, pod.spec.init_containers, init_statuses))
 
 
-def _terminate_waiting(pod: Pod, inits: Statuses, mains: Statuses) -> tuple[Statuses, Statuses]:
+def _terminate_waiting(
+    pod: Pod, init_statuses: Statuses, main_statuses: Statuses
+) -> tuple[Statuses, Statuses]:
     """Show the containers that a finished pod was waiting for as terminated.
 
     Containers whose turn had not come stay waiting. Kubernetes: `TerminatePod`.
@@ -194,20 +195,24 @@ def _terminate_waiting(pod: Pod, inits: Statuses, mains: Statuses) -> tuple[Stat
     # The pod has reached every init container up to the last one that started. If none has started,
     # it has reached the first.
     started_positions = (
-        position for position, init in enumerate(inits, start=1) if init.container_id
+        position for position, init in enumerate(init_statuses, start=1) if init.container_id
     )
     reached_count = max(started_positions, default=1)
     was_initialised = (
-        not inits or any(main.container_id for main in mains) or was_true(pod, "Initialized")
+        not init_statuses
+        or any(main.container_id for main in main_statuses)
+        or was_true(pod, "Initialized")
     )
     if was_initialised:
-        mains = mark_never_ran(mains)
-    return mark_never_ran(inits[:reached_count]) + inits[reached_count:], mains
+        main_statuses = mark_never_ran(main_statuses)
+    return mark_never_ran(init_statuses[:reached_count]) + init_statuses[
+        reached_count:
+    ], main_statuses
 
 
 def terminations(before: PodStatus, after: PodStatus) -> Iterator[tuple[str, str, str]]:
     """Yield (container type, exit code, reason) for each termination that is new in `after`."""
-    for kind, old, new in (
+    for container_type, old, new in (
         ("init_container", before.init_container_statuses, after.init_container_statuses),
         ("container", before.container_statuses, after.container_statuses),
         (
@@ -219,7 +224,7 @@ def terminations(before: PodStatus, after: PodStatus) -> Iterator[tuple[str, str
         previous = _terminations_by_id(old)
         for container_id, state in _terminations_by_id(new).items():
             if container_id not in previous:
-                yield kind, str(state.exit_code), state.reason
+                yield container_type, str(state.exit_code), state.reason
 
 
 def _terminations_by_id(statuses: Sequence[ContainerStatus]) -> dict[str, ContainerStateTerminated]:
@@ -239,9 +244,8 @@ def status_patch(pod: Pod, desired: PodStatus) -> Json | None:
     owned = tuple(filter(is_owned, desired.conditions))
     tree = msgspec.to_builtins(replace(desired, conditions=owned))
     deletions = condition_deletions(desired.conditions, pod.status.conditions)
-    tree["conditions"] = [
-        _CLEAR_REASON | condition for condition in tree.get("conditions", ())
-    ] + deletions
+    updates = [_CLEAR_REASON | condition for condition in tree.get("conditions", ())]
+    tree["conditions"] = updates + deletions
     if desired.phase != pod.status.phase:
         tree = _CLEAR_REASON | tree
     if desired.pod_ips:  # a new sandbox may have a different IP
@@ -258,9 +262,8 @@ def guard_phase(pod: Pod, patch: Json) -> Json:
     phase is written only when it changes, and then only to the version of the pod that we know.
     """
     if patch["status"]["phase"] == pod.status.phase:
-        return patch | {
-            "status": {key: value for key, value in patch["status"].items() if key != "phase"}
-        }
+        without_phase = {key: value for key, value in patch["status"].items() if key != "phase"}
+        return patch | {"status": without_phase}
     version = {"resourceVersion": pod.metadata.resource_version}
     return patch | {"metadata": patch["metadata"] | version}
 
@@ -271,12 +274,12 @@ def _comparable_status(current: PodStatus, desired: PodStatus) -> PodStatus:
     These are the order of the conditions, and the fields that the agent does not write.
     """
     order = {condition.type: index for index, condition in enumerate(desired.conditions)}
-    conditions = sorted(
+    reordered = sorted(
         current.conditions, key=lambda condition: order.get(condition.type, len(order))
     )
     return replace(
         current,
-        conditions=tuple(conditions),
+        conditions=tuple(reordered),
         nominated_node_name=desired.nominated_node_name,
         resize=desired.resize,
     )

@@ -72,19 +72,24 @@ def stop_steps(
     Kubernetes: `newTerminationOrdering`.
     """
     running = [run.name for run in observed.running()]
-    grace = grace_s(pod)
+    shared_grace_s = grace_s(pod)
     if grace_max_s is not None:
-        grace = min(grace, grace_max_s)
+        shared_grace_s = min(shared_grace_s, grace_max_s)
     sidecars = [
         container.name
         for container in reversed(pod.spec.init_containers)
         if is_sidecar(container) and container.name in running
     ]
-    earlier = tuple(name for name in running if name not in sidecars)
-    steps = [StopContainer(name, grace, f"Stopping container {name}") for name in earlier]
+    stopped_earlier = tuple(name for name in running if name not in sidecars)
+    steps = [
+        StopContainer(name, shared_grace_s, f"Stopping container {name}")
+        for name in stopped_earlier
+    ]
     for name in sidecars:
-        steps.append(StopContainer(name, grace, f"Stopping container {name}", after=earlier))
-        earlier += (name,)
+        steps.append(
+            StopContainer(name, shared_grace_s, f"Stopping container {name}", after=stopped_earlier)
+        )
+        stopped_earlier += (name,)
     return tuple(steps)
 
 
@@ -98,5 +103,5 @@ def _final_phase(inputs: Inputs) -> str:
     latest_runs = [
         inputs.observed.newest(container.name) for container in inputs.pod.spec.containers
     ]
-    is_done = all(run is not None and run.exit_code == 0 for run in latest_runs)
-    return "Succeeded" if is_done else "Failed"
+    have_all_succeeded = all(run is not None and run.exit_code == 0 for run in latest_runs)
+    return "Succeeded" if have_all_succeeded else "Failed"

@@ -74,6 +74,16 @@ class _Offender(NamedTuple):
     request: str
 
 
+class _Rank(NamedTuple):
+    """A pod's place in the eviction order. The lowest is evicted, and False is lower than True."""
+
+    has_stats: bool
+    is_within_request: bool
+    priority: int
+    headroom: int
+    """The request minus the usage."""
+
+
 def for_pressure(
     due: Sequence[Threshold],
     availability: Mapping[str, Availability],
@@ -92,61 +102,63 @@ def for_pressure(
     """
     if not due:
         return None
-    first = due[0]
-    resource = RESOURCES.get(first.signal, STORAGE)
+    threshold = due[0]
+    resource = RESOURCES.get(threshold.signal, STORAGE)
 
-    def rank(pod: Pod) -> tuple[bool, bool, int, int]:
-        """Return a key that is lowest for the pod to evict.
-
-        Pods without stats come first, then those above their request. Ties go to the lowest
-        priority, and then to the largest excess.
-        """
-        usage = stats.get(pod.metadata.uid)
+    def rank(pod: Pod) -> _Rank:
+        pod_stats = stats.get(pod.metadata.uid)
         priority = pod.spec.priority or 0
-        if usage is None:
-            return False, False, priority, 0
-        used = _usage_of(usage, first.signal, has_image_fs=has_image_fs)
-        excess_usage = used - requested(pod.spec).get(resource, 0)
-        is_within_request = excess_usage <= 0 and resource != PIDS
-        return True, is_within_request, priority, -excess_usage
+        if pod_stats is None:
+            return _Rank(has_stats=False, is_within_request=False, priority=priority, headroom=0)
+        used = _usage_of(pod_stats, threshold.signal, has_image_fs=has_image_fs)
+        headroom = requested(pod.spec).get(resource, 0) - used
+        is_within_request = headroom >= 0 and resource != PIDS
+        return _Rank(
+            has_stats=True,
+            is_within_request=is_within_request,
+            priority=priority,
+            headroom=headroom,
+        )
 
     victim = min((pod for pod in pods if not is_critical(pod)), key=rank, default=None)
     if victim is None:
         return None
     spec_grace_s = victim.spec.termination_grace_period_seconds
     soft_grace_s = grace_max_s if spec_grace_s is None else min(grace_max_s, spec_grace_s)
-    usage = stats.get(victim.metadata.uid)
-    offenders = [*_over_requests(victim, resource, usage)] if usage else []
-    message = _message(resource, offenders, due, availability)
-    annotations = _annotations(resource, offenders) if usage else {}
-    grace_s = IMMEDIATE_GRACE_S if first.is_hard else soft_grace_s
+    pod_stats = stats.get(victim.metadata.uid)
+    offenders = [*_over_requests(victim, resource, pod_stats)] if pod_stats else []
+    message = _eviction_message(resource, offenders, due, availability)
+    annotations = _annotations(resource, offenders) if pod_stats else {}
+    grace_s = IMMEDIATE_GRACE_S if threshold.is_hard else soft_grace_s
     return Eviction(
-        victim, message, first.signal, grace_s, is_disruption=True, annotations=annotations
+        victim, message, threshold.signal, grace_s, is_disruption=True, annotations=annotations
     )
 
 
-def for_limits(pod: Pod, usage: PodStats, *, has_image_fs: bool = False) -> Eviction | None:
+def for_limits(pod: Pod, pod_stats: PodStats, *, has_image_fs: bool = False) -> Eviction | None:
     """Return an eviction if the pod exceeds an ephemeral storage limit.
 
     Kubernetes: `localStorageEviction`.
     """
     if is_critical(pod):
         return None
-    volumes = {volume.name: volume.used_bytes or 0 for volume in usage.volumes}
+    used_bytes_by_volume = {volume.name: volume.used_bytes or 0 for volume in pod_stats.volumes}
     # The pod's total limit. With `partly`, a container without a limit counts as zero.
     limit = limited(pod.spec, partly=True).get(STORAGE)
-    if text := empty_dir_violation(pod, volumes):
+    if text := empty_dir_violation(pod, used_bytes_by_volume):
         return Eviction(pod, text, "emptydirfs.limit")
-    if limit is not None and _used_bytes(usage.ephemeral_storage) > limit:
+    if limit is not None and _used_bytes(pod_stats.ephemeral_storage) > limit:
         formatted = _format_binary(limit)
         text = (
             f"Pod ephemeral local storage usage exceeds the total limit of containers {formatted}. "
         )
         return Eviction(pod, text, "ephemeralpodfs.limit")
-    stats_by_container = {stats.name: stats for stats in usage.containers}
+    stats_by_container = {stats.name: stats for stats in pod_stats.containers}
     for container in (*pod.spec.containers, *filter(is_sidecar, pod.spec.init_containers)):
         container_limit = container.resources.limits.get(STORAGE)
-        used_bytes = _disk_bytes(stats_by_container.get(container.name), layers=not has_image_fs)
+        used_bytes = _disk_bytes(
+            stats_by_container.get(container.name), with_layer=not has_image_fs
+        )
         if container_limit is not None and 0 < quantity.value(container_limit) < used_bytes:
             name = container.name
             text = (
@@ -177,27 +189,27 @@ def has_storage_limits(pod: Pod) -> bool:
     return any(volume.empty_dir and volume.empty_dir.size_limit for volume in pod.spec.volumes)
 
 
-def _usage_of(usage: PodStats, signal: str, *, has_image_fs: bool) -> int:
+def _usage_of(pod_stats: PodStats, signal: str, *, has_image_fs: bool) -> int:
     """Return a pod's usage of the resource that a signal measures."""
     resource = RESOURCES.get(signal, STORAGE)
     if resource == MEMORY:
-        return _working_set_bytes(usage)
+        return _working_set_bytes(pod_stats)
     if resource == PIDS:
-        return (usage.process_stats.process_count or 0) if usage.process_stats else 0
+        return (pod_stats.process_stats.process_count or 0) if pod_stats.process_stats else 0
     is_image_fs_signal = signal in _IMAGE_FS_SIGNALS
     counts_writable_layers = is_image_fs_signal or not has_image_fs
     counts_logs_and_volumes = not is_image_fs_signal or not has_image_fs
     parts: list[FsStats | None] = []
     if counts_writable_layers:
-        parts += [container.rootfs for container in usage.containers]
+        parts += [container.rootfs for container in pod_stats.containers]
     if counts_logs_and_volumes:
-        parts += [*(container.logs for container in usage.containers), *usage.volumes]
+        parts += [*(container.logs for container in pod_stats.containers), *pod_stats.volumes]
     if resource == INODES:
         return sum(part.inodes_used or 0 for part in parts if part)
     return sum(map(_used_bytes, parts))
 
 
-def _message(
+def _eviction_message(
     resource: str,
     offenders: Iterable[_Offender],
     due: Iterable[Threshold],
@@ -237,36 +249,40 @@ def _annotations(resource: str, offenders: Sequence[_Offender]) -> dict[str, str
     return annotations
 
 
-def _over_requests(pod: Pod, resource: str, usage: PodStats) -> Iterator[_Offender]:
+def _over_requests(pod: Pod, resource: str, pod_stats: PodStats) -> Iterator[_Offender]:
     """Yield the containers whose usage exceeds their requests.
 
     Under memory pressure, a pod with a pod-level request comes first, whatever its usage.
     """
     pod_requests = pod.spec.resources.requests if pod.spec.resources else {}
     if resource == MEMORY and MEMORY in pod_requests:
-        used = _working_set_bytes(usage)
+        used = _working_set_bytes(pod_stats)
         yield _Offender("Pod", pod.metadata.name, _format_binary(used), pod_requests[MEMORY])
     containers: dict[str, Container] = {
         container.name: container for container in (*pod.spec.init_containers, *pod.spec.containers)
     }
-    for stats in usage.containers:
-        if resource not in (MEMORY, STORAGE) or stats.name not in containers:
+    for container_stats in pod_stats.containers:
+        if resource not in (MEMORY, STORAGE) or container_stats.name not in containers:
             continue
-        request = containers[stats.name].resources.requests.get(resource, "0")
-        used = _working_set_bytes(stats) if resource == MEMORY else _disk_bytes(stats)
+        request = containers[container_stats.name].resources.requests.get(resource, "0")
+        used = (
+            _working_set_bytes(container_stats)
+            if resource == MEMORY
+            else _disk_bytes(container_stats)
+        )
         if used > quantity.value(request):
-            yield _Offender("Container", stats.name, _format_binary(used), request)
+            yield _Offender("Container", container_stats.name, _format_binary(used), request)
 
 
 def _working_set_bytes(usage: PodStats | ContainerStats) -> int:
     return (usage.memory.working_set_bytes or 0) if usage.memory else 0
 
 
-def _disk_bytes(usage: ContainerStats | None, *, layers: bool = True) -> int:
-    """Return the size of a container's logs, plus that of its writable layer if `layers` is set."""
+def _disk_bytes(usage: ContainerStats | None, *, with_layer: bool = True) -> int:
+    """Return the size of a container's logs, and optionally of its writable layer."""
     if usage is None:
         return 0
-    return _used_bytes(usage.logs) + (_used_bytes(usage.rootfs) if layers else 0)
+    return _used_bytes(usage.logs) + (_used_bytes(usage.rootfs) if with_layer else 0)
 
 
 def _used_bytes(fs: FsStats | None) -> int:

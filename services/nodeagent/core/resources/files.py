@@ -166,20 +166,20 @@ TOTALS: Final = frozenset(
 def usage_v1(contents: Mapping[str, str], ticks_per_s: int) -> Usage:
     """Parse the contents of the `READ_V1` files; missing ones count as zero."""
     times = numbers(contents.get("cpuacct.stat", ""))
-    throttled = numbers(contents.get("cpu.stat", ""))
+    cpu = numbers(contents.get("cpu.stat", ""))
     memory = numbers(contents.get("memory.stat", ""))
-    used = _number(contents.get("memory.usage_in_bytes"))
+    used = _parse_number(contents.get("memory.usage_in_bytes"))
     tick_ns = 1_000_000_000 // ticks_per_s
     return Usage(
-        cpu_ns=_number(contents.get("cpuacct.usage")),
+        cpu_ns=_parse_number(contents.get("cpuacct.usage")),
         user_ns=times.get("user", 0) * tick_ns,
         system_ns=times.get("system", 0) * tick_ns,
-        periods=throttled.get("nr_periods", 0),
-        throttled_periods=throttled.get("nr_throttled", 0),
-        throttled_ns=throttled.get("throttled_time", 0),
+        periods=cpu.get("nr_periods", 0),
+        throttled_periods=cpu.get("nr_throttled", 0),
+        throttled_ns=cpu.get("throttled_time", 0),
         memory_bytes=used,
-        memory_peak_bytes=_number(contents.get("memory.max_usage_in_bytes")),
-        memory_limit_bytes=_limit(contents.get("memory.limit_in_bytes")),
+        memory_peak_bytes=_parse_number(contents.get("memory.max_usage_in_bytes")),
+        memory_limit_bytes=_parse_limit(contents.get("memory.limit_in_bytes")),
         working_set_bytes=max(0, used - memory.get("total_inactive_file", 0)),
         rss_bytes=memory.get("total_rss", 0),
         cache_bytes=memory.get("total_cache", 0),
@@ -187,9 +187,9 @@ def usage_v1(contents: Mapping[str, str], ticks_per_s: int) -> Usage:
         swap_bytes=memory.get("total_swap", 0),
         page_faults=memory.get("total_pgfault", 0),
         major_page_faults=memory.get("total_pgmajfault", 0),
-        limit_hits=_number(contents.get("memory.failcnt")),
+        limit_hits=_parse_number(contents.get("memory.failcnt")),
         oom_kills=numbers(contents.get("memory.oom_control", "")).get("oom_kill", 0),
-        pids=_number(contents.get("pids.current")),
+        pids=_parse_number(contents.get("pids.current")),
         disks=tuple(_disks_v1(contents.get(IO_BYTES_V1, ""), contents.get(IO_OPERATIONS_V1, ""))),
     )
 
@@ -198,7 +198,7 @@ def usage_v2(contents: Mapping[str, str]) -> Usage:
     """Parse the contents of the `READ_V2` files; missing ones count as zero."""
     cpu = numbers(contents.get("cpu.stat", ""))
     memory = numbers(contents.get("memory.stat", ""))
-    used = _number(contents.get("memory.current"))
+    used = _parse_number(contents.get("memory.current"))
     events = numbers(contents.get("memory.events", ""))
     return Usage(
         cpu_ns=cpu.get("usage_usec", 0) * _NANOS_PER_MICRO,
@@ -208,18 +208,18 @@ def usage_v2(contents: Mapping[str, str]) -> Usage:
         throttled_periods=cpu.get("nr_throttled", 0),
         throttled_ns=cpu.get("throttled_usec", 0) * _NANOS_PER_MICRO,
         memory_bytes=used,
-        memory_peak_bytes=_number(contents.get("memory.peak")),
-        memory_limit_bytes=_limit(contents.get("memory.max")),
+        memory_peak_bytes=_parse_number(contents.get("memory.peak")),
+        memory_limit_bytes=_parse_limit(contents.get("memory.max")),
         working_set_bytes=max(0, used - memory.get("inactive_file", 0)),
         rss_bytes=memory.get("anon", 0),
         cache_bytes=memory.get("file", 0),
         mapped_bytes=memory.get("file_mapped", 0),
-        swap_bytes=_number(contents.get("memory.swap.current")),
+        swap_bytes=_parse_number(contents.get("memory.swap.current")),
         page_faults=memory.get("pgfault", 0),
         major_page_faults=memory.get("pgmajfault", 0),
         limit_hits=events.get("max", 0),
         oom_kills=events.get("oom_kill", 0),
-        pids=_number(contents.get("pids.current")),
+        pids=_parse_number(contents.get("pids.current")),
         disks=tuple(_disks_v2(contents.get("io.stat", ""))),
     )
 
@@ -253,8 +253,13 @@ def _disks_v2(text: str) -> Iterator[DiskIo]:
     for device, *pairs in filter(None, map(str.split, text.splitlines())):
         values = {key: value for key, _, value in (pair.partition("=") for pair in pairs)}
         if "rbytes" in values:  # a device without any I/O has no counters
-            keys = ("rbytes", "wbytes", "rios", "wios")
-            yield DiskIo(device, *(_number(values.get(key)) for key in keys))
+            yield DiskIo(
+                device,
+                read_bytes=_parse_number(values.get("rbytes")),
+                written_bytes=_parse_number(values.get("wbytes")),
+                reads=_parse_number(values.get("rios")),
+                writes=_parse_number(values.get("wios")),
+            )
 
 
 def numbers(text: str) -> dict[str, int]:
@@ -263,11 +268,11 @@ def numbers(text: str) -> dict[str, int]:
     return {pair[0]: int(pair[1]) for pair in pairs if len(pair) == 2 and pair[1].isdigit()}
 
 
-def _number(text: str | None) -> int:
+def _parse_number(text: str | None) -> int:
     return int(text) if text and text.strip().isdigit() else 0
 
 
-def _limit(text: str | None) -> int:
+def _parse_limit(text: str | None) -> int:
     """Parse a memory limit; return 0 for no limit, which v2 reports as `max`."""
-    limit = _number(text)
+    limit = _parse_number(text)
     return 0 if limit >= UNLIMITED else limit

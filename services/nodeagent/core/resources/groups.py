@@ -21,6 +21,7 @@ from ..pods.qos import qos_class
 PODS: Final = "kubepods"
 BURSTABLE = "burstable"
 BEST_EFFORT = "besteffort"
+_QOS_PATHS: Final = {"Burstable": f"{PODS}/{BURSTABLE}", "BestEffort": f"{PODS}/{BEST_EFFORT}"}
 
 SHARES_MIN = 2
 SHARES_MAX = 1 << 18
@@ -29,7 +30,7 @@ QUOTA_MIN_US: Final = 1000
 """The minimum CFS quota that the kernel accepts."""
 PERIOD_US: Final = 100_000
 MILLI: Final = 1000
-_HUGE: Final = "hugepages-"
+_HUGE_PAGES_PREFIX: Final = "hugepages-"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,10 +76,8 @@ def resources_of(limits: Limits) -> list[str]:
 
 def pod_path(pod: Pod) -> str:
     """Return a pod's cgroup path relative to the node's root cgroup."""
-    qos_directories = {"Burstable": (BURSTABLE,), "BestEffort": (BEST_EFFORT,)}.get(
-        qos_class(pod), ()
-    )
-    return "/".join((PODS, *qos_directories, f"pod{pod.metadata.uid}"))
+    parent = _QOS_PATHS.get(qos_class(pod), PODS)  # a Guaranteed pod is directly below PODS
+    return f"{parent}/pod{pod.metadata.uid}"
 
 
 def pod_values(pod: Pod, pids: int = 0, period_us: int = PERIOD_US) -> Values:
@@ -121,5 +120,5 @@ def class_values(pods: Iterable[Pod]) -> Mapping[str, Values]:
 def _huge_page_limits(requests: Mapping[str, int]) -> Iterator[tuple[str, int]]:
     """Yield limits of huge pages under the kernel's names: `hugepages-2Mi` is `2MB`."""
     for name, amount in requests.items():
-        if name.startswith(_HUGE):
-            yield name.removeprefix(_HUGE).replace("i", "") + "B", amount
+        if name.startswith(_HUGE_PAGES_PREFIX):
+            yield name.removeprefix(_HUGE_PAGES_PREFIX).replace("i", "") + "B", amount

@@ -78,7 +78,7 @@ def observe(node: NodeStats) -> Mapping[str, Availability]:
 
 
 def evaluate(
-    before: Pressure,
+    previous: Pressure,
     thresholds: Iterable[Threshold],
     availability: Mapping[str, Availability],
     now_s: float,
@@ -92,20 +92,22 @@ def evaluate(
     # A threshold that was due stays met until its minimum reclaim is reached as well.
     met += [
         threshold
-        for threshold in before.due
+        for threshold in previous.due
         if threshold not in met and _is_met(threshold, availability, reclaim=True)
     ]
-    since = {threshold: before.met_since_s.get(threshold, now_s) for threshold in met}
+    met_since_s = {threshold: previous.met_since_s.get(threshold, now_s) for threshold in met}
     true_now = {condition_of(threshold): now_s for threshold in met}
-    last_true_s = {**before.last_true_s, **true_now}
-    due = [threshold for threshold in met if now_s - since[threshold] >= threshold.grace_s]
+    last_true_s = {**previous.last_true_s, **true_now}
+    due = [threshold for threshold in met if now_s - met_since_s[threshold] >= threshold.grace_s]
+    due_for_memory = [threshold for threshold in due if condition_of(threshold) == MEMORY]
+    due_for_others = [threshold for threshold in due if condition_of(threshold) != MEMORY]
     recent = frozenset(
         name for name, last_s in last_true_s.items() if now_s - last_s < transition_s
     )
     return Pressure(
         conditions=recent | frozenset(true_now),
-        due=tuple(sorted(due, key=lambda threshold: condition_of(threshold) != MEMORY)),
-        met_since_s=since,
+        due=(*due_for_memory, *due_for_others),
+        met_since_s=met_since_s,
         last_true_s=last_true_s,
     )
 

@@ -103,10 +103,10 @@ def node_stats(
     stalls: Stalls | None = None,
 ) -> NodeStats:
     """Build the node's part of the Summary."""
-    kib = node.meminfo
+    meminfo = node.meminfo
     psi = stalls or {}
-    swap_free_bytes = kib.get("SwapFree", 0) * KIB
-    swap_used_bytes = kib.get("SwapTotal", 0) * KIB - swap_free_bytes
+    swap_free_bytes = meminfo.get("SwapFree", 0) * KIB
+    swap_used_bytes = meminfo.get("SwapTotal", 0) * KIB - swap_free_bytes
     images = _fs_stats(node.image_disk or node.disk, now, image_bytes)
     return NodeStats(
         node_name=node.name,
@@ -132,21 +132,21 @@ def node_stats(
 
 def _node_memory(node: Node, now: datetime) -> MemoryStats:
     """Return the machine's memory usage, or that of the pods if the node has a --node-memory."""
-    kib = node.meminfo
-    size = kib["MemTotal"]
-    free = kib.get("MemFree", 0)
-    available = kib.get("MemAvailable", free)
+    meminfo = node.meminfo
+    total_kib = meminfo["MemTotal"]
+    free_kib = meminfo.get("MemFree", 0)
+    available_kib = meminfo.get("MemAvailable", free_kib)
     if node.size_bytes and node.pods is not None:
         # Several nodes can share a machine, and their sizes may add up to more than its memory. So
         # the limit is at most what the pods use already plus what the machine has left.
-        limit_bytes = min(node.size_bytes, node.pods.working_set_bytes + available * KIB)
+        limit_bytes = min(node.size_bytes, node.pods.working_set_bytes + available_kib * KIB)
         return _memory_stats(node.pods, now, limit_bytes)
     return MemoryStats(
         time=now,
-        available_bytes=available * KIB,
-        usage_bytes=(size - free) * KIB,
-        working_set_bytes=(size - available) * KIB,
-        rss_bytes=kib.get("AnonPages", 0) * KIB,
+        available_bytes=available_kib * KIB,
+        usage_bytes=(total_kib - free_kib) * KIB,
+        working_set_bytes=(total_kib - available_kib) * KIB,
+        rss_bytes=meminfo.get("AnonPages", 0) * KIB,
     )
 
 
@@ -155,21 +155,17 @@ def pod_stats(pod: Pod, measurements: PodMeasurements, disk: Disk, now: datetime
     meta = pod.metadata
     usage = measurements.usage or total(container.usage for container in measurements.containers)
     ephemeral = _ephemeral_usage(measurements)
+    nanocores = sum(container.nanocores for container in measurements.containers)
+    cpu = _cpu_stats(usage, nanocores, now)
+    memory = _memory_stats(usage, now)
     return PodStats(
         pod_ref=PodReference(name=meta.name, namespace=meta.namespace, uid=meta.uid),
         start_time=pod.status.start_time or now,
         containers=tuple(
             _container_stats(container, disk, now) for container in measurements.containers
         ),
-        cpu=msgspec.structs.replace(
-            _cpu_stats(
-                usage, sum(container.nanocores for container in measurements.containers), now
-            ),
-            psi=measurements.stalls.get("cpu"),
-        ),
-        memory=msgspec.structs.replace(
-            _memory_stats(usage, now), psi=measurements.stalls.get("memory")
-        ),
+        cpu=msgspec.structs.replace(cpu, psi=measurements.stalls.get("cpu")),
+        memory=msgspec.structs.replace(memory, psi=measurements.stalls.get("memory")),
         io=_io_stats(measurements.stalls, now),
         network=measurements.network,
         volumes=tuple(
@@ -210,9 +206,7 @@ def _container_stats(measurements: Container, disk: Disk, now: datetime) -> Cont
 
 
 def _all_pods(node: Node, now: datetime) -> tuple[ContainerStats, ...]:
-    """Return the system container that stands for all pods together; () if they are not
-    measured.
-    """
+    """Return the system container that stands for all pods together, if they are measured."""
     if node.pods is None:
         return ()
     memory = _memory_stats(node.pods, now, node.pods_memory_bytes)

@@ -38,9 +38,9 @@ DEFAULT_HARD: Final[Mapping[str, str]] = {
     IMAGE_DISK: "15%",
     IMAGE_INODES: "5%",
 }
-_OFF: Final = ("0%", "100%")
+_DISABLING_VALUES: Final = ("0%", "100%")
 """The values that disable a threshold."""
-_NANOS: Final = 1e9
+_NANOS_PER_S: Final = 1e9
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,21 +93,18 @@ def thresholds(
     }
     parsed = []
     for signal, text in hard.items():
-        if text not in _OFF:
+        if text not in _DISABLING_VALUES:
             minimum = _parse_positive("evictionHard", signal, text)
-            parsed.append(
-                Threshold(signal, minimum, reclaim=minimum_reclaims.get(signal, Amount()))
-            )
+            reclaim = minimum_reclaims.get(signal, Amount())
+            parsed.append(Threshold(signal, minimum, reclaim=reclaim))
     for signal, text in soft.items():
         if signal not in grace_periods:
             raise ValueError(f"evictionSoftGracePeriod.{signal}: required for a soft threshold")
-        if text not in _OFF:
+        if text not in _DISABLING_VALUES:
             minimum = _parse_positive("evictionSoft", signal, text)
-            parsed.append(
-                Threshold(
-                    signal, minimum, grace_periods[signal], minimum_reclaims.get(signal, Amount())
-                )
-            )
+            reclaim = minimum_reclaims.get(signal, Amount())
+            grace_s = grace_periods[signal]
+            parsed.append(Threshold(signal, minimum, grace_s=grace_s, reclaim=reclaim))
     allocatable = [
         Threshold(PODS_MEMORY, threshold.minimum, reclaim=threshold.reclaim)
         for threshold in parsed
@@ -118,13 +115,13 @@ def thresholds(
 
 def _parse_grace_periods(periods: Mapping[str, str]) -> Iterator[tuple[str, float]]:
     for signal, text in periods.items():
-        field = _field_path("evictionSoftGracePeriod", signal)
+        path = _checked_field_path("evictionSoftGracePeriod", signal)
         try:
-            seconds = durations.parse(text) / _NANOS
+            seconds = durations.parse(text) / _NANOS_PER_S
         except ValueError as error:
-            raise ValueError(f"{field}: {error}") from error
+            raise ValueError(f"{path}: {error}") from error
         if seconds < 0:
-            raise ValueError(f"{field}: must be a positive value, got {text}")
+            raise ValueError(f"{path}: must be a positive value, got {text}")
         yield signal, seconds
 
 
@@ -136,7 +133,7 @@ def _parse_positive(field: str, signal: str, text: str) -> Amount:
 
 
 def _parse_amount(field: str, signal: str, text: str) -> Amount:
-    path = _field_path(field, signal)
+    path = _checked_field_path(field, signal)
     try:
         if text.endswith("%"):
             amount = Amount(share=float(text.removesuffix("%")) / 100)
@@ -149,7 +146,7 @@ def _parse_amount(field: str, signal: str, text: str) -> Amount:
     return amount
 
 
-def _field_path(field: str, signal: str) -> str:
+def _checked_field_path(field: str, signal: str) -> str:
     """Return a setting's path for messages. Raises ValueError if the signal is unknown."""
     if signal not in SIGNALS:
         raise ValueError(f"{field}.{signal}: unsupported eviction signal")

@@ -12,19 +12,19 @@ BLOCK_BITS: Final = 8
 PODS_MAX: Final = (1 << BLOCK_BITS) - 3
 """Maximum pods per node: the block size minus the network, broadcast and node addresses."""
 NODES_MAX: Final = NETWORK.num_addresses >> BLOCK_BITS
-_POD_OFFSETS: Final = ((1 << PODS_MAX) - 1) << 2
+_POD_OFFSET_BITS: Final = ((1 << PODS_MAX) - 1) << 2
 """A bit for each offset that a pod can have; 0 is the network's address, and 1 is the node's."""
 
 
 class Block:
     """The pod CIDR of one node, and its allocated addresses."""
 
-    __slots__ = ("_last_offset", "_network_address", "_used", "number")
+    __slots__ = ("_last_offset", "_network_address", "_used_bits", "number")
 
     def __init__(self, number: int) -> None:
         self.number = number
         self._network_address = int(NETWORK.network_address) + (number << BLOCK_BITS)
-        self._used = 0  # bit N is set while the address at offset N is allocated
+        self._used_bits = 0  # bit N is set while the address at offset N is allocated
         self._last_offset = 1  # the offset allocated most recently; at first, the node's own
 
     @property
@@ -41,7 +41,7 @@ class Block:
 
     def take(self) -> int:
         """Allocate the next free address and return its offset. Raises LookupError."""
-        free = _POD_OFFSETS & ~self._used
+        free = _POD_OFFSET_BITS & ~self._used_bits
         if not free:
             raise LookupError(f"no address is left in {self.cidr}")
         start = self._last_offset + 1
@@ -49,7 +49,7 @@ class Block:
         candidates = free_after_last or free  # wraps around at the end of the block
         lowest_bit = candidates & -candidates
         self._last_offset = lowest_bit.bit_length() - 1
-        self._used |= 1 << self._last_offset
+        self._used_bits |= 1 << self._last_offset
         return self._last_offset
 
     def reserve(self, address: str) -> int | None:
@@ -59,12 +59,12 @@ class Block:
         offset = int(IPv4Address(address)) - self._network_address
         if not 1 < offset <= PODS_MAX + 1:
             return None
-        self._used |= 1 << offset
+        self._used_bits |= 1 << offset
         return offset
 
     def release(self, offset: int) -> None:
         """Free an address."""
-        self._used &= ~(1 << offset)
+        self._used_bits &= ~(1 << offset)
 
 
 class Blocks:
@@ -73,7 +73,7 @@ class Blocks:
     def __init__(self) -> None:
         self._by_node: dict[str, Block] = {}
         self._taken: set[int] = set()
-        self._next = 0
+        self._next_number = 0
 
     def __contains__(self, node: str) -> bool:
         return node in self._by_node
@@ -91,7 +91,8 @@ class Blocks:
         if number is None or number in self._taken:
             number = self._next_free_number()
         self._taken.add(number)
-        block = self._by_node[node] = Block(number)
+        block = Block(number)
+        self._by_node[node] = block
         return block
 
     def release(self, node: str) -> None:
@@ -102,9 +103,9 @@ class Blocks:
     def _next_free_number(self) -> int:
         if len(self._taken) >= NODES_MAX:
             raise LookupError(f"no pod CIDR is left for another node in {NETWORK}")
-        while self._next in self._taken:
-            self._next = (self._next + 1) % NODES_MAX
-        return self._next
+        while self._next_number in self._taken:
+            self._next_number = (self._next_number + 1) % NODES_MAX
+        return self._next_number
 
 
 def _number_of(cidr: str) -> int | None:

@@ -41,7 +41,8 @@ class Span(tuple[float, float]):
 
     @property
     def is_range(self) -> bool:
-        return self[0] != self[1]
+        low, high = self
+        return low != high
 
     def of(self, pod: Pod) -> float:
         """Return the pod's value, derived from its UID."""
@@ -104,7 +105,7 @@ class Rule(PodBehaviour, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
     def __post_init__(self) -> None:
         try:
-            _selector(self.selector)
+            _parse_selector(self.selector)
         except BadRequest as error:
             raise ValueError(f"selector: {error.message}") from error
         if self.load and self.load.is_range:
@@ -127,7 +128,7 @@ class Rule(PodBehaviour, frozen=True, kw_only=True, forbid_unknown_fields=True):
             self.namespace in ("", meta.namespace)
             and self.name in ("", meta.name)
             and self.uid in ("", meta.uid)
-            and _selector(self.selector).matches(meta.labels)
+            and _parse_selector(self.selector).matches(meta.labels)
         )
 
 
@@ -168,17 +169,17 @@ def behaviour_of(pod: Pod, rules: Sequence[Rule], lasts_s: float | None = None) 
 
     `lasts_s` is the default run time of its regular containers.
     """
-    index, rule = _first_pod_rule(pod, rules)
+    index, pod_rule = _first_pod_rule(pod, rules)
     annotations = pod.metadata.annotations
     overrides = tuple(
         sorted((key, annotations[key]) for key in annotations if key.startswith(PREFIX))
     )
     try:
-        merged = _with_annotations(rule, overrides)
+        merged = _with_annotations(pod_rule, overrides)
     except ValueError as error:
         return Behaviour(fails=(INVALID, str(error)))
     # A pod with its own `cpu` annotation takes no share of the rule's load.
-    load_rule_index = index if rule.load and f"{PREFIX}cpu" not in annotations else None
+    load_rule_index = index if pod_rule.load and f"{PREFIX}cpu" not in annotations else None
     behaviour = _resolve(merged, pod, lasts_s, load_rule_index)
     container_rules = [rule for rule in rules if rule.container and rule.matches(pod)]
     if not container_rules:
@@ -192,12 +193,12 @@ def behaviour_of(pod: Pod, rules: Sequence[Rule], lasts_s: float | None = None) 
     return replace(behaviour, containers=containers)
 
 
-def _first_pod_rule(pod: Pod, rules: Sequence[Rule]) -> tuple[int, Rule]:
+def _first_pod_rule(pod: Pod, rules: Sequence[Rule]) -> tuple[int | None, Rule]:
     """Return the first rule for the whole pod, with its index; or else the default rule."""
     for index, rule in enumerate(rules):
         if not rule.container and rule.matches(pod):
             return index, rule
-    return -1, _DEFAULT_RULE
+    return None, _DEFAULT_RULE
 
 
 def _resolve(
@@ -240,15 +241,15 @@ def format_error(error: msgspec.ValidationError) -> str:
 
 
 @memoized
-def _selector(text: str) -> labels.Selector:
+def _parse_selector(text: str) -> labels.Selector:
     return labels.parse(text)
 
 
 @memoized
-def _with_annotations(rule: Rule, annotations: tuple[tuple[str, str], ...]) -> PodBehaviour:
+def _with_annotations(pod_rule: Rule, annotations: tuple[tuple[str, str], ...]) -> PodBehaviour:
     """Return a rule with the annotations applied. Raises ValueError."""
     if not annotations:
-        return rule
+        return pod_rule
     values: Mapping[str, str] = {key.removeprefix(PREFIX): value for key, value in annotations}
     if unknown := values.keys() - set(PodBehaviour.__struct_fields__):
         raise ValueError(f"annotation {PREFIX}{min(unknown)}: there is no such setting")
@@ -256,21 +257,21 @@ def _with_annotations(rule: Rule, annotations: tuple[tuple[str, str], ...]) -> P
         parsed = msgspec.convert(values, PodBehaviour, strict=False, dec_hook=convert)
     except msgspec.ValidationError as error:
         raise ValueError(f"annotation {PREFIX}{format_error(error)}") from error
-    return msgspec.structs.replace(rule, **{name: getattr(parsed, name) for name in values})
+    return msgspec.structs.replace(pod_rule, **{name: getattr(parsed, name) for name in values})
 
 
-def _seconds(text: str) -> float:
+def _parse_seconds(text: str) -> float:
     return durations.parse(text) / _NANOS_PER_SECOND
 
 
-def _amount(text: str) -> float:
+def _parse_amount(text: str) -> float:
     return float(quantity.parse(text))
 
 
 _PARSERS: Final[Mapping[type, Callable[[str], float]]] = {
-    Seconds: _seconds,
-    Delay: _seconds,
-    Cores: _amount,
-    Bytes: _amount,
+    Seconds: _parse_seconds,
+    Delay: _parse_seconds,
+    Cores: _parse_amount,
+    Bytes: _parse_amount,
 }
 _DEFAULT_RULE: Final = Rule()

@@ -44,7 +44,7 @@ from .observed import observed_of, started_run
 
 TERMINATED: Final = 143
 """The exit code after SIGTERM."""
-_READY: Final = ("Ready", "ContainersReady")
+_READY_CONDITIONS: Final = ("Ready", "ContainersReady")
 """Conditions that other components also write."""
 _NEVER: Final = datetime.max.replace(tzinfo=UTC)
 
@@ -96,7 +96,11 @@ def is_steady(pod: Pod, behaviour: Behaviour) -> bool:
         and pod_status.phase == "Running"
         and pod_status.observed_generation == meta.generation
         and all(entry.state.running and entry.ready for entry in pod_status.container_statuses)
-        and all(entry.status == "True" for entry in pod_status.conditions if entry.type in _READY)
+        and all(
+            entry.status == "True"
+            for entry in pod_status.conditions
+            if entry.type in _READY_CONDITIONS
+        )
     )
 
 
@@ -112,22 +116,28 @@ def advance(pod: Pod, behaviour: Behaviour, ips: PodIps, now: datetime) -> PodSt
             for run in observed.running()
         }
         inputs = Inputs(
-            pod, observed, health, _backoffs(observed), now, failures, awaits_volumes=awaits_volumes
+            pod=pod,
+            observed=observed,
+            health=health,
+            backoffs=_backoffs(observed),
+            now=now,
+            failures=failures,
+            awaits_volumes=awaits_volumes,
         )
         plan = decide(inputs)
-        due = _due_at(pod, plan, behaviour, now)
-        if due > now or not _steps(plan):
+        due_at = _due_at(pod, plan, behaviour, now)
+        if due_at > now or not _steps_to_simulate(plan):
             break
-        for step in _steps(plan):
+        for step in _steps_to_simulate(plan):
             observed = _apply_step(pod, observed, step, ips, now)
     return PodState(
         status=status(Report(inputs, plan, ips.node_ip, resize(pod, observed))),
         is_removed=plan.finished,
-        changes_at=next_change(inputs, behaviour, due, plan.recheck_at),
+        changes_at=next_change(inputs, behaviour, due_at, plan.recheck_at),
     )
 
 
-def _steps(plan: Plan) -> list[Step]:
+def _steps_to_simulate(plan: Plan) -> list[Step]:
     """Return the plan's steps without ReleaseNetwork: the caller of `advance` frees pod IPs."""
     return [step for step in plan.steps if not isinstance(step, ReleaseNetwork)]
 
@@ -162,8 +172,8 @@ def _apply_step(pod: Pod, observed: Observed, step: Step, ips: PodIps, now: date
             return replace(observed, sandbox=None)
         case StartContainer(name, attempt):
             container = next(spec for spec in all_containers(pod) if spec.name == name)
-            id = f"simulated://{pod.metadata.uid}/{name}/{attempt}"
-            run = started_run(name, container.image, id, attempt, now)
+            run_id = f"simulated://{pod.metadata.uid}/{name}/{attempt}"
+            run = started_run(name, container.image, run_id, attempt, now)
             return _with_run(observed, replace(run, limits=limits_of(pod, container)))
         case StopContainer(name):
             run = observed.runs[name][-1]
@@ -186,16 +196,16 @@ def exits(
     pod: Pod, observed: Observed, behaviour: Behaviour
 ) -> Iterator[tuple[ContainerRun, datetime, int]]:
     """Yield (run, exit time, exit code) for the running containers that exit on their own."""
-    inits = {init.name for init in pod.spec.init_containers if not is_sidecar(init)}
-    mains = {container.name for container in pod.spec.containers}
+    init_names = {init.name for init in pod.spec.init_containers if not is_sidecar(init)}
+    main_names = {container.name for container in pod.spec.containers}
     for run in observed.running():
         # `of` returns the container's own rule, or else the pod's `behaviour` itself.
-        own = behaviour.of(run.name, run.attempt)
-        has_own_rule = own is not behaviour
-        if not has_own_rule and run.name in inits:  # by default it succeeds at once
+        of_container = behaviour.of(run.name, run.attempt)
+        has_own_rule = of_container is not behaviour
+        if not has_own_rule and run.name in init_names:  # by default it succeeds at once
             yield run, run.started_at, 0
-        elif (has_own_rule or run.name in mains) and own.lasts_s is not None:
-            yield run, _after(run.started_at, own.lasts_s), own.exit_code
+        elif (has_own_rule or run.name in main_names) and of_container.lasts_s is not None:
+            yield run, _after(run.started_at, of_container.lasts_s), of_container.exit_code
 
 
 def starts_at(pod: Pod, behaviour: Behaviour, now: datetime) -> datetime:
@@ -228,8 +238,10 @@ def _as_exited(run: ContainerRun, finished_at: datetime, exit_code: int) -> Cont
 
 def _with_run(observed: Observed, run: ContainerRun) -> Observed:
     """Add or replace a run, keeping the last two."""
-    before = [other for other in observed.runs.get(run.name, ()) if other.attempt != run.attempt]
-    return replace(observed, runs={**observed.runs, run.name: (*before[-1:], run)})
+    other_runs = [
+        other for other in observed.runs.get(run.name, ()) if other.attempt != run.attempt
+    ]
+    return replace(observed, runs={**observed.runs, run.name: (*other_runs[-1:], run)})
 
 
 def failures_of(pod: Pod, behaviour: Behaviour) -> dict[str, Failure]:
@@ -247,10 +259,12 @@ def has_mount_failure(failures: dict[str, Failure]) -> bool:
 
 def _backoffs(observed: Observed) -> dict[str, Backoff]:
     """Return each container's restart backoff, derived from its restart count."""
-    return {name: Backoff(_delay_s(runs[-1].attempt)) for name, runs in observed.runs.items()}
+    return {
+        name: Backoff(_backoff_delay_s(runs[-1].attempt)) for name, runs in observed.runs.items()
+    }
 
 
-def _delay_s(attempt: int) -> int:
+def _backoff_delay_s(attempt: int) -> int:
     """Return the back-off after a run: none after the first, then doubling up to the maximum."""
     if attempt == 0:
         return 0

@@ -77,8 +77,13 @@ def new_node(
     tree = autoscaled_node(group, index)
     tree["metadata"]["annotations"] = _annotations(addresses)
     tree["spec"] |= {"podCIDR": addresses.cidr, "podCIDRs": [addresses.cidr]}
-    node_status, node_conditions = _status(
-        Node(), name, group.full_capacity, addresses, now, release
+    node_status, node_conditions = _status_and_conditions(
+        Node(),
+        name=name,
+        capacity=group.full_capacity,
+        addresses=addresses,
+        now=now,
+        release=release,
     )
     return {**tree, "status": {**node_status, "conditions": node_conditions}}
 
@@ -128,15 +133,17 @@ def repair_patches(
 ) -> Iterator[tuple[str, Json]]:
     """Yield (subresource, patch) pairs that bring a Node to its desired state."""
     annotations = _annotations(addresses)
-    spec = {} if node.spec.pod_cidr else {"podCIDR": addresses.cidr, "podCIDRs": [addresses.cidr]}
+    spec_patch = (
+        {} if node.spec.pod_cidr else {"podCIDR": addresses.cidr, "podCIDRs": [addresses.cidr]}
+    )
     has_annotations = annotations.items() <= node.metadata.annotations.items()
-    if spec or not has_annotations:
-        yield "", {"metadata": {"annotations": annotations}, "spec": spec}
+    if spec_patch or not has_annotations:
+        yield "", {"metadata": {"annotations": annotations}, "spec": spec_patch}
     group = settings.group(node.metadata.labels.get(LABEL, ""))
     capacity = node.status.capacity or DEFAULT_CAPACITY
     if group:
         capacity = group.full_capacity
-    node_status, node_conditions = _status(
+    node_status, node_conditions = _status_and_conditions(
         node, node.metadata.name, capacity, addresses, now, release
     )
     # With `reported_at=now`, only a difference causes a write, never the passing of time.
@@ -148,7 +155,7 @@ def _annotations(addresses: NodeAddresses) -> dict[str, str]:
     return {node_agents.ADDRESS: addresses.agent, local_volumes.ROOT: VOLUMES}
 
 
-def _status(
+def _status_and_conditions(
     node: Node,
     name: str,
     capacity: Mapping[str, str],
@@ -157,9 +164,9 @@ def _status(
     release: Release,
 ) -> tuple[Json, list[Json]]:
     """Return a node's desired status, and separately its conditions."""
-    id = str(uuid5(_UUID_NAMESPACE, name))
+    machine_id = str(uuid5(_UUID_NAMESPACE, name))
     node_status = report.status(
-        replace(_MACHINE, machine_id=id, system_uuid=id, boot_id=id),
+        replace(_MACHINE, machine_id=machine_id, system_uuid=machine_id, boot_id=machine_id),
         # All capacity is allocatable. Extended resources that the Node already has are kept.
         report.with_extended(NodeCapacity(capacity, capacity), node),
         node_name=name,

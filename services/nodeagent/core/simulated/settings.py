@@ -39,8 +39,8 @@ class Group(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """The nodes' taints, in the form `key=value:effect`."""
 
     def __post_init__(self) -> None:
-        if faults := names.dns1123_subdomain(self.name):
-            raise ValueError(f"name: Invalid value: {self.name!r}: {'; '.join(faults)}")
+        if name_errors := names.dns1123_subdomain(self.name):
+            raise ValueError(f"name: Invalid value: {self.name!r}: {'; '.join(name_errors)}")
         if self.count is not None and not 0 <= self.count <= NODES_MAX:
             raise ValueError(f"count: Invalid value: {self.count}: must be 0 to {NODES_MAX}")
         if self.max is None and self.min:

@@ -22,7 +22,7 @@ from .written import written_volume
 HUGE_PAGES = "hugepages-"
 MEMORY = "Memory"
 _HUGE_PAGES_MEDIUM = re.compile(r"^HugePages(?:-(?P<size>.+))?$")
-_MIGRATED = {
+_CSI_DRIVER_BY_IN_TREE_TYPE = {
     "aws_elastic_block_store": "ebs.csi.aws.com",
     "azure_disk": "disk.csi.azure.com",
     "azure_file": "file.csi.azure.com",
@@ -58,7 +58,7 @@ def contents(
     """
     for volume in used_volumes(pod):
         try:
-            yield _content(pod, volume, references, (host_ip, pod_ip))
+            yield _resolve_volume(pod, volume, references, (host_ip, pod_ip))
         except ConfigError as error:
             sources = (volume.config_map, volume.secret, volume.downward_api, volume.projected)
             if is_mounted and any(source is not None for source in sources):
@@ -69,7 +69,9 @@ def contents(
                 raise setup_error(volume.name, error) from error
 
 
-def _content(pod: Pod, volume: Volume, references: References, ips: tuple[str, str]) -> Content:
+def _resolve_volume(
+    pod: Pod, volume: Volume, references: References, ips: tuple[str, str]
+) -> Content:
     """Resolve one volume. `ips` are the host's and the pod's. Raises ConfigError."""
     name = volume.name
     if volume.empty_dir is not None:
@@ -163,12 +165,12 @@ def _unsupported_error(volume: Volume) -> ConfigError:
     """Return the error for an unsupported volume type."""
     if volume.git_repo is not None:
         return ConfigError("git-repo volume plugin has been disabled")
-    for kind, driver in _MIGRATED.items():
-        if getattr(volume, kind) is not None:
+    for attribute, driver in _CSI_DRIVER_BY_IN_TREE_TYPE.items():
+        if getattr(volume, attribute) is not None:
             message = f"driver name {driver} not found in the list of registered CSI drivers"
             return ConfigError(f"{message}; use a PVC with that driver")
-    for kind, api_name in _UNSUPPORTED.items():
-        if getattr(volume, kind) is not None:
+    for attribute, api_name in _UNSUPPORTED.items():
+        if getattr(volume, attribute) is not None:
             return ConfigError(f"this node does not support volumes of type {api_name}")
     prefix = f'failed to get Plugin from volumeSpec for volume "{volume.name}" err='
     return unmounted_error(volume, f"{prefix}no volume plugin matched")

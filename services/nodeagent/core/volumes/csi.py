@@ -1,7 +1,6 @@
 """How a CSIDriver object affects the driver's volumes. Pure.
 
-`driver` is None if the driver has no CSIDriver object. `volume.volume` is the name of the PV, so
-it is empty for an inline ephemeral volume.
+`driver` is None if the driver has no CSIDriver object.
 
 Source: Kubernetes pkg/volume/csi (csi_mounter.go, csi_util.go).
 """
@@ -32,17 +31,17 @@ def context(pod: Pod, volume: Csi, driver: CSIDriver | None) -> dict[str, str]:
         "pod.namespace": meta.namespace,
         "pod.uid": meta.uid,
         "serviceAccount.name": pod.spec.service_account_name,
-        "ephemeral": "false" if volume.volume else "true",
+        "ephemeral": "true" if volume.is_inline else "false",
     }
     return dict(volume.attributes) | {f"{_PREFIX}{key}": value for key, value in pod_info.items()}
 
 
 def lifecycle_mode_error(volume: Csi, driver: CSIDriver | None) -> str:
     """Return an error if the driver does not support the volume's lifecycle mode, else ""."""
-    mode = "Persistent" if volume.volume else "Ephemeral"
+    mode = "Ephemeral" if volume.is_inline else "Persistent"
     message = f'volume mode "{mode}" not supported by driver {volume.driver}'
     if driver is None:
-        return "" if volume.volume else f"{message} (no CSIDriver object)"
+        return f"{message} (no CSIDriver object)" if volume.is_inline else ""
     modes = driver.spec.volume_lifecycle_modes or ("Persistent",)
     return "" if mode in modes else f"{message} (only supports {list(modes)})"
 
@@ -58,15 +57,16 @@ def applies_fs_group(volume: Csi, driver: CSIDriver | None) -> bool:
     if volume.read_only or volume.is_device or policy == "None":
         return False
     modes = {volume.access_mode, *volume.other_access_modes}
-    is_inline = not volume.volume
-    has_single_writer = is_inline or "ReadWriteOnce" in modes or "ReadWriteOncePod" in modes
+    has_single_writer = volume.is_inline or "ReadWriteOnce" in modes or "ReadWriteOncePod" in modes
     has_fs_type = bool(volume.type)
     return policy == "File" or (has_fs_type and has_single_writer)
 
 
 def requires_attach(volume: Csi, driver: CSIDriver | None) -> bool:
     """Return whether the volume must be attached to the node before it is mounted."""
-    return bool(volume.volume) and (driver is None or driver.spec.attach_required is not False)
+    if volume.is_inline:
+        return False
+    return driver is None or driver.spec.attach_required is not False
 
 
 def update_period_s(driver: CSIDriver | None) -> int:

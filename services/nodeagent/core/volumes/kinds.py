@@ -122,6 +122,11 @@ class Csi:
     grown_to: str = ""
     """The new size, while node expansion is pending."""
 
+    @property
+    def is_inline(self) -> bool:
+        """Whether this is an inline ephemeral volume, which has no PV."""
+        return not self.volume
+
 
 Content = Written | Empty | Host | Local | Remote | Image | Csi
 """A volume of any kind. Its `name` is the one in the pod's spec."""

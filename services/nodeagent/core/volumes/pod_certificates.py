@@ -58,9 +58,7 @@ class State:
 
     @property
     def content(self) -> Credentials | str:
-        """The private key and certificate chain to project, or a message that says why there are
-        none.
-        """
+        """The private key and certificate chain to project, or why there are none."""
         if self.issued:
             return self.issued.credentials
         return self.refusal or CERTIFICATE_NOT_ISSUED

@@ -20,11 +20,11 @@ from .kinds import Csi, Host, Local, Remote
 
 def resolve_pvc(pod: Pod, volume: Volume, references: References) -> Host | Local | Remote | Csi:
     """Resolve a PVC to its volume. Raises NotMounted while that is not possible."""
-    name = volumes.claim_name(pod, volume)
-    prefix = f"error processing PVC {pod.metadata.namespace}/{name}"
-    pvc = references.claims.get(name)
+    pvc_name = volumes.claim_name(pod, volume)
+    prefix = f"error processing PVC {pod.metadata.namespace}/{pvc_name}"
+    pvc = references.claims.get(pvc_name)
     if pvc is None:
-        text = f'failed to fetch PVC from API server: persistentvolumeclaims "{name}" not found'
+        text = f'failed to fetch PVC from API server: persistentvolumeclaims "{pvc_name}" not found'
         raise unmounted_error(volume, f"{prefix}: {text}")
     if reason := _pvc_error(pod, volume, pvc):
         raise unmounted_error(volume, f"{prefix}: {reason}")
@@ -35,30 +35,30 @@ def resolve_pvc(pod: Pod, volume: Volume, references: References) -> Host | Loca
     if reason := next(_volume_mode_errors(pod, volume, pv), ""):
         raise unmounted_error(volume, reason)
     source = volume.persistent_volume_claim
-    mounted = _resolve_pv(pod, volume, pv, read_only=source is not None and source.read_only)
-    if isinstance(mounted, Csi):
-        return replace(mounted, claim=name, grown_to=_pending_size(pvc, pv))
-    return mounted
+    resolved = _resolve_pv(pod, volume, pv, read_only=source is not None and source.read_only)
+    if isinstance(resolved, Csi):
+        return replace(resolved, claim=pvc_name, grown_to=_pending_size(pvc, pv))
+    return resolved
 
 
-def _pending_size(claim: PersistentVolumeClaim, pv: PersistentVolume) -> str:
+def _pending_size(pvc: PersistentVolumeClaim, pv: PersistentVolume) -> str:
     """Return the PV's new size if a file system resize is pending, otherwise ""."""
-    progress = claim.status.allocated_resource_statuses.get("storage", "")
+    progress = pvc.status.allocated_resource_statuses.get("storage", "")
     if progress == "NodeResizeInfeasible":
         return ""
     is_pending = progress.startswith("NodeResize")
     has_condition = any(
-        condition.type == "FileSystemResizePending" for condition in claim.status.conditions
+        condition.type == "FileSystemResizePending" for condition in pvc.status.conditions
     )
     return pv.spec.capacity.get("storage", "") if is_pending or has_condition else ""
 
 
-def _pvc_error(pod: Pod, volume: Volume, claim: PersistentVolumeClaim) -> str:
+def _pvc_error(pod: Pod, volume: Volume, pvc: PersistentVolumeClaim) -> str:
     """Return why the pod cannot use a PVC; empty if it can."""
-    meta = claim.metadata
+    meta = pvc.metadata
     if meta.deletion_timestamp is not None and well_known.PVC_FINALIZER not in meta.finalizers:
         return "PVC is being deleted"
-    if claim.status.phase != "Bound":
+    if pvc.status.phase != "Bound":
         return "PVC is not bound"
     owners = [owner.uid for owner in meta.owner_references if owner.controller]
     if volume.ephemeral is not None and owners != [pod.metadata.uid]:
@@ -85,9 +85,8 @@ def _resolve_pv(
 ) -> Host | Local | Remote | Csi:
     pv_name = pv.metadata.name
     spec = pv.spec
-    # A label may name the node that holds the PV's directory. A PV without it passes this check.
-    node = pv.metadata.labels.get(local_volumes.NODE, pod.spec.node_name)
-    if node != pod.spec.node_name:
+    node = pv.metadata.labels.get(local_volumes.NODE)  # the node that holds the PV's directory
+    if node is not None and node != pod.spec.node_name:
         text = f'MountVolume.NodeAffinity check failed for volume "{pv_name}"'
         raise NotMounted(f"{text} : it is on {node}")
     if (path := spec.host_path) is not None:
@@ -111,7 +110,14 @@ def _resolve_pv(
     if (nfs := spec.nfs) is not None:
         source = f"{nfs.server}:{nfs.path}"
         read_only = read_only or nfs.read_only
-        return Remote(volume.name, "nfs", source, spec.mount_options, read_only, pv_name)
+        return Remote(
+            name=volume.name,
+            type="nfs",
+            source=source,
+            options=spec.mount_options,
+            read_only=read_only,
+            volume=pv_name,
+        )
     if spec.csi is not None:
         return _resolve_csi(volume, pv, read_only=read_only)
     raise setup_error(pv_name, "no volume plugin matched")
@@ -142,9 +148,9 @@ def _resolve_csi(volume: Volume, pv: PersistentVolume, *, read_only: bool) -> Cs
     )
 
 
-def setup_error(volume: str, reason: object) -> NotMounted:
+def setup_error(volume_name: str, reason: object) -> NotMounted:
     """Return the error of a volume that cannot be mounted."""
-    return NotMounted(f'MountVolume.SetUp failed for volume "{volume}" : {reason}')
+    return NotMounted(f'MountVolume.SetUp failed for volume "{volume_name}" : {reason}')
 
 
 def unmounted_error(volume: Volume, reason: str) -> NotMounted:

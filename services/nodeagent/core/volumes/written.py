@@ -45,11 +45,12 @@ def written_volume(
 ) -> Written | None:
     """Return the files of a volume; None if the agent does not write this volume type."""
     name = volume.name
-    if (config := volume.config_map) is not None:
-        mode = _or_default(config.default_mode, DEFAULT_MODE)
-        optional = bool(config.optional)
+    if (config_map := volume.config_map) is not None:
+        mode = _or_default(config_map.default_mode, DEFAULT_MODE)
+        optional = bool(config_map.optional)
         return Written(
-            name, tuple(_config_map_files(references, config.name, config.items, mode, optional))
+            name,
+            tuple(_config_map_files(references, config_map.name, config_map.items, mode, optional)),
         )
     if (secret := volume.secret) is not None:
         mode = _or_default(secret.default_mode, DEFAULT_MODE)
@@ -117,25 +118,28 @@ def _projected_files(
     """Yield the files of one source. `source_id` is its volume's name and its index there."""
     user = fs_user(pod)  # the runAsUser that all containers share, or None
     # Credentials can be private only if the pod names the user or group that must read them.
-    private_mode = mode if user is None and fs_group(pod) is None else PRIVATE_MODE
-    if (config := source.config_map) is not None:
-        optional = bool(config.optional)
-        yield from _config_map_files(references, config.name, config.items, mode, optional)
+    has_known_reader = user is not None or fs_group(pod) is not None
+    credentials_mode = PRIVATE_MODE if has_known_reader else mode
+    if (config_map := source.config_map) is not None:
+        optional = bool(config_map.optional)
+        yield from _config_map_files(references, config_map.name, config_map.items, mode, optional)
     elif (secret := source.secret) is not None:
         yield from _secret_files(references, secret.name, secret.items, mode, bool(secret.optional))
     elif source.downward_api is not None:
         yield from _downward_api_files(pod, source.downward_api.items, references, mode, ips)
     elif (token := source.service_account_token) is not None:
         text = references.tokens[_token_key(token)]
-        yield File(relative_path(token.path), text.encode(), private_mode, user)
+        yield File(relative_path(token.path), text.encode(), credentials_mode, user)
     elif (bundle := source.cluster_trust_bundle) is not None:
         from .trust_bundles import trust_anchors
 
         content = trust_anchors(bundle, references.trust_bundles)
-        yield File(relative_path(bundle.path), content, private_mode, user)
+        yield File(relative_path(bundle.path), content, credentials_mode, user)
     elif (certificate := source.pod_certificate) is not None:
-        absent = f"no certificate for the pod: this cluster has no signer {certificate.signer_name}"
-        issued = references.certificates.get(source_id, absent)
+        no_signer_text = (
+            f"no certificate for the pod: this cluster has no signer {certificate.signer_name}"
+        )
+        issued = references.certificates.get(source_id, no_signer_text)
         if isinstance(issued, str):  # the reason why there is no certificate
             raise ConfigError(issued)
         for path, content in (
@@ -144,7 +148,7 @@ def _projected_files(
             (certificate.certificate_chain_path, issued.chain),
         ):
             if path:
-                yield File(relative_path(path), content, private_mode, user)
+                yield File(relative_path(path), content, credentials_mode, user)
 
 
 def _config_map_files(
@@ -168,11 +172,15 @@ def _secret_files(
 
 
 def _select_files(
-    data: dict[str, bytes], items: Sequence[KeyToPath], mode: int, optional: bool, missing: str
+    data: dict[str, bytes],
+    items: Sequence[KeyToPath],
+    mode: int,
+    optional: bool,
+    missing_key_text: str,
 ) -> Iterator[File]:
     """Yield a file for each of `items`, or for every key if there are no items.
 
-    Raises ConfigError, with the text `missing`, if a key is absent and not optional.
+    Raises ConfigError, with `missing_key_text`, if a key is absent and not optional.
     """
     if not items:
         yield from (File(key, value, mode) for key, value in sorted(data.items()))
@@ -180,7 +188,7 @@ def _select_files(
         if item.key in data:
             yield File(relative_path(item.path), data[item.key], _or_default(item.mode, mode))
         elif not optional:
-            raise ConfigError(f"{missing}: {item.key}")
+            raise ConfigError(f"{missing_key_text}: {item.key}")
 
 
 def _downward_api_files(
@@ -192,7 +200,8 @@ def _downward_api_files(
 ) -> Iterator[File]:
     for item in items:
         if (field_ref := item.field_ref) is not None:
-            text = field_value(pod, field_ref.field_path, *ips)
+            host_ip, pod_ip = ips
+            text = field_value(pod, field_ref.field_path, host_ip, pod_ip)
         elif (ref := item.resource_field_ref) is not None:
             text = resource_value(pod, container=None, ref=ref, allocatable=references.allocatable)
         else:

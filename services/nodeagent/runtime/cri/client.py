@@ -67,9 +67,7 @@ class CriClient:
         return (await self.stub.ListPodSandbox(request, timeout=CALL_TIMEOUT_S)).items
 
     async def containers(self, uid: str = "", name: str = "") -> Sequence[pb.Container]:
-        """Return this node's containers, running or not, optionally filtered by pod UID and
-        name.
-        """
+        """Return this node's containers, running or not; `uid` and `name` are optional filters."""
         selector = pb.ContainerFilter(label_selector=labels_of(self._config, uid))
         request = pb.ListContainersRequest(filter=selector)
         containers = (await self.stub.ListContainers(request, timeout=CALL_TIMEOUT_S)).containers

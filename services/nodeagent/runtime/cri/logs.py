@@ -77,15 +77,17 @@ class Logs:
                 continue
 
     async def _rotate_if_needed(self, run: pb.Container) -> None:
-        path = self._path(run.labels[POD], run.metadata.name, run.metadata.attempt)
+        uid = run.labels[POD]
+        name = run.metadata.name
+        attempt = run.metadata.attempt
+        path = self._path(uid, name, attempt)
         if path.exists() and path.stat().st_size > self._settings.container_log_max_size:
             rotate_files(path, self._settings.container_log_max_files)
             request = pb.ReopenContainerLogRequest(container_id=run.id)
             await self._client.stub.ReopenContainerLog(request, timeout=CALL_TIMEOUT_S)
             # The run's log may also have a hard link at the path that the kubelet would use. That
             # link leads to the rotated file, so point it at the new one.
-            run_key = run.labels[POD], run.metadata.name, run.metadata.attempt
-            for link in log_links.find(self.root.parent, *run_key):
+            for link in log_links.find(self.root.parent, uid, name, attempt):
                 log_links.renew(link, path)
 
     def create_dir(self, uid: str, path: str) -> None:

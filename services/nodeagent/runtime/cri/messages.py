@@ -61,7 +61,7 @@ def sandbox_config(
             cgroup_parent=pod.cgroup,
             sysctls=pod.sysctls,
             security_context=pb.LinuxSandboxSecurityContext(
-                namespace_options=_namespaces(pod),
+                namespace_options=_namespace_options(pod),
                 privileged=pod.privileged,
                 seccomp=Profile(profile_type=Profile.RuntimeDefault),
             ),
@@ -75,13 +75,12 @@ def container_config(
     config: ContainerConfig,
     mounts: Sequence[BoundMount],
     image: Image,
-    seccomp: str,
-    target: str,
+    seccomp_path: str,
+    target_id: str,
 ) -> pb.ContainerConfig:
     """Build a CRI ContainerConfig.
 
-    `seccomp` is the path of a Localhost profile; `target` is the ID of an ephemeral container's
-    target.
+    `seccomp_path` is set for a Localhost profile, and `target_id` for an ephemeral container.
     """
     labels = labels_of(node, pod.uid) | {IMAGE: config.image}
     if config.stop_signal:
@@ -110,7 +109,7 @@ def container_config(
         tty=config.tty,
         linux=pb.LinuxContainerConfig(
             resources=resources_of(config.limits, config.oom_score),
-            security_context=_security(pod, config, image, seccomp, target),
+            security_context=_security_context(pod, config, image, seccomp_path, target_id),
         ),
     )
 
@@ -181,8 +180,8 @@ def from_nanos(nanos: int) -> datetime:
     return EPOCH + timedelta(microseconds=nanos // NANOS_PER_MICRO)
 
 
-def _namespaces(pod: SandboxConfig, target: str = "") -> pb.NamespaceOption:
-    if target:
+def _namespace_options(pod: SandboxConfig, target_id: str = "") -> pb.NamespaceOption:
+    if target_id:
         pid_mode = pb.TARGET
     elif pod.host_pid:
         pid_mode = pb.NODE
@@ -194,24 +193,24 @@ def _namespaces(pod: SandboxConfig, target: str = "") -> pb.NamespaceOption:
         network=pb.NODE if pod.host_network else pb.POD,
         ipc=pb.NODE if pod.host_ipc else pb.POD,
         pid=pid_mode,
-        target_id=target,
+        target_id=target_id,
     )
 
 
-def _security(
-    pod: SandboxConfig, config: ContainerConfig, image: Image, seccomp: str, target: str
+def _security_context(
+    pod: SandboxConfig, config: ContainerConfig, image: Image, seccomp_path: str, target_id: str
 ) -> pb.LinuxContainerSecurityContext:
     security = config.security
     context = pb.LinuxContainerSecurityContext(
         capabilities=pb.Capability(add_capabilities=security.add, drop_capabilities=security.drop),
         privileged=security.privileged,
-        namespace_options=_namespaces(pod, target),
+        namespace_options=_namespace_options(pod, target_id),
         readonly_rootfs=security.read_only_root,
         supplemental_groups=config.groups,
         no_new_privs=security.no_new_privileges,
         masked_paths=MASKED_PATHS if security.masked_proc else (),
         readonly_paths=READ_ONLY_PATHS if security.masked_proc else (),
-        seccomp=_profile(security.seccomp, seccomp),
+        seccomp=_profile(security.seccomp, seccomp_path),
     )
     if config.strict_groups:
         context.supplemental_groups_policy = pb.Strict
@@ -224,7 +223,7 @@ def _security(
         context.run_as_group.value = config.group
     if security.apparmor:
         context.apparmor.CopyFrom(_profile(security.apparmor, security.apparmor))
-        context.apparmor_profile = _apparmor(security)
+        context.apparmor_profile = _legacy_apparmor_profile(security)
     return context
 
 
@@ -236,7 +235,7 @@ def _profile(profile: str, localhost_ref: str) -> pb.SecurityProfile:
     return Profile(profile_type=Profile.Localhost, localhost_ref=localhost_ref)
 
 
-def _apparmor(security: Security) -> str:
+def _legacy_apparmor_profile(security: Security) -> str:
     """Return the AppArmor profile in the form of CRI's older string field."""
     builtin: Mapping[str, str] = {UNCONFINED: "unconfined", RUNTIME_DEFAULT: "runtime/default"}
     return builtin.get(security.apparmor, f"localhost/{security.apparmor}")

@@ -2,7 +2,7 @@
 
 Labels record ownership, so a restarted agent finds its containers and agents can share a runtime.
 A *run* is one execution of a pod's container, which is a container of its own in CRI. Throughout,
-`uid` is a pod's UID, `name` is the name of a container in that pod, and `id` is a CRI ID.
+`uid` is a pod's UID, and `name` is the name of a container in that pod.
 `checked_call` turns a failed RPC into a StartError with the given reason.
 """
 
@@ -65,7 +65,7 @@ class CriRuntime(ContainerRuntime):
     name = "cri"
 
     def __init__(self, config: Config, clock: Clock, settings: Settings | None = None) -> None:
-        self._config = config
+        self._node_config = config
         self._client = CriClient(config)
         self._images = CriImages(self._client.channel)
         self._pulls = Pulls(config.docker_login, ignored_mirrors=config.registry_mirrors)
@@ -88,8 +88,8 @@ class CriRuntime(ContainerRuntime):
             Handler(handler.name, handler.features.recursive_read_only_mounts)
             for handler in handlers
         )
-        settings = orjson.loads(status.info.get("config", "{}"))
-        self._images.sandbox_image = settings.get("sandboxImage", "")
+        runtime_config = orjson.loads(status.info.get("config", "{}"))
+        self._images.sandbox_image = runtime_config.get("sandboxImage", "")
         self.folder = await self._images.folder()  # where images and writable layers are stored
         await self._sandboxes.start(status)
         self.uses_bridge = self._sandboxes.uses_bridge
@@ -97,7 +97,7 @@ class CriRuntime(ContainerRuntime):
 
     async def run_events(self) -> None:
         """Watch for container changes and rotate logs until cancelled."""
-        changes = Changes(self._config, self._client, self._on_change, self._set_fault)
+        changes = Changes(self._node_config, self._client, self._on_change, self._set_fault)
         async with TaskGroup() as tasks:
             tasks.create_task(changes.follow(), name="cri-changes")
             tasks.create_task(self._logs.rotate(), name="cri-logs")
@@ -149,14 +149,14 @@ class CriRuntime(ContainerRuntime):
             raise StartError("CreateContainerError", "the pod sandbox no longer exists")
         await self._remove_old_runs(uid, config)
         cri_config = container_config(
-            self._config,
+            self._node_config,
             pod,
             replace(config, oom_score=attainable_score(config.oom_score)),
             mounts=list(self._files.mounts(uid, config)),
             image=image,
-            seccomp=str(seccomp_path(self._config, config.security.seccomp) or ""),
+            seccomp_path=str(seccomp_path(self._node_config, config.security.seccomp) or ""),
             # An ephemeral container may join the PID namespace of a target container.
-            target=await self._client.running_id(uid, config.target) if config.target else "",
+            target_id=await self._client.running_id(uid, config.target) if config.target else "",
         )
         await in_thread(self._logs.create_dir, uid, cri_config.log_path)
         request = pb.CreateContainerRequest(
@@ -172,21 +172,21 @@ class CriRuntime(ContainerRuntime):
     ) -> None:
         stub = self._client.stub
         call = stub.CreateContainer(request, timeout=CALL_TIMEOUT_S)
-        id = (await checked_call("CreateContainerError", call)).container_id
+        container_id = (await checked_call("CreateContainerError", call)).container_id
         try:
-            start = pb.StartContainerRequest(container_id=id)
+            start_request = pb.StartContainerRequest(container_id=container_id)
             await checked_call(
-                "RunContainerError", stub.StartContainer(start, timeout=CALL_TIMEOUT_S)
+                "RunContainerError", stub.StartContainer(start_request, timeout=CALL_TIMEOUT_S)
             )
         except StartError:
-            status = pb.ContainerStatusRequest(container_id=id)
-            response = await stub.ContainerStatus(status, timeout=CALL_TIMEOUT_S)
+            status_request = pb.ContainerStatusRequest(container_id=container_id)
+            response = await stub.ContainerStatus(status_request, timeout=CALL_TIMEOUT_S)
             if response.status.state == pb.CONTAINER_CREATED:  # the runtime recorded no run
-                await self._remove(id)
+                await self._remove_container(container_id)
             raise
         if log_link:
             # `add` prepares the link's directory, and `renew` points the link at the log file.
-            log_links.add(log_link, id)
+            log_links.add(log_link, container_id)
             log_links.renew(
                 log_link, Path(request.sandbox_config.log_directory, request.config.log_path)
             )
@@ -197,14 +197,14 @@ class CriRuntime(ContainerRuntime):
             await self._client.containers(uid, config.name), key=lambda run: run.metadata.attempt
         )
         earlier_runs_kept = KEPT_RUNS - 1  # the new run is kept too
-        old = [run.id for run in containers[:-earlier_runs_kept]]
+        outdated_ids = [run.id for run in containers[:-earlier_runs_kept]]
         for run in containers:
-            if run.id in old or run.metadata.attempt == config.attempt:
-                await self._remove(run.id)
+            if run.id in outdated_ids or run.metadata.attempt == config.attempt:
+                await self._remove_container(run.id)
                 await in_thread(self._logs.forget, uid, config.name, run.metadata.attempt)
 
-    async def _remove(self, id: str) -> None:
-        request = pb.RemoveContainerRequest(container_id=id)
+    async def _remove_container(self, container_id: str) -> None:
+        request = pb.RemoveContainerRequest(container_id=container_id)
         await self._client.stub.RemoveContainer(request, timeout=CALL_TIMEOUT_S)
 
     async def pull(self, config: ContainerConfig, emit: EmitEvent) -> None:
@@ -214,23 +214,25 @@ class CriRuntime(ContainerRuntime):
         for container in await self._client.containers(uid, name):
             if container.state != pb.CONTAINER_RUNNING:
                 continue
-            wait_s = ceil(grace_s)
+            runtime_grace_s = ceil(grace_s)
             stop_signal = container.labels.get(STOP_SIGNAL)
-            if wait_s and stop_signal:
+            if runtime_grace_s and stop_signal:
                 # The runtime does not know the pod's stop signal. So the agent sends it and waits
                 # for the grace period, and the runtime only has to kill what is left.
                 with suppress(ProcessLookupError, TimeoutError):
                     pid = (await self._client.inspect_run(container.id)).pid
                     send_signal(pid, container.id, signal.Signals[stop_signal])
-                    wait_s = 0
+                    runtime_grace_s = 0
                     async with asyncio.timeout(grace_s):
                         await wait_until_gone(pid)
-            request = pb.StopContainerRequest(container_id=container.id, timeout=wait_s)
-            await self._client.stub.StopContainer(request, timeout=wait_s + CALL_TIMEOUT_S)
+            request = pb.StopContainerRequest(container_id=container.id, timeout=runtime_grace_s)
+            await self._client.stub.StopContainer(request, timeout=runtime_grace_s + CALL_TIMEOUT_S)
 
     async def resize_container(self, uid: str, name: str, limits: Limits) -> None:
-        id = await self._client.running_id(uid, name)
-        request = pb.UpdateContainerResourcesRequest(container_id=id, linux=resources_of(limits))
+        container_id = await self._client.running_id(uid, name)
+        request = pb.UpdateContainerResourcesRequest(
+            container_id=container_id, linux=resources_of(limits)
+        )
         call = self._client.stub.UpdateContainerResources(request, timeout=CALL_TIMEOUT_S)
         await checked_call("ResizeError", call)
 
@@ -267,10 +269,15 @@ class CriRuntime(ContainerRuntime):
     async def exec(
         self, uid: str, name: str, command: Sequence[str], *, tty: bool, stdin: bool
     ) -> ExecSession:
-        id = await self._client.running_id(uid, name)
+        container_id = await self._client.running_id(uid, name)
         started_ticks = now_ticks()
         request = pb.ExecRequest(
-            container_id=id, cmd=command, tty=tty, stdin=stdin, stdout=True, stderr=not tty
+            container_id=container_id,
+            cmd=command,
+            tty=tty,
+            stdin=stdin,
+            stdout=True,
+            stderr=not tty,
         )
         call = self._client.stub.Exec(request, timeout=CALL_TIMEOUT_S)
         url = (await checked_call("ExecError", call)).url
@@ -282,17 +289,17 @@ class CriRuntime(ContainerRuntime):
             CRI has no call for that, so it is found among the host's processes.
             """
             with suppress(RpcError):  # the container is gone, and the command with it
-                pid = (await self._client.inspect_run(id)).pid
-                await in_thread(kill_command, id, pid, command, started_ticks)
+                pid = (await self._client.inspect_run(container_id)).pid
+                await in_thread(kill_command, container_id, pid, command, started_ticks)
 
         session.end = end
         return session
 
     async def attach(self, uid: str, name: str, *, stdin: bool) -> AttachSession:
-        id = await self._client.running_id(uid, name)
-        tty = await self._client.has_terminal(id)
+        container_id = await self._client.running_id(uid, name)
+        tty = await self._client.has_terminal(container_id)
         request = pb.AttachRequest(
-            container_id=id, tty=tty, stdin=stdin, stdout=True, stderr=not tty
+            container_id=container_id, tty=tty, stdin=stdin, stdout=True, stderr=not tty
         )
         call = self._client.stub.Attach(request, timeout=CALL_TIMEOUT_S)
         url = (await checked_call("AttachError", call)).url

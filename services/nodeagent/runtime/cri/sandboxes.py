@@ -1,8 +1,8 @@
 """Creates, observes and removes pod sandboxes in a CRI runtime, such as containerd.
 
-If the runtime has no network of its own, we install a stub CNI plugin (the module `network`), which
-only reports the address that the agent has recorded for the pod. The agent itself then joins the
-pod's network namespace to the node's Linux bridge (the module `bridges`).
+If the runtime has no network of its own, we install a stub CNI plugin, which only reports the
+address that the agent has recorded for the pod. The agent itself then joins the pod's network
+namespace to the node's Linux bridge.
 
 `SandboxFiles` keeps each pod's `SandboxConfig`, hosts file and resolv.conf on disk. A dead sandbox
 is kept with its containers, to preserve their logs and exit codes.
@@ -25,7 +25,7 @@ from ..container_process import network_namespace
 from ..process import network as bridges
 from ..protocol import SandboxConfig, StartError
 from ..sandbox_files import SandboxFiles
-from . import network
+from . import network as cni_plugin
 from .client import CALL_TIMEOUT_S, CriClient, RpcError, checked_call, info_of
 from .messages import from_nanos, sandbox_config
 
@@ -46,7 +46,7 @@ class CriSandboxes:
         self._config = config
         self._client = client
         self._files = files
-        self._logs = logs
+        self._logs_dir = logs
         self.uses_bridge = True
         """Whether pods attach to our bridge rather than to the runtime's own network."""
         self.uses_systemd = False
@@ -55,13 +55,13 @@ class CriSandboxes:
     async def start(self, status: pb.StatusResponse) -> None:
         """Install our CNI plugin if the runtime has no network, and create the bridge if needed."""
         self.uses_systemd = await self._client.has_systemd(status)
-        dirs = network.cni_dirs(status.info)
+        dirs = cni_plugin.cni_dirs(status.info)
         if not _has_network(status):
-            await in_thread(network.install, dirs)
+            await in_thread(cni_plugin.install, dirs)
             await self._wait_for_network()
-        self.uses_bridge = await in_thread(network.is_active, dirs)
+        self.uses_bridge = await in_thread(cni_plugin.is_active, dirs)
         if self.uses_bridge:  # also refresh a plugin that an earlier start has installed
-            await in_thread(network.install, dirs)
+            await in_thread(cni_plugin.install, dirs)
         # The bridge carries the node's IP, on which the agent listens. So it is also needed with
         # another CNI plugin, such as Podman's, unless the host already has that address.
         if self.uses_bridge or not await in_thread(_is_local, self._config.node_ip):
@@ -97,7 +97,7 @@ class CriSandboxes:
 
     def describe(self, pod: SandboxConfig, attempt: int) -> pb.PodSandboxConfig:
         """Return the sandbox config, which is sent on creation and with each container."""
-        return sandbox_config(self._config, pod, str(self._logs / pod.uid), attempt)
+        return sandbox_config(self._config, pod, str(self._logs_dir / pod.uid), attempt)
 
     async def create(self, pod: SandboxConfig) -> None:
         """Create a sandbox, unless the pod has a ready one.
@@ -114,34 +114,36 @@ class CriSandboxes:
             pod = replace(pod, cgroup=SYSTEMD_PARENT)
         if not pod.host_network:  # containerd 1 and CRI-O do not set the default network sysctls
             defaults = bridges.default_sysctls()
-            own = {normalize(name): value for name, value in pod.sysctls.items()}
-            pod = replace(pod, sysctls=defaults | own)
+            pod_sysctls = {normalize(name): value for name, value in pod.sysctls.items()}
+            pod = replace(pod, sysctls=defaults | pod_sysctls)
         try:
-            await finish(self._create(pod))  # `finish` defers cancellation until the call is done
+            await finish(self._run_sandbox(pod))  # a cancellation waits until this has finished
         except ProcessLookupError as error:  # the new sandbox's process has already exited
             raise StartError("FailedCreatePodSandBox", str(error)) from error
 
-    async def _create(self, pod: SandboxConfig) -> None:
-        dead = await self._client.sandboxes(pod.uid)
-        attempts = [sandbox.metadata.attempt for sandbox in dead]
-        if dead:  # each reboot leaves a sandbox; remove those without containers
-            used = {
+    async def _run_sandbox(self, pod: SandboxConfig) -> None:
+        dead_sandboxes = await self._client.sandboxes(pod.uid)
+        attempts = [sandbox.metadata.attempt for sandbox in dead_sandboxes]
+        if dead_sandboxes:  # each reboot leaves a sandbox; remove those without containers
+            ids_with_containers = {
                 container.pod_sandbox_id for container in await self._client.containers(pod.uid)
             }
-            for id in {sandbox.id for sandbox in dead} - used:
-                await self._remove(pb.RemovePodSandboxRequest(pod_sandbox_id=id))
+            for sandbox_id in {sandbox.id for sandbox in dead_sandboxes} - ids_with_containers:
+                await self._remove_with_retries(
+                    pb.RemovePodSandboxRequest(pod_sandbox_id=sandbox_id)
+                )
         self._files.save(pod)
         address = bridges.with_prefix_of(pod.ip, self._config.cluster_cidr)
         if self.uses_bridge:
-            await in_thread(network.record_address, pod.uid, address)
+            await in_thread(cni_plugin.record_address, pod.uid, address)
         cri_config = self.describe(pod, attempt=1 + max(attempts, default=-1))
         request = pb.RunPodSandboxRequest(config=cri_config, runtime_handler=pod.handler)
         call = self._client.stub.RunPodSandbox(request, timeout=CALL_TIMEOUT_S)
-        id = (await checked_call("FailedCreatePodSandBox", call)).pod_sandbox_id
+        sandbox_id = (await checked_call("FailedCreatePodSandBox", call)).pod_sandbox_id
         if pod.host_network:
             return
         if self.uses_bridge:
-            with network_namespace(await self._pid(id), id) as namespace:
+            with network_namespace(await self._pid(sandbox_id), sandbox_id) as namespace:
                 await in_thread(
                     bridges.join_namespace,
                     namespace,
@@ -149,11 +151,11 @@ class CriSandboxes:
                     gateway=self._config.node_ip,
                     bridge=self._config.bridge,
                     interface=bridges.interface_of(pod.uid),
-                    machine=self._config.external_ip,
+                    machine_ip=self._config.external_ip,
                 )
             return
         # Another CNI plugin has chosen the pod's address, which replaces the agent's choice.
-        ip = (await self._status(id)).status.network.ip
+        ip = (await self._status(sandbox_id)).status.network.ip
         hosts = pod.hosts.replace(f"{pod.ip}\t", f"{ip}\t")
         self._files.save(replace(pod, ip=ip, hosts=hosts))
 
@@ -164,11 +166,11 @@ class CriSandboxes:
         with network_namespace(await self._pid(sandbox.id), sandbox.id) as namespace:
             return await localhost.dial(namespace, port)
 
-    async def _pid(self, id: str) -> int:
-        return int(info_of((await self._status(id)).info)["pid"])
+    async def _pid(self, sandbox_id: str) -> int:
+        return int(info_of((await self._status(sandbox_id)).info)["pid"])
 
-    async def _status(self, id: str) -> pb.PodSandboxStatusResponse:
-        request = pb.PodSandboxStatusRequest(pod_sandbox_id=id, verbose=True)
+    async def _status(self, sandbox_id: str) -> pb.PodSandboxStatusResponse:
+        request = pb.PodSandboxStatusRequest(pod_sandbox_id=sandbox_id, verbose=True)
         return await self._client.stub.PodSandboxStatus(request, timeout=CALL_TIMEOUT_S)
 
     async def stop(self, uid: str) -> None:
@@ -177,15 +179,15 @@ class CriSandboxes:
         for sandbox in await self._client.sandboxes(uid):
             request = pb.StopPodSandboxRequest(pod_sandbox_id=sandbox.id)
             await self._client.stub.StopPodSandbox(request, timeout=CALL_TIMEOUT_S)
-        await in_thread(network.forget, uid)
+        await in_thread(cni_plugin.forget, uid)
 
     async def remove(self, uid: str) -> None:
         """Stop and remove a pod's sandboxes."""
         await self.stop(uid)
         for sandbox in await self._client.sandboxes(uid):
-            await self._remove(pb.RemovePodSandboxRequest(pod_sandbox_id=sandbox.id))
+            await self._remove_with_retries(pb.RemovePodSandboxRequest(pod_sandbox_id=sandbox.id))
 
-    async def _remove(self, request: pb.RemovePodSandboxRequest) -> None:
+    async def _remove_with_retries(self, request: pb.RemovePodSandboxRequest) -> None:
         """Remove a sandbox, retrying while one of its containers is still starting."""
         for retries_left in reversed(range(REMOVE_ATTEMPTS)):
             try:

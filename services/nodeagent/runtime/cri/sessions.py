@@ -22,7 +22,7 @@ CONNECT_TIMEOUT_S = 30.0
 CLOSE_TIMEOUT_S = 30.0
 """How long a closed session waits for the runtime to take the remaining input."""
 READ_BYTES = 1 << 16
-FAILED = 126
+CANNOT_EXECUTE = 126
 """Exit code of a command that could not be started, as in a shell."""
 
 
@@ -41,7 +41,7 @@ class Session:
             kinds.append("stdin")
         kinds.append("resize" if tty else "stderr")
         self._streams = {kind: self._spdy.open({"streamtype": kind}) for kind in kinds}
-        self._status = b""
+        self._status_json = b""
         """The final Status object, as JSON, which arrives on the stream `error`."""
         self.has_exited = False
         """The process has exited and all its output has been read."""
@@ -67,7 +67,7 @@ class Session:
 
     async def output(self) -> AsyncGenerator[tuple[str, bytes], None]:
         """Yield (`stdout` or `stderr`, data) until the process exits."""
-        names = {stream: kind for kind, stream in self._streams.items()}
+        kind_by_stream = {stream: kind for kind, stream in self._streams.items()}
         open_kinds = {"stdout", "stderr", "error"} & set(self._streams)
         while open_kinds:
             data = await self._read()
@@ -75,10 +75,10 @@ class Session:
                 break
             for event in self._spdy.receive(data):
                 # An event about the whole connection has no stream, and gets the kind "".
-                kind = names.get(getattr(event, "stream", 0), "")
+                kind = kind_by_stream.get(getattr(event, "stream", 0), "")
                 if isinstance(event, DataReceived):
                     if kind == "error":
-                        self._status += event.data
+                        self._status_json += event.data
                     elif event.data:
                         yield kind, event.data
                     if event.ends:
@@ -89,13 +89,13 @@ class Session:
             # waits for us to read its output does not read its stdin.
             if not self._writer.is_closing():
                 self._writer.write(self._spdy.take())
-        if message := failure(self._status):
+        if message := failure(self._status_json):
             yield ("stderr" if "stderr" in self._streams else "stdout"), f"{message}\n".encode()
         self.has_exited = True
 
     async def wait(self) -> int:
         """Return the exit code; the output must be consumed first."""
-        return exit_code(self._status)
+        return exit_code(self._status_json)
 
     async def close(self) -> None:
         self._writer.close()
@@ -149,7 +149,7 @@ class ExecSession(Session):
 SessionT = TypeVar("SessionT", bound=Session)
 
 
-async def connect(kind: type[SessionT], url: str, *, tty: bool, stdin: bool) -> SessionT:
+async def connect(session_type: type[SessionT], url: str, *, tty: bool, stdin: bool) -> SessionT:
     """Open a session at the runtime's streaming URL. Raises StartError."""
     parts = urlsplit(url)
     path = f"{parts.path}?{parts.query}" if parts.query else parts.path
@@ -166,7 +166,7 @@ async def connect(kind: type[SessionT], url: str, *, tty: bool, stdin: bool) -> 
             status_code = response.split(b" ", 2)[1]
             if status_code != b"101":
                 raise StartError("ExecError", response.splitlines()[0].decode(errors="replace"))
-            session = kind(reader, writer, tty=tty, stdin=stdin)
+            session = session_type(reader, writer, tty=tty, stdin=stdin)
             await session.begin()
             writer = None  # the session owns it from here on
             return session
@@ -180,13 +180,13 @@ async def connect(kind: type[SessionT], url: str, *, tty: bool, stdin: bool) -> 
 
 
 def exit_code(status: bytes) -> int:
-    """Return the exit code in the final Status; FAILED if the stream was cut off."""
+    """Return the exit code in the final Status; CANNOT_EXECUTE if the stream was cut off."""
     tree: Mapping[str, Any] = orjson.loads(status) if status else {}
     if tree.get("status") == "Success":
         return 0
     causes = tree.get("details", {}).get("causes", ())
     codes = [cause["message"] for cause in causes if cause.get("reason") == "ExitCode"]
-    return int(codes[0]) if codes else FAILED
+    return int(codes[0]) if codes else CANNOT_EXECUTE
 
 
 def failure(status: bytes) -> str:

@@ -46,10 +46,10 @@ class UnusableEngine(ConnectionError):
         """Whether an engine responded."""
 
 
-def api_version(engine: Mapping[str, Any]) -> str:
+def api_version(version_info: Mapping[str, Any]) -> str:
     """Return the API version closest to the tested one that an engine's `/version` offers."""
-    oldest = _parse_version(engine.get("MinAPIVersion", "1.0"))
-    newest = _parse_version(engine.get("ApiVersion", "1.0"))
+    oldest = _parse_version(version_info.get("MinAPIVersion", "1.0"))
+    newest = _parse_version(version_info.get("ApiVersion", "1.0"))
     closest = max(oldest, min(newest, API_VERSION))
     return "v{}.{}".format(*closest)
 
@@ -117,8 +117,8 @@ async def ensure_network(docker: Docker, config: Config, major_version: int) -> 
     def can_keep(network: Mapping[str, Any] | None) -> bool:
         if network is None or _subnets(network) != [config.cluster_cidr]:
             return False
-        has_mode = gateway_option.items() <= (network["Options"] or {}).items()
-        return has_mode or _has_nodes(config.bridge)
+        has_gateway_option = gateway_option.items() <= (network["Options"] or {}).items()
+        return has_gateway_option or _has_nodes(config.bridge)
 
     network = await _find_network(docker, config.bridge)
     if can_keep(network):

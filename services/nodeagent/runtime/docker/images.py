@@ -14,7 +14,7 @@ import orjson
 
 from pybernetes.engine.core.logins import Login
 from pybernetes.engine.core.manifests import ImageError
-from pybernetes.engine.core.references import parse
+from pybernetes.engine.core.references import parse as parse_reference
 from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.uninterrupted import finish, in_thread
 
@@ -29,7 +29,7 @@ PULL_TIMEOUT = aiohttp.ClientTimeout(total=None, sock_read=300.0)
 """Idle timeout of a pull; the engine streams progress for every layer."""
 
 
-OVERLAY = "overlay2"
+OVERLAY_DRIVER = "overlay2"
 """The storage driver that keeps each layer in a directory."""
 
 
@@ -48,7 +48,7 @@ class DockerImages:
         """Cached users of the images that Docker describes incompletely, by image ID."""
 
     async def list(self) -> list[Image]:
-        return [_image(details) for details in await self._docker.images.list()]
+        return [_parse_image(details) for details in await self._docker.images.list()]
 
     async def remove(self, id: str) -> None:
         """Remove an image unless a container uses it."""
@@ -72,7 +72,7 @@ class DockerImages:
     def _is_loaded(self, name: str, image_id: str) -> bool:
         """Whether `pybernetes build` or `load` has recorded this image in `_image_store`."""
         try:
-            reference = parse(name)
+            reference = parse_reference(name)
         except ValueError:  # Docker also finds an image by its ID
             return False
         return loaded.is_recorded(self._image_store, reference, image_id)
@@ -81,7 +81,7 @@ class DockerImages:
         """Return an image as Docker describes it; None if it is absent."""
         try:
             details = await self._docker.images.inspect(name)
-            image = _image(details)
+            image = _parse_image(details)
             if details.get("Os"):  # only an incomplete description lacks it
                 return image
             return replace(image, user=await self._user_of_incomplete(image.id))
@@ -124,7 +124,7 @@ class DockerImages:
         reference = reference_of(config.image)
         failure = ""
         for login in logins or (None,):
-            failure = await self._pull(str(reference), reference.registry, login)
+            failure = await self._try_pull(str(reference), reference.registry, login)
             if not failure and (image := await self.find_image(config.image)):
                 return image
         raise StartError(
@@ -138,7 +138,7 @@ class DockerImages:
         unpacked below `copies`.
         """
         driver = (await self._docker.images.inspect(id)).get("GraphDriver") or {}
-        if driver.get("Name") != OVERLAY:
+        if driver.get("Name") != OVERLAY_DRIVER:
             return await self.unpack(id, copies)
         data = driver["Data"]
         lower = data.get("LowerDir", "").split(":")
@@ -205,7 +205,7 @@ class DockerImages:
         if not await self._inspect(pause.IMAGE):  # the HTTP status is sent before the load starts
             raise OSError(f"Docker cannot load {pause.IMAGE}: {body.strip()}")
 
-    async def _pull(self, name: str, registry: str, login: Login | None) -> str:
+    async def _try_pull(self, name: str, registry: str, login: Login | None) -> str:
         """Pull an image; return the error message, or "" on success."""
         headers = {"X-Registry-Auth": _auth_header(registry, login)} if login else {}
         query = self._docker._query(
@@ -238,7 +238,7 @@ def _auth_header(registry: str, login: Login) -> str:
     return base64.urlsafe_b64encode(orjson.dumps(tree)).decode()
 
 
-def _image(details: dict[str, Any]) -> Image:
+def _parse_image(details: dict[str, Any]) -> Image:
     """Convert Docker's image JSON to an Image, dropping `<none>` names."""
     names = (*(details["RepoTags"] or ()), *(details["RepoDigests"] or ()))
     return Image(

@@ -23,7 +23,7 @@ _HEAD_BYTES = _ELF_HEADER_BYTES + _PROGRAM_HEADER_BYTES
 _EM_X86_64 = 62
 _EM_AARCH64 = 183
 
-_CODE = {
+_CODE_BY_ARCHITECTURE = {
     "x86_64": (
         _EM_X86_64,
         bytes.fromhex(
@@ -63,13 +63,13 @@ _CODE = {
 
 def executable(machine: str) -> bytes:
     """Return the program as a static ELF file. Raises LookupError for an unknown machine."""
-    number, code = _CODE[machine]
+    elf_machine, code = _CODE_BY_ARCHITECTURE[machine]
     size = _HEAD_BYTES + len(code)
     head = b"\x7fELF" + bytes([2, 1, 1]) + bytes(9)  # 64-bit, little-endian, version 1
     head += struct.pack(
         "<HHIQQQIHHHHHH",
         2,  # e_type: ET_EXEC
-        number,  # e_machine
+        elf_machine,  # e_machine
         1,  # e_version
         _LOAD_ADDRESS + _HEAD_BYTES,  # e_entry
         _ELF_HEADER_BYTES,  # e_phoff

@@ -9,8 +9,7 @@ which is a Docker container of its own. An `entry` is an item of Docker's list o
 A `tree` is the JSON body of a request to Docker. `POD`, `NAME` and `ATTEMPT` are the keys
 of the Docker labels that hold a run's pod UID, container name and restart count.
 
-`self._config` is the node agent's configuration, whereas a method's `config` describes one sandbox
-or container. `self._files` manages each pod's directory on the host.
+`self._files` manages each pod's directory on the host.
 """
 
 import asyncio
@@ -98,7 +97,7 @@ class DockerRuntime(ContainerRuntime):
     name = "docker"
 
     def __init__(self, config: Config, clock: Clock, settings: Settings | None = None) -> None:
-        self._config = config
+        self._node_config = config
         self._settings = settings or Settings()
         self._clock = clock
         self._docker = connect()
@@ -117,26 +116,35 @@ class DockerRuntime(ContainerRuntime):
     async def start(self, on_change: OnChange) -> None:
         """Create the network and the pause image if they are missing. Raises UnusableEngine."""
         self._on_change = on_change
-        version, engine = await require_engine(self._docker, START_TIMEOUT_S)
+        version, engine_info = await require_engine(self._docker, START_TIMEOUT_S)
         self._docker.api_version = api_version(version)
-        self.version = str(engine["ServerVersion"])
+        self.version = str(engine_info["ServerVersion"])
         # An option looks like `name=seccomp,profile=builtin`.
-        security_features = {option.partition(",")[0] for option in engine["SecurityOptions"] or ()}
+        security_features = {
+            option.partition(",")[0] for option in engine_info["SecurityOptions"] or ()
+        }
         has_userns = "name=userns" in security_features
-        names = ("", *sorted(engine["Runtimes"]))  # "" is the default RuntimeClass handler
+        handler_names = ("", *sorted(engine_info["Runtimes"]))  # "" is the default handler
         major = int(self.version.partition(".")[0])
         has_recursive_read_only = major >= RECURSIVE_READ_ONLY_SINCE
-        self.handlers = tuple(Handler(name, has_recursive_read_only, has_userns) for name in names)
-        self.uses_pod_cgroups = engine["CgroupDriver"] == "cgroupfs"
+        self.handlers = tuple(
+            Handler(
+                name, recursive_read_only_mounts=has_recursive_read_only, user_namespaces=has_userns
+            )
+            for name in handler_names
+        )
+        self.uses_pod_cgroups = engine_info["CgroupDriver"] == "cgroupfs"
         self._sandboxes.accepts_cgroup_parent = self.uses_pod_cgroups
         self._sandboxes.has_userns = has_userns
         self._sandboxes.has_selinux = "name=selinux" in security_features
-        directory = Path(engine["DockerRootDir"])
+        directory = Path(engine_info["DockerRootDir"])
         # The engine may be on another host, where its directory of images and logs is out of reach.
         self.folder = directory if await in_thread(directory.is_dir) else None
-        await ensure_network(self._docker, self._config, major)
-        node_address = network.with_prefix_of(self._config.node_ip, self._config.cluster_cidr)
-        await in_thread(network.ensure_bridge, self._config.bridge, node_address)
+        await ensure_network(self._docker, self._node_config, major)
+        node_address = network.with_prefix_of(
+            self._node_config.node_ip, self._node_config.cluster_cidr
+        )
+        await in_thread(network.ensure_bridge, self._node_config.bridge, node_address)
         await self._images.ensure_pause()
 
     async def run_events(self) -> None:
@@ -154,7 +162,7 @@ class DockerRuntime(ContainerRuntime):
 
     async def _follow_events(self) -> None:
         """Report changes until the stream ends; every pod is reported once at the start."""
-        filters = {"label": pairs(node_labels(self._config)), "type": ["container"]}
+        filters = {"label": pairs(node_labels(self._node_config)), "type": ["container"]}
         query = self._docker._query("events", params={"filters": orjson.dumps(filters).decode()})
         async with query as response, response:  # the query does not close its response
             if self.fault:
@@ -214,21 +222,21 @@ class DockerRuntime(ContainerRuntime):
         pod = self._files.load(uid)  # the SandboxConfig, saved when the sandbox was created
         # The `refuse_` functions raise StartError if the security context cannot be satisfied.
         refuse_apparmor(config)
-        seccomp = seccomp_text(self._config, config.security.seccomp)
+        seccomp = seccomp_text(self._node_config, config.security.seccomp)
         image = await self._pulls.ensure(self._images, config, emit)
         warn_of_architecture(config.image, image.architecture, emit)
         refuse_root(pod, config, image.user)
         await self._remove_old_runs(uid, config)
-        name = f"{self._config.node_name}-{uid}-{config.name}-{config.attempt}"
+        docker_name = f"{self._node_config.node_name}-{uid}-{config.name}-{config.attempt}"
         try:
             mounts = self._files.mounts(uid, config)
             tree = container_tree(
-                self._config,
-                pod,
-                config,
-                mounts,
-                image.user,
-                seccomp,
+                node=self._node_config,
+                pod=pod,
+                config=config,
+                mounts=mounts,
+                image_user=image.user,
+                seccomp=seccomp,
                 has_selinux=self._sandboxes.has_selinux,
             )
             tree["HostConfig"]["Ulimits"] = ulimits(await self._sandboxes.process_limits(uid))
@@ -237,16 +245,18 @@ class DockerRuntime(ContainerRuntime):
                 target = await self._containers.running_id(uid, config.target)
                 tree["HostConfig"]["PidMode"] = f"container:{target}"
             # `finish` defers a cancellation until the call has ended.
-            await finish(self._create(tree, name, config.log_link))
+            await finish(self._create_and_link_log(tree, docker_name, config.log_link))
         except DockerError as error:  # a container that failed to start stays, with the error
             raise StartError("RunContainerError", error.message) from error
 
-    async def _create(self, tree: Mapping[str, Any], name: str, log_link: Path | None) -> None:
+    async def _create_and_link_log(
+        self, tree: Mapping[str, Any], name: str, log_link: Path | None
+    ) -> None:
         """Create and start a container, and link `log_link` to its log file for log collectors."""
-        id = await self._containers.create(tree, name)
+        container_id = await self._containers.create(tree, name)
         if log_link and self.folder:  # a symlink, as with cri-dockerd: the file is the engine's
-            log_links.add(log_link, id)
-            file = self.folder / "containers" / id / f"{id}-json.log"
+            log_links.add(log_link, container_id)
+            file = self.folder / "containers" / container_id / f"{container_id}-json.log"
             log_links.renew(log_link, file, symbolic=True)
 
     async def pull(self, config: ContainerConfig, emit: EmitEvent) -> None:
@@ -270,13 +280,13 @@ class DockerRuntime(ContainerRuntime):
                     await container.wait()
 
     async def resize_container(self, uid: str, name: str, limits: Limits) -> None:
-        container = await self._containers.running_id(uid, name)
+        container_id = await self._containers.running_id(uid, name)
         tree = limits_of(limits)
-        before = (await self._containers.show(container))["HostConfig"]
-        if before["NanoCpus"]:  # NanoCpus and CpuQuota are mutually exclusive
+        host_config = (await self._containers.show(container_id))["HostConfig"]
+        if host_config["NanoCpus"]:  # NanoCpus and CpuQuota are mutually exclusive
             tree["NanoCpus"] = limits.cpu_milli * NANOS_PER_MILLI
             del tree["CpuQuota"], tree["CpuPeriod"]
-        path = f"containers/{container}/update"
+        path = f"containers/{container_id}/update"
         try:
             await self._docker._query_json(path, method="POST", data=tree)
         except DockerError as error:
@@ -298,11 +308,11 @@ class DockerRuntime(ContainerRuntime):
         # Oldest run first: the logs of all runs add up, but only the newest writable layer counts.
         for entry in sorted(containers, key=lambda entry: int(entry["Labels"].get(ATTEMPT, 0))):
             if name := entry["Labels"].get(NAME):
-                before = by_container.get(name, Storage())
+                older_runs = by_container.get(name, Storage())
                 layer = DiskUsage(entry.get("SizeRw", 0))
                 directory = (self.folder or Path()) / "containers" / entry["Id"]
                 logs = await in_thread(files_usage, directory.glob("*-json.log*"))
-                by_container[name] = Storage(layer, before.logs.plus(logs))
+                by_container[name] = Storage(layer, older_runs.logs.plus(logs))
         return by_container
 
     async def images(self) -> list[Image]:
@@ -319,11 +329,11 @@ class DockerRuntime(ContainerRuntime):
     ) -> Sequence[Path]:
         """Return an image's layers; a container that is never started pins them for the pod."""
         image = await self._pulls.ensure(self._images, config, emit)
-        labels = labels_of(self._config, uid) | {NAME: f"{config.name}.image", ATTEMPT: "0"}
+        labels = labels_of(self._node_config, uid) | {NAME: f"{config.name}.image", ATTEMPT: "0"}
         tree: dict[str, Any] = {"Image": image.id, "Cmd": ["none"], "Labels": labels}
-        name = f"{self._config.node_name}-{uid}-{config.name}.image"
+        docker_name = f"{self._node_config.node_name}-{uid}-{config.name}.image"
         try:
-            await self._docker.containers.create(tree, name=name)
+            await self._docker.containers.create(tree, name=docker_name)
         except DockerError as error:
             if error.status != CONFLICT:  # a conflict means that the container already exists
                 raise StartError("CreateContainerError", error.message) from error

@@ -47,44 +47,41 @@ class DockerSandboxes:
         """Return the Sandbox for a list entry, if it runs and its network setup finished."""
         if entry["State"] != "running":
             return None
-        mode = entry["HostConfig"]["NetworkMode"]
+        network_mode = entry["HostConfig"]["NetworkMode"]
         created = datetime.fromtimestamp(entry["Created"], UTC)
-        if mode == "host":
+        if network_mode == "host":
             return Sandbox(self._config.node_ip, created)
-        if mode != "none":  # an older release let the engine configure the network
-            endpoint = entry["NetworkSettings"]["Networks"][mode]
+        if network_mode != "none":  # an older release let the engine configure the network
+            endpoint = entry["NetworkSettings"]["Networks"][network_mode]
             return Sandbox(str(endpoint["IPAddress"]), created)
         if not await in_thread(network.is_joined, network.interface_of(uid)):
             return None
         return Sandbox(self._files.load(uid).ip, created)
 
-    async def create(self, pod: SandboxConfig, before: Iterable[Mapping[str, Any]]) -> None:
-        """Start a pod's pause container. Raises StartError.
-
-        `before` has the entries of the pod's earlier pause containers, which are removed first.
-        """
+    async def create(self, pod: SandboxConfig, old_entries: Iterable[Mapping[str, Any]]) -> None:
+        """Remove a pod's old pause containers, and start a new one. Raises StartError."""
         if not (pod.host_users or self.has_userns):
             text = "can't set `spec.hostUsers: false`, runtime does not support user namespaces"
             raise StartError("FailedCreatePodSandBox", text)
-        for entry in before:
+        for entry in old_entries:
             await self._containers.remove(entry["Id"])
         if not self.accepts_cgroup_parent:
             pod = replace(pod, cgroup="")
         self._files.save(pod)
         try:
-            await finish(self._create(pod))  # a cancellation waits until this has finished
+            await finish(self._start_and_connect(pod))  # a cancellation waits for this to finish
         except DockerError as error:
             raise StartError("FailedCreatePodSandBox", error.message) from error
         except ProcessLookupError as error:
             raise StartError("FailedCreatePodSandBox", str(error)) from error
 
-    async def _create(self, pod: SandboxConfig) -> None:
+    async def _start_and_connect(self, pod: SandboxConfig) -> None:
         name = f"{self._config.node_name}-{pod.uid}"
         tree = sandbox_tree(self._config, pod, has_selinux=self.has_selinux)
-        container = await self._containers.create(tree, name)
+        container_id = await self._containers.create(tree, name)
         if pod.host_network:
             return
-        with network_namespace(await self._pid(container), container) as namespace:
+        with network_namespace(await self._pid(container_id), container_id) as namespace:
             await in_thread(
                 network.join_namespace,
                 namespace,
@@ -92,18 +89,18 @@ class DockerSandboxes:
                 gateway=self._config.node_ip,
                 bridge=self._config.bridge,
                 interface=network.interface_of(pod.uid),
-                machine=self._config.external_ip,
+                machine_ip=self._config.external_ip,
             )
 
     async def remove(self, uid: str) -> None:
         """Remove a pod's sandbox; its other containers are kept."""
         await in_thread(network.leave_namespace, network.interface_of(uid))
-        for entry in await self._list(uid):
+        for entry in await self._list_sandboxes(uid):
             await self._containers.remove(entry["Id"])
 
     async def dial(self, uid: str, port: int) -> socket.socket:
         """Connect to a TCP port at a pod's localhost. Raises OSError."""
-        for entry in await self._list(uid):
+        for entry in await self._list_sandboxes(uid):
             if entry["State"] == "running":
                 with network_namespace(await self._pid(entry["Id"]), entry["Id"]) as namespace:
                     return await localhost.dial(namespace, port)
@@ -117,15 +114,15 @@ class DockerSandboxes:
         """
         if self.default_limits:
             return self.default_limits
-        for entry in await self._list(uid):
+        for entry in await self._list_sandboxes(uid):
             if entry["State"] == "running":
                 self.default_limits = read_proc_file(await self._pid(entry["Id"]), "limits") or ""
         return self.default_limits
 
-    async def _pid(self, container: str) -> int:
-        return int((await self._containers.show(container))["State"]["Pid"])
+    async def _pid(self, container_id: str) -> int:
+        return int((await self._containers.show(container_id))["State"]["Pid"])
 
-    async def _list(self, uid: str) -> list[dict[str, Any]]:
+    async def _list_sandboxes(self, uid: str) -> list[dict[str, Any]]:
         return [entry for entry in await self._containers.list({POD: uid}) if is_sandbox(entry)]
 
 

@@ -65,7 +65,7 @@ class DockerExec:
 
     async def output(self) -> AsyncGenerator[tuple[str, bytes], None]:
         async with TaskGroup() as tasks:
-            resizing = tasks.create_task(self._resize(), name="exec-resize")
+            resizing = tasks.create_task(self._forward_resizes(), name="exec-resize")
             try:
                 while (message := await self._stream.read_out()) is not None:
                     yield ("stderr" if message.stream == STDERR else "stdout"), message.data
@@ -74,7 +74,7 @@ class DockerExec:
             finally:
                 resizing.cancel()
 
-    async def _resize(self) -> None:
+    async def _forward_resizes(self) -> None:
         """Forward terminal size changes to the engine."""
         while True:
             await self._resized.wait()
@@ -91,13 +91,13 @@ class DockerExec:
         """Kill the command's process group if it is still running, and close the stream."""
         # These errors mean that the command or its container has already exited.
         with suppress(self._error_type, ProcessLookupError):
-            state = await self._state()
+            state = await self._wait_for_pid_or_exit()
             if state["Running"]:
                 send_signal(state["Pid"], state["ContainerID"], signal.SIGKILL, to_group=True)
                 await wait_until_gone(state["Pid"])
         await self._stream.close()
 
-    async def _state(self) -> Any:
+    async def _wait_for_pid_or_exit(self) -> Any:
         """Return the exec's state, once it has a PID or has exited."""
         for _ in range(PID_POLLS):
             state = await self._execution.inspect()

@@ -109,7 +109,7 @@ def container_tree(
     `image_user` is the image's `USER`. `seccomp` is the profile's JSON, if the container's
     seccompProfile has the type Localhost.
     """
-    sandbox = f"container:{node.node_name}-{pod.uid}"  # refers to the pause container by name
+    pause_container = f"container:{node.node_name}-{pod.uid}"
     shares_pids = pod.host_pid or pod.share_processes
     tree: dict[str, Any] = {
         "Image": config.image,
@@ -121,9 +121,9 @@ def container_tree(
         "Healthcheck": {"Test": ["NONE"]},  # Kubernetes never runs an image's HEALTHCHECK
         "Labels": labels_of(node, pod.uid) | {NAME: config.name, ATTEMPT: str(config.attempt)},
         "HostConfig": {
-            "NetworkMode": sandbox,
-            "IpcMode": sandbox,
-            "PidMode": sandbox if shares_pids else "",
+            "NetworkMode": pause_container,
+            "IpcMode": pause_container,
+            "PidMode": pause_container if shares_pids else "",
             "UsernsMode": "host" if pod.host_users else "",
             "Mounts": list(map(_mount, mounts)),
             "Runtime": pod.handler,
@@ -233,7 +233,8 @@ def run_of(details: Mapping[str, Any], image_id: str) -> ContainerRun:
     if state["Status"] == "created":  # it failed to start, so it has no timestamps
         code = START_ERROR_CODE
         reason = START_ERROR
-        started = finished = details["Created"]
+        started = details["Created"]
+        finished = details["Created"]
     return ContainerRun(
         name=labels[NAME],
         attempt=int(labels[ATTEMPT]),

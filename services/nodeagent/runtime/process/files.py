@@ -134,13 +134,13 @@ class PodFiles:
         if not content or not _is_of_this_boot(content):
             return None
         mount_points = [content.get(name) for name in ("netns", "ipcns", "userns", "shm")]
-        # A path on the same device as the pod's directory is no longer mounted. `ismount` would
-        # take ten times as long.
         try:
             directory_device = os.stat(self.path).st_dev
             mount_devices = [os.stat(path).st_dev for path in mount_points if path]
         except FileNotFoundError:
             return None
+        # A path on the same device as the pod's directory is no longer mounted. `ismount` would
+        # take ten times as long.
         if directory_device in mount_devices:
             return None
         if content.get("pause") and not self.pause_pids():
@@ -164,14 +164,14 @@ class PodFiles:
 
         Return the host's path for each path in a container, such as `/etc/hosts`.
         """
-        shared = {}
+        host_paths = {}
         for name, text in texts.items():
             if text:
                 path = self.path / name
                 path.write_text(text)
                 set_mode(path, 0o644, owners)
-                shared[f"/etc/{name}"] = str(path)
-        return shared
+                host_paths[f"/etc/{name}"] = str(path)
+        return host_paths
 
     def save_sandbox(self, content: dict[str, Any]) -> None:
         """Write sandbox.json, which marks the sandbox as complete."""
@@ -213,20 +213,21 @@ class PodFiles:
         """
         by_container = {SHARED: Storage(files_usage(self.path / name for name in ETC))}
         for run in self.all_runs():
-            before = by_container.get(run.path.parent.name, Storage())
+            name = run.path.parent.name
+            older_runs = by_container.get(name, Storage())
             layer = directory_usage(run.path / "scratch" / "upper")
             logs = files_usage(run.path.glob("log*"))
-            by_container[run.path.parent.name] = Storage(layer, before.logs.plus(logs))
+            by_container[name] = Storage(layer, older_runs.logs.plus(logs))
         return by_container
 
     def observe(self) -> Observed:
         """Return the pod's observed state."""
         sandbox = self.sandbox()
         runs: dict[str, list[ContainerRun]] = {}
-        for container in self.all_runs():
-            run = _observe_run(container)
-            if run is not None:
-                runs.setdefault(run.name, []).append(run)
+        for run in self.all_runs():
+            observed = _observe_run(run)
+            if observed is not None:
+                runs.setdefault(observed.name, []).append(observed)
         return Observed(
             sandbox=Sandbox(sandbox["ip"], self._created_at()) if sandbox else None,
             runs={name: tuple(container_runs) for name, container_runs in runs.items()},
@@ -234,7 +235,9 @@ class PodFiles:
 
 
 def _is_of_this_boot(record: Mapping[str, Any]) -> bool:
-    return bool(record.get("boot", boot_id()) == boot_id())  # older releases did not record it
+    if "boot" not in record:  # older releases did not record it
+        return True
+    return bool(record["boot"] == boot_id())
 
 
 def _observe_run(run: Container) -> ContainerRun | None:

@@ -42,11 +42,11 @@ from ...host import private_dirs
 from ...host.private_dirs import is_private
 from ..protocol import ContainerConfig
 
-TEMPORARY: Final = (Path("/tmp"), Path("/var/tmp"))
+TEMP_DIRS: Final = (Path("/tmp"), Path("/var/tmp"))
 RUN: Final = Path("/run")
-HOMES = Path("/home")
+HOMES_DIR = Path("/home")
 ROOT_HOME = Path("/root")
-CREDENTIALS: Final = (
+CREDENTIAL_DIRS: Final = (
     ".aws",
     ".azure",
     ".config/gcloud",
@@ -80,12 +80,12 @@ TOOLCHAINS: Final = (
     ".virtualenvs",
 )
 """The only dot directories of a home that a pod can request; others tend to hold credentials."""
-SCRIPTS: Final = (".py", ".pyz", ".sh", ".js", ".rb", ".pl", ".jar")
+SCRIPT_SUFFIXES: Final = (".py", ".pyz", ".sh", ".js", ".rb", ".pl", ".jar")
 PATH_IN_TEXT: Final = re.compile(r"(?<![\w./])/[\w.@+~/-]{2,4095}")
 """Finds an absolute path inside a longer text, as in `--config=/etc/app.yaml`."""
 NAMED_MAX: Final = 256
 """The limit on paths that are looked up for one container."""
-AGENT_ROOTS_S: Final = 5.0
+AGENT_ROOTS_TTL_S: Final = 5.0
 """How long the lookup of the agent's own roots is cached."""
 
 
@@ -98,12 +98,12 @@ def with_host_view(spec: Spec, node: Config, config: ContainerConfig) -> Spec:
     # Without namespaces of its own, a container sees all of the host except the masked paths.
     if not spec.mode.has_namespaces:
         return spec if is_privileged else spec._replace(masked=_outermost(_masked_paths(node)))
-    hidden = [*TEMPORARY, RUN]
+    hidden = [*TEMP_DIRS, RUN]
     if not is_privileged:
-        hidden += [HOMES, ROOT_HOME, *_own_homes()]
+        hidden += [HOMES_DIR, ROOT_HOME, *_own_homes()]
     masked = [node.data_dir.resolve()] if is_privileged else _masked_paths(node)
-    # This number changes every AGENT_ROOTS_S, which expires the cache of `_agent_roots`.
-    cache_period = time.monotonic() // AGENT_ROOTS_S
+    # This number changes every AGENT_ROOTS_TTL_S, which expires the cache of `_agent_roots`.
+    cache_period = time.monotonic() // AGENT_ROOTS_TTL_S
     roots = set(_agent_roots(tuple(hidden), cache_period))
     for path in _named_paths(config, spec.env["PATH"]):
         roots.update(_roots_to_share(path, hidden, is_trusted=False))
@@ -123,7 +123,7 @@ def with_host_view(spec: Spec, node: Config, config: ContainerConfig) -> Spec:
 
 def _masked_paths(node: Config) -> list[Path]:
     """Return the data directories of this and other clusters, and the user's credentials."""
-    credentials = [home / name for home in _own_homes() for name in CREDENTIALS]
+    credentials = [home / name for home in _own_homes() for name in CREDENTIAL_DIRS]
     credential_dirs = [path.resolve() for path in credentials if os.path.isdir(path)]
     return [
         *private_dirs.own_directories(node),
@@ -134,11 +134,11 @@ def _masked_paths(node: Config) -> list[Path]:
 
 def _own_homes() -> frozenset[Path]:
     """Return the home of the agent's user, and of the user who ran sudo."""
-    return _homes(os.path.expanduser("~"), os.environ.get("SUDO_USER", ""))
+    return _resolve_homes(os.path.expanduser("~"), os.environ.get("SUDO_USER", ""))
 
 
 @lru_cache(maxsize=1)
-def _homes(own_home: str, sudo_user: str) -> frozenset[Path]:
+def _resolve_homes(own_home: str, sudo_user: str) -> frozenset[Path]:
     homes = (own_home, os.path.expanduser(f"~{sudo_user}"))
     return frozenset(Path(home).resolve() for home in homes if os.path.isdir(home)) - {Path("/")}
 
@@ -172,7 +172,7 @@ def _named_paths(config: ContainerConfig, search_path: str) -> Iterator[Path]:
     for candidate in candidates:
         for variant in _path_variants(candidate):
             # Of the entries directly in /tmp or /var/tmp, only possible programs are shared.
-            if variant.parent not in TEMPORARY or _may_be_program(variant):
+            if variant.parent not in TEMP_DIRS or _may_be_program(variant):
                 yield variant
             # A virtualenv's bin/python links to an interpreter elsewhere, which is needed too.
             if variant.parent.name == "bin":
@@ -191,7 +191,7 @@ def _may_be_program(path: Path) -> bool:
 
     A file such as /tmp/ready belongs to the container, even if the host also has one.
     """
-    return path.suffix in SCRIPTS or os.access(path, os.X_OK)
+    return path.suffix in SCRIPT_SUFFIXES or os.access(path, os.X_OK)
 
 
 def _roots_to_share(path: Path, hidden: Sequence[Path], *, is_trusted: bool) -> Iterator[Path]:
@@ -200,10 +200,14 @@ def _roots_to_share(path: Path, hidden: Sequence[Path], *, is_trusted: bool) -> 
     `is_trusted` means that the path comes from the agent and not from a pod's spec.
     """
     chain = [*reversed(path.parents), path]  # from / down to the path
-    if link := next((step for step in chain if os.path.islink(step)), None):
+    if link := next((ancestor for ancestor in chain if os.path.islink(ancestor)), None):
         # Stop at the first symlink. Callers also pass the resolved path (`_path_variants`).
         chain = chain[: chain.index(link) + 1]
-    barriers = [step for step in chain if step in hidden or _is_home(step) or _is_closed(step)]
+    barriers = [
+        ancestor
+        for ancestor in chain
+        if ancestor in hidden or _is_home(ancestor) or _is_closed(ancestor)
+    ]
     if not barriers:
         return  # it is visible anyway
     from_first_barrier = chain[chain.index(barriers[0]) :]
@@ -222,17 +226,17 @@ def _roots_below_barrier(
     """
     target = chain[-1]
     is_home = _is_home(innermost)
-    is_only_closed = innermost not in hidden and not is_home
+    is_plain_closed_dir = innermost not in hidden and not is_home
     if innermost == target:
         # The path is the barrier itself. Naming /tmp or a home shares nothing, but naming any other
         # closed directory shares its entries.
-        if is_only_closed:
+        if is_plain_closed_dir:
             yield from _shareable_entries(innermost)
         return
     project = chain[chain.index(innermost) + 1]
     if is_home and project.name.startswith("."):  # the rest of a dot directory stays hidden
         yield _toolchain(innermost, target) or target
-    elif is_only_closed and project == target and path.is_file():
+    elif is_plain_closed_dir and project == target and path.is_file():
         yield from _shareable_entries(innermost)  # a script imports its neighbours
     else:
         yield project
@@ -244,11 +248,11 @@ def _may_share(barrier: Path, path: Path) -> bool:
         is_dotted = path != barrier and path.relative_to(barrier).parts[0].startswith(".")
         return not is_dotted or _toolchain(barrier, path) is not None
     # /tmp, /home and the directories above the user's home only lead to projects.
-    if barrier in (*TEMPORARY, HOMES) or any(barrier in home.parents for home in _own_homes()):
+    if barrier in (*TEMP_DIRS, HOMES_DIR) or any(barrier in home.parents for home in _own_homes()):
         return True
     # Any other barrier must be the user's own temporary directory, as from `mktemp -d`.
     owners = (str(os.geteuid()), os.environ.get("SUDO_UID"))
-    return _is_below(barrier, TEMPORARY) and str(_stat(barrier).st_uid) in owners
+    return _is_below(barrier, TEMP_DIRS) and str(_lstat_or_zeros(barrier).st_uid) in owners
 
 
 def _toolchain(home: Path, path: Path) -> Path | None:
@@ -257,17 +261,17 @@ def _toolchain(home: Path, path: Path) -> Path | None:
 
 
 def _is_home(path: Path) -> bool:
-    return path == ROOT_HOME or path.parent == HOMES or path in _own_homes()
+    return path == ROOT_HOME or path.parent == HOMES_DIR or path in _own_homes()
 
 
 def _is_closed(path: Path) -> bool:
     """Return whether a path is a directory that other users cannot enter."""
-    mode = _stat(path).st_mode
+    mode = _lstat_or_zeros(path).st_mode
     return stat.S_ISDIR(mode) and not mode & stat.S_IXOTH
 
 
 def _is_public(path: Path) -> bool:
-    return bool(_stat(path).st_mode & stat.S_IROTH) and not _is_closed(path)
+    return bool(_lstat_or_zeros(path).st_mode & stat.S_IROTH) and not _is_closed(path)
 
 
 def _shareable_entries(directory: Path) -> Iterator[Path]:
@@ -284,7 +288,7 @@ def _children(directory: Path) -> list[Path]:
         return []
 
 
-def _stat(path: Path) -> os.stat_result:
+def _lstat_or_zeros(path: Path) -> os.stat_result:
     """Return a path's own status; all zeros if it has just been removed."""
     with suppress(OSError):
         return path.lstat()

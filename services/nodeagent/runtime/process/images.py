@@ -8,7 +8,7 @@ A container may also run without its image, on the host's files. The flag `--ima
 no command, or if the host lacks that command.
 
 `Pulls.ensure` applies a container's imagePullPolicy and emits the events. It calls back into
-`LocalImages`, through `_ImagesOf`, to find or pull the image.
+`LocalImages`, through `_ContainerImageView`, to find or pull the image.
 """
 
 import asyncio
@@ -50,7 +50,7 @@ from ..pulling import Pulls, reference_of, warn_of_architecture
 if TYPE_CHECKING:
     from pybernetes.engine.images.pull import Puller
 
-QUICK_ENTRIES_MAX = 1000
+CHECK_AT_START_FILES_MAX = 1000
 """The most files that an image may have to be checked before its container starts.
 
 A larger image is checked afterwards, so that the check does not delay the start.
@@ -105,10 +105,10 @@ class LocalImages:
         self.store = UnpackingStore(directory.absolute(), owners)
         self._pulls = Pulls(config.docker_login)
         self._pull_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-        self._chores: set[Callable[[], None]] = set()
+        self._waiting_chores: set[Callable[[], None]] = set()
         """The background jobs that are requested and have not begun."""
         self._chores_lock = Lock()
-        self._checked_s: dict[str, float] = {}
+        self._check_requested_s: dict[str, float] = {}
         """When the recent checks of large images were requested, by image ID."""
 
     async def start(self) -> None:
@@ -119,7 +119,7 @@ class LocalImages:
                 # Hide the directory from pods, because it may hold private images.
                 await in_thread(private_dirs.register, self.store.layers.path)
 
-    def settle(self) -> None:
+    def tidy_in_background(self) -> None:
         """Flush new images to disk, and remove unused images and layers, in the background."""
         if self._mode != NEVER:
             self._run_in_background(self._flush_and_tidy)
@@ -144,7 +144,7 @@ class LocalImages:
         A command that the host lacks is no reason to pull yet, because a volume may provide it.
         """
         if self.is_needed(config, has_program=True):
-            await self._pulls.ensure(_ImagesOf(self, config), config, emit)
+            await self._pulls.ensure(_ContainerImageView(self, config), config, emit)
 
     async def root_of(
         self, config: ContainerConfig, locks: ExitStack, emit: EmitEvent
@@ -177,7 +177,7 @@ class LocalImages:
     ) -> StoredImage:
         """Pull an image if necessary, and lock its layers. Raises StartError."""
         while True:
-            await self._pulls.ensure(_ImagesOf(self, config), config, emit)
+            await self._pulls.ensure(_ContainerImageView(self, config), config, emit)
             image = self.find_usable(config)
             try:
                 if image is not None and await in_thread(self._lock_layers, image, locks):
@@ -210,7 +210,8 @@ class LocalImages:
         """
         file_counts = [self.store.layers.entries(layer) for layer in image.layers]
         is_size_unknown = None in file_counts
-        should_check_now = is_size_unknown or sum(filter(None, file_counts)) <= QUICK_ENTRIES_MAX
+        is_small = sum(filter(None, file_counts)) <= CHECK_AT_START_FILES_MAX
+        should_check_now = is_size_unknown or is_small
         if not should_check_now:
             self._schedule_check(image)
         return self.store.lock_layers(image, locks, check=should_check_now)
@@ -220,17 +221,19 @@ class LocalImages:
         now_s = time.monotonic()
         # This runs in worker threads, so the dictionary is copied and never changed in place.
         recent = {
-            id: requested_s
-            for id, requested_s in [*self._checked_s.items()]
+            image_id: requested_s
+            for image_id, requested_s in [*self._check_requested_s.items()]
             if now_s - requested_s < CHECK_INTERVAL_S
         }
         if image.id not in recent:
-            self._checked_s = {**recent, image.id: now_s}
-            timer = Timer(CHECK_DELAY_S, self._run_in_background, [partial(self._check, image)])
+            self._check_requested_s = {**recent, image.id: now_s}
+            timer = Timer(
+                CHECK_DELAY_S, self._run_in_background, [partial(self._check_for_damage, image)]
+            )
             timer.daemon = True
             timer.start()
 
-    def _check(self, image: StoredImage) -> None:
+    def _check_for_damage(self, image: StoredImage) -> None:
         """Check an image's files. Raises DamagedImage, which `_run_in_background` logs."""
         with ExitStack() as locks:
             self.store.lock_layers(image, locks, check=True)
@@ -260,7 +263,7 @@ class LocalImages:
                     raise StartError("ErrImagePull", str(error)) from error
                 except OSError as error:
                     raise StartError("ErrImagePull", f"cannot store the image: {error}") from error
-                self.settle()
+                self.tidy_in_background()
         return stored
 
     @cached_property
@@ -275,7 +278,7 @@ class LocalImages:
             docker_login=self._docker_login,
         )
 
-    def release(self) -> None:
+    def remove_nameless_in_background(self) -> None:
         """Remove the images that have neither a name nor a container, in the background.
 
         Call this after a container or an image volume has stopped using an image.
@@ -296,14 +299,14 @@ class LocalImages:
 
         def run() -> None:
             with self._chores_lock:
-                self._chores.discard(chore)
+                self._waiting_chores.discard(chore)
                 try:
                     chore()
                 except OSError as error:
                     log.warning("cannot maintain the image store", why=str(error))
 
-        if chore not in self._chores:
-            self._chores.add(chore)
+        if chore not in self._waiting_chores:
+            self._waiting_chores.add(chore)
             Thread(target=run, name="images", daemon=True).start()
 
     async def images(self) -> list[Image]:
@@ -332,7 +335,7 @@ class LocalImages:
 
 
 @dataclass(frozen=True, slots=True)
-class _ImagesOf:
+class _ContainerImageView:
     """The image store as `Pulls` sees it, limited to what one container may use."""
 
     images: LocalImages

@@ -1,8 +1,7 @@
 """Pod networking: one bridge per cluster, and a veth pair into each pod's network namespace.
 
 The process runtime creates the namespaces here. Docker and CRI runtimes create their own, which
-`join_namespace` connects. `machine` is the host's address in a multi-machine cluster, or empty.
-`interface` names the end of the veth pair that is on the bridge; the pod's end is eth0.
+`join_namespace` connects.
 
 A *rootless* cluster runs without root, in user and network namespaces of its own. Its nodes have
 addresses in 127/8, which Linux normally allows only on `lo`.
@@ -20,6 +19,7 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
+from typing import NamedTuple
 
 from pybernetes.linux import mounting, namespaces
 from pybernetes.linux.netlink import Netlink
@@ -29,9 +29,9 @@ from pybernetes.uninterrupted import in_own_thread
 from ...boundaries import raise_if_exhausted
 from ...core.pods.sysctls import network_defaults
 
-# The prefixes of MAC addresses; both are locally administered.
-BRIDGE_MAC = b"\x02"
-POD_MAC = b"\x0a\x58"
+# Both prefixes are locally administered.
+BRIDGE_MAC_PREFIX = b"\x02"
+POD_MAC_PREFIX = b"\x0a\x58"
 LOOPBACK = IPv4Interface("127.0.0.1/8")
 NARROW_LOOPBACK = IPv4Interface("127.0.0.1/16")
 """The address of `lo` in a rootless cluster, which leaves the rest of 127/8 to other links."""
@@ -42,12 +42,25 @@ BRIDGE_FILTER = Path("/proc/sys/net/bridge")
 """The sysctl directory of br_netfilter; if it exists, pod traffic passes the host's firewall."""
 
 
+class _Attachment(NamedTuple):
+    """How one pod is attached to the bridge."""
+
+    namespace_path: Path
+    pod_address: IPv4Interface
+    gateway: IPv4Address
+    bridge: str
+    interface: str
+    """The end of the veth pair that is on the bridge; the pod's end is eth0."""
+    machine_ip: str
+    """The host's address in a multi-machine cluster; otherwise empty."""
+
+
 def with_prefix_of(address: str, cidr: str) -> IPv4Interface:
     """Combine an address with the prefix length of its network."""
     return IPv4Interface((address, IPv4Network(cidr).prefixlen))
 
 
-def ensure_bridge(name: str, node: IPv4Interface, *, is_on_host: bool = True) -> None:
+def ensure_bridge(name: str, node_address: IPv4Interface, *, is_on_host: bool = True) -> None:
     """Create the bridge if it is missing, and add a node's address to it."""
     with Netlink() as links:
         index = links.index(name)
@@ -60,10 +73,10 @@ def ensure_bridge(name: str, node: IPv4Interface, *, is_on_host: bool = True) ->
         links.set_hardware_address(index, links.hardware_address(index))
         # Pass bridged packets through the firewall, for NetworkPolicy and for replies to the
         # proxy's connections.
-        links.filter_bridge(index)  # for NetworkPolicy, and replies to the proxy's connections
+        links.filter_bridge(index)
         links.set_up(index)
         with suppress(FileExistsError):
-            links.add_address(index, node)
+            links.add_address(index, node_address)
     with suppress(OSError):  # read-only in a container, where it hardly matters
         Path(f"/proc/sys/net/ipv4/conf/{name}/proxy_arp").write_text("1")  # for remote nodes
         # otherwise proxy ARP replies take up to 0.8 s
@@ -89,39 +102,65 @@ def route_loopback_addresses(links: Netlink) -> None:
     Path("/proc/sys/net/ipv4/ip_unprivileged_port_start").write_text("0")
 
 
-def remove_bridge(name: str, node: IPv4Interface) -> None:
+def remove_bridge(name: str, node_address: IPv4Interface) -> None:
     """Take a node's address off the bridge, and remove the bridge with its last address."""
     with Netlink() as links:
         index = links.index(name)
         if index is None:
             return
-        if node in links.addresses(index):
+        if node_address in links.addresses(index):
             # Without this, removing the primary address also removes the other nodes' addresses.
             with suppress(OSError):
                 Path(f"/proc/sys/net/ipv4/conf/{name}/promote_secondaries").write_text("1")
-            links.remove_address(index, node)
+            links.remove_address(index, node_address)
         if not links.addresses(index):
             _remove_link(links, name)
             _remove_forwarding(name)
 
 
 def create_namespace(
-    path: Path, pod: IPv4Interface, gateway: str, bridge: str, interface: str, machine: str = ""
+    path: Path,
+    pod_address: IPv4Interface,
+    gateway: str,
+    bridge: str,
+    interface: str,
+    machine_ip: str = "",
 ) -> None:
     """Create a network namespace, bind-mounted at `path` and attached to the bridge."""
     path.touch()
-    in_own_thread(_create, path, pod, IPv4Address(gateway), bridge, interface, machine)
+    attachment = _Attachment(
+        namespace_path=path,
+        pod_address=pod_address,
+        gateway=IPv4Address(gateway),
+        bridge=bridge,
+        interface=interface,
+        machine_ip=machine_ip,
+    )
+    in_own_thread(_create, attachment)
 
 
 def join_namespace(
-    path: Path, pod: IPv4Interface, gateway: str, bridge: str, interface: str, machine: str = ""
+    path: Path,
+    pod_address: IPv4Interface,
+    gateway: str,
+    bridge: str,
+    interface: str,
+    machine_ip: str = "",
 ) -> None:
     """Attach an existing network namespace to the bridge through `interface`.
 
     The interface is brought up last. Idempotent: leftovers of an earlier attempt are removed.
     """
     leave_namespace(interface)
-    in_own_thread(_join, path, pod, IPv4Address(gateway), bridge, interface, machine)
+    attachment = _Attachment(
+        namespace_path=path,
+        pod_address=pod_address,
+        gateway=IPv4Address(gateway),
+        bridge=bridge,
+        interface=interface,
+        machine_ip=machine_ip,
+    )
+    in_own_thread(_join, attachment)
 
 
 def default_sysctls() -> dict[str, str]:
@@ -173,14 +212,12 @@ def remove_namespace(path: Path, interface: str) -> None:
     path.unlink(missing_ok=True)
 
 
-def _create(
-    path: Path, pod: IPv4Interface, gateway: IPv4Address, bridge: str, interface: str, machine: str
-) -> None:
+def _create(attachment: _Attachment) -> None:
     """Create and connect a namespace. Needs a dedicated thread, which stays in it."""
     with Netlink() as outside:
-        _unshare(path, namespaces.NET, "net")
+        _unshare(attachment.namespace_path, namespaces.NET, "net")
         set_default_sysctls()
-        _connect(outside, path, pod, gateway, bridge, interface, machine)
+        _connect(outside, attachment)
 
 
 def unshare_to(path: Path, kind: int, name: str) -> None:
@@ -210,57 +247,50 @@ def _unshare(path: Path, kind: int, name: str) -> None:
     mounting.mount(f"/proc/thread-self/ns/{name}", path, flags=mounting.MS.BIND)
 
 
-def _join(
-    path: Path, pod: IPv4Interface, gateway: IPv4Address, bridge: str, interface: str, machine: str
-) -> None:
+def _join(attachment: _Attachment) -> None:
     """Connect an existing namespace. Needs a dedicated thread, which stays in it."""
     with Netlink() as outside:
-        namespaces.enter(path)
-        _connect(outside, path, pod, gateway, bridge, interface, machine)
+        namespaces.enter(attachment.namespace_path)
+        _connect(outside, attachment)
 
 
-def _connect(
-    outside: Netlink,
-    path: Path,
-    pod: IPv4Interface,
-    gateway: IPv4Address,
-    bridge: str,
-    interface: str,
-    machine: str,
-) -> None:
+def _connect(outside: Netlink, attachment: _Attachment) -> None:
     """Attach this thread's namespace to the bridge; `outside` is in the bridge's namespace.
 
     Packets to other machines may be wrapped in VXLAN, and must still fit the underlay: the network
-    between the machines. So with a `machine` address, the pod's routes get a smaller MTU. The
+    between the machines. So with a `machine_ip`, the pod's routes get a smaller MTU. The
     interface keeps its own, because a bridge silently drops frames that a port cannot receive.
     """
-    underlay_mtu = underlay_of(outside, IPv4Address(machine)).mtu_bytes if machine else 0
-    with path.open() as namespace:
-        mac = POD_MAC + pod.ip.packed
+    namespace_path, pod_address, gateway, bridge, interface, machine_ip = attachment
+    underlay_mtu = underlay_of(outside, IPv4Address(machine_ip)).mtu_bytes if machine_ip else 0
+    with namespace_path.open() as namespace:
+        mac = POD_MAC_PREFIX + pod_address.ip.packed
         outside.add_pair(interface, _index_of(outside, bridge), "eth0", mac, namespace.fileno())
     with Netlink() as inside:
         inside.set_up(_index_of(inside, "lo"))
         if gateway.is_loopback:  # the cluster is rootless
             route_loopback_addresses(inside)
         index = _index_of(inside, "eth0")
-        inside.add_address(index, pod)
+        inside.add_address(index, pod_address)
         inside.omit_ipv6_address(index)  # NetworkPolicy would not apply to it
         inside.set_up(index)
         # In a rootless cluster, the gateway is outside the pod network, so both sides need a route.
-        if gateway not in pod.network:
+        if gateway not in pod_address.network:
             inside.add_link_route(index, IPv4Network(gateway))
-            outside.add_link_route(_index_of(outside, bridge), pod.network)
+            outside.add_link_route(_index_of(outside, bridge), pod_address.network)
         # Packets to pods must leave room for VXLAN's headers, unless the underlay is large enough
         # for both. Other packets only have to fit the underlay.
-        if 0 < underlay_mtu < ETHERNET_MTU_BYTES + VXLAN_OVERHEAD_BYTES:
-            inside.limit_network_mtu(index, pod.network, underlay_mtu - VXLAN_OVERHEAD_BYTES)
+        if underlay_mtu and underlay_mtu < ETHERNET_MTU_BYTES + VXLAN_OVERHEAD_BYTES:
+            inside.limit_network_mtu(
+                index, pod_address.network, underlay_mtu - VXLAN_OVERHEAD_BYTES
+            )
         route_mtu = underlay_mtu if underlay_mtu < ETHERNET_MTU_BYTES else 0  # 0 sets no limit
         inside.add_default_route(gateway, route_mtu)
     outside.set_up(_index_of(outside, interface))
 
 
 def _bridge_mac(name: str) -> bytes:
-    return BRIDGE_MAC + hashlib.sha256(name.encode()).digest()[:5]
+    return BRIDGE_MAC_PREFIX + hashlib.sha256(name.encode()).digest()[:5]
 
 
 def _index_of(links: Netlink, name: str) -> int:

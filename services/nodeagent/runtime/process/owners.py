@@ -40,10 +40,10 @@ def can_use_real_ids(mounts: Sequence[BoundMount]) -> bool:
     world-writable, because a subordinate ID could not write there.
     """
     try:
-        on_host = [os.stat(mount.source) for mount in mounts if mount.is_on_host]
+        host_path_stats = [os.stat(mount.source) for mount in mounts if mount.is_on_host]
     except OSError as error:
         raise StartError("CreateContainerError", f"hostPath: {error}") from error
-    return not any(info.st_uid == 0 and not info.st_mode & stat.S_IWOTH for info in on_host)
+    return not any(info.st_uid == 0 and not info.st_mode & stat.S_IWOTH for info in host_path_stats)
 
 
 async def adapt_owners(

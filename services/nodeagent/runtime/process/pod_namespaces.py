@@ -32,8 +32,8 @@ class PodNamespaces:
         self._config = config
         self._engine = engine
         self._holder = holder
-        self._privileged = not config.is_rootless
-        self._may_mount = self._privileged or user_namespace.is_inside()
+        self._is_root = not config.is_rootless
+        self._may_mount = self._is_root or user_namespace.is_inside()
         self._network_lock = asyncio.Lock()
 
     async def create(self, files: PodFiles, pod: SandboxConfig) -> dict[str, object]:
@@ -42,19 +42,19 @@ class PodNamespaces:
         Return the fields that describe them in the pod's saved `SandboxRecord`, such as `{"netns":
         PATH, "ipcns": PATH, "shm": PATH}`.
         """
-        entries: dict[str, object] = {"netns": None}
+        record: dict[str, object] = {"netns": None}
         if self._may_mount:
             await in_thread(remove_shared, files)
-        if self._privileged:
-            entries = await self._create_as_root(files, pod)
+        if self._is_root:
+            record = await self._create_as_root(files, pod)
         try:
             if self._holder is not None and not pod.host_network:
-                entries = await in_thread(
+                record = await in_thread(
                     rootless.add_pod, self._holder, self._config, files, pod.ip
                 )
             if self._may_mount and not pod.host_ipc:
                 await in_thread(create_shared, files)  # the IPC namespace and /dev/shm
-                entries |= {"ipcns": str(files.ipcns), "shm": str(files.shm)}
+                record |= {"ipcns": str(files.ipcns), "shm": str(files.shm)}
             if pod.sysctls:
                 await in_thread(set_sysctls, files, pod.sysctls)
         except OSError as error:
@@ -63,12 +63,12 @@ class PodNamespaces:
         if pod.share_processes and self._may_mount and not pod.host_pid:
             # A pause process holds the shared PID namespace. `finish` defers cancellation until the
             # call has completed.
-            entries["pause"] = await finish(self._engine.pause(files.path))
-        return entries
+            record["pause"] = await finish(self._engine.pause(files.path))
+        return record
 
     async def _create_as_root(self, files: PodFiles, pod: SandboxConfig) -> dict[str, object]:
-        """Create the user and network namespaces that a pod needs; return their entries."""
-        entries: dict[str, object] = {"netns": None}
+        """Create the user and network namespaces that a pod needs; return their record fields."""
+        record: dict[str, object] = {"netns": None}
         interface = network.interface_of(pod.uid)
         async with self._network_lock:
             await in_thread(network.remove_namespace, files.netns, interface)
@@ -79,7 +79,7 @@ class PodNamespaces:
             except engine_spec.StartError as error:
                 text = f"Failed to create pod sandbox: hostUsers: {error}"
                 raise StartError("FailedCreatePodSandBox", text) from error
-            entries |= {"userns": str(files.userns), "first_user": root_uid}
+            record |= {"userns": str(files.userns), "first_user": root_uid}
         if not pod.host_network:
             # If the pod has a user namespace, `make_users` has already created its network
             # namespace, which only needs to be connected.
@@ -92,12 +92,12 @@ class PodNamespaces:
                     gateway=self._config.node_ip,
                     bridge=self._config.bridge,
                     interface=interface,
-                    machine=self._config.external_ip,
+                    machine_ip=self._config.external_ip,
                 )
             if not pod.host_users:
                 await in_thread(network.in_namespaces, [files.netns], network.set_default_sysctls)
-            entries["netns"] = str(files.netns)
-        return entries
+            record["netns"] = str(files.netns)
+        return record
 
     async def remove(self, files: PodFiles, uid: str) -> None:
         """Remove those namespaces of a pod that exist."""

@@ -24,8 +24,8 @@ from .network import interface_of, with_prefix_of
 
 LOG_TAIL_BYTES: Final = 4096
 PORT_CONFLICT: Final = b"address already in use"
-TRACED: Final = "The container runs under a tracer, without isolation or limits"
-SHARED: Final = (
+TRACED_WARNING: Final = "The container runs under a tracer, without isolation or limits"
+SHARED_NETWORK_WARNING: Final = (
     "The pod shares the host's network: it has no cluster DNS, cannot reach the kubernetes"
     " Service, and cannot listen on a port that another pod or program uses"
 )
@@ -81,11 +81,11 @@ def shared_network_warning(failure: str, files: PodFiles, container: str) -> str
     there is an event only when the container's last run reported a port conflict.
     """
     if failure:
-        return f"{SHARED}. Cause: {failure}"
+        return f"{SHARED_NETWORK_WARNING}. Cause: {failure}"
     runs = files.runs(container)
     if runs and PORT_CONFLICT in _tail(runs[-1].log).lower():
         return (
-            f"{SHARED}. Listen on the pod's IP only, or start the cluster with"
+            f"{SHARED_NETWORK_WARNING}. Listen on the pod's IP only, or start the cluster with"
             " `pybernetes up --full`"
         )
     return ""

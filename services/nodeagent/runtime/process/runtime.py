@@ -33,14 +33,15 @@ from pybernetes.engine.client import (
 )
 from pybernetes.engine.container import Container
 from pybernetes.engine.exec import ProcessExec
-from pybernetes.engine.host.container_files import remove
+from pybernetes.engine.host.container_files import remove as remove_tree
 from pybernetes.engine.host.owner_keeping import detect_owner_keeping
 from pybernetes.engine.logs import read_log
 from pybernetes.engine.shim.protocol import ENTER
 from pybernetes.engine.spec import Spec
 from pybernetes.engine.stopping import ignores_stop_signal, stop
 from pybernetes.linux import high_ports
-from pybernetes.linux.rootless_network import RootlessNetwork, failure
+from pybernetes.linux.rootless_network import RootlessNetwork
+from pybernetes.linux.rootless_network import failure as read_holder_failure
 from pybernetes.logs import get_logger
 from pybernetes.machinery.host_restrictions import Restriction
 from pybernetes.uninterrupted import finish, in_thread
@@ -66,12 +67,13 @@ from ..protocol import (
     remove_pods,
 )
 from ..sandbox_files import ETC
-from . import network, owners, rootless
+from . import network, rootless
 from .exit_watcher import ExitWatcher
 from .files import PodFiles, SandboxRecord, with_limits
 from .image_user import with_image_user
 from .images import LocalImages
 from .modes import mode_of, require_namespaces
+from .owners import adapt_owners
 from .pod_namespaces import PodNamespaces
 from .sandbox import unsupported_reason
 from .spec import spec_of
@@ -97,26 +99,26 @@ class ProcessRuntime(ContainerRuntime):
         groups: PodGroups | None = None,
         settings: Settings | None = None,
     ) -> None:
-        self._config = config
+        self._node_config = config
         self._settings = settings or Settings()
-        self._groups = groups or PodGroups()
+        self._cgroups = groups or PodGroups()
         self._clock = clock
-        self._root = config.data_dir.absolute() / "pods"
-        self._privileged = not config.is_rootless
+        self._pods_dir = config.data_dir.absolute() / "pods"
+        self._is_root = not config.is_rootless
         self._holder = RootlessNetwork.find(
             config.rootless_network, config.cluster_cidr, config.service_cidr
         )
-        self._holder_failure = failure(config.rootless_network)
+        self._holder_failure = read_holder_failure(config.rootless_network)
         """Why the cluster did not get the pod network that it requested; otherwise empty."""
         self._high_ports = high_ports.of(config.rootless_network)
         """The high ports that stand in for the privileged ports of traced containers, if any."""
-        self.shares_network = not self._privileged and self._holder is None
+        self.shares_network = not self._is_root and self._holder is None
         self.owners = detect_owner_keeping()
         """Whether files get their real owners, or only records of them for the tracer."""
         self._images = LocalImages(config, self.owners)
         self._volume_locks: dict[str, dict[str, ExitStack]] = {}
         """The layer locks of image volumes, by pod UID and volume name."""
-        self._engine = Engine(self._root)
+        self._engine = Engine(self._pods_dir)
         self._namespaces = PodNamespaces(config, self._engine, self._holder)
         self._on_change: OnChange = lambda _uid: None
         self._has_reported_restriction = False
@@ -125,31 +127,31 @@ class ProcessRuntime(ContainerRuntime):
     async def start(self, on_change: OnChange) -> None:
         """Create the pod network, and watch the containers that are still running."""
         self._on_change = on_change
-        is_first_start = not self._root.exists()
-        self._root.mkdir(parents=True, exist_ok=True, mode=0o700)
-        if self._privileged:
-            node = network.with_prefix_of(self._config.node_ip, self._config.cluster_cidr)
-            await in_thread(network.ensure_bridge, self._config.bridge, node)
+        is_first_start = not self._pods_dir.exists()
+        self._pods_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
+        if self._is_root:
+            node = network.with_prefix_of(self._node_config.node_ip, self._node_config.cluster_cidr)
+            await in_thread(network.ensure_bridge, self._node_config.bridge, node)
         elif self._holder is not None:
-            await in_thread(rootless.add_node, self._holder, self._config)
+            await in_thread(rootless.add_node, self._holder, self._node_config)
         await self._images.start()
         if self._images.store.layers.is_shared:
             self.image_folder = self._images.store.layers.path
         if not is_first_start:
             # Kill the processes of any start that the previous agent left half done.
-            await kill_unfinished(self._root, _pause_pids)
+            await kill_unfinished(self._pods_dir, _pause_pids)
         for uid in await self.pods():
-            for run in PodFiles(self._root / uid).all_runs():
+            for run in PodFiles(self._pods_dir / uid).all_runs():
                 self._exits.watch(uid, run)
             await self._relock_volume_layers(uid)
-        self._images.settle()  # flushes new images and removes leftovers, in the background
+        self._images.tidy_in_background()
 
     async def _relock_volume_layers(self, uid: str) -> None:
         """Lock the layers of the image volumes that a pod got from an earlier agent.
 
         They are locked as recorded, because the images' names may refer to other layers by now.
         """
-        for layer in PodFiles(self._root / uid).volume_layers():
+        for layer in PodFiles(self._pods_dir / uid).volume_layers():
             lock = await in_thread(self._images.store.lock_layer, layer)
             if lock is not None:
                 # The record does not name a layer's volume, so all share the name "".
@@ -172,35 +174,37 @@ class ProcessRuntime(ContainerRuntime):
 
         It is created first and removed last, so a pod's interface and namespaces are always found.
         """
-        return {path.name for path in self._root.iterdir()} if self._root.is_dir() else set()
+        return (
+            {path.name for path in self._pods_dir.iterdir()} if self._pods_dir.is_dir() else set()
+        )
 
     async def inspect(self, uid: str) -> Observed:
         self._exits.watch_pending(uid)
-        observed = PodFiles(self._root / uid).observe()
+        observed = PodFiles(self._pods_dir / uid).observe()
         if isinstance(self._clock, MovableClock) and self._clock.offset:
             return observed.with_times(self._clock.shown_at)  # the files have the system's time
         return observed
 
     async def create_sandbox(self, config: SandboxConfig) -> None:
         """Create the pod's namespaces and record them. Raises StartError."""
-        files = PodFiles(self._root / config.uid)
+        files = PodFiles(self._pods_dir / config.uid)
         if files.sandbox() is not None:
             return
-        if message := unsupported_reason(config, has_namespaces=self._privileged):
+        if message := unsupported_reason(config, has_namespaces=self._is_root):
             raise StartError("FailedCreatePodSandBox", f"Failed to create pod sandbox: {message}")
         for name in {run.path.parent.name for run in files.all_runs()}:
             await self.stop_container(config.uid, name, grace_s=0)  # their sandbox is gone
         files.path.mkdir(exist_ok=True, mode=0o700)
         self._engine.prepare()  # the process that forks shims starts during the network setup
-        shared = await self._namespaces.create(files, config)
+        record = await self._namespaces.create(files, config)
         texts = (config.resolv_conf, config.hosts, f"{config.hostname}\n")
-        shared["etc"] = files.write_etc(dict(zip(ETC, texts, strict=True)), self.owners)
-        files.save_sandbox({**asdict(config), **shared})
+        record["etc"] = files.write_etc(dict(zip(ETC, texts, strict=True)), self.owners)
+        files.save_sandbox({**asdict(config), **record})
 
     async def start_container(
         self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
     ) -> None:
-        files = PodFiles(self._root / uid)
+        files = PodFiles(self._pods_dir / uid)
         sandbox = files.sandbox()
         if sandbox is None:
             raise StartError("CreateContainerError", "the pod sandbox no longer exists")
@@ -209,7 +213,7 @@ class ProcessRuntime(ContainerRuntime):
             spec = await self._prepare_spec(files, sandbox, config, locks, emit)
             try:
                 procs_files, oom_file = await in_thread(
-                    self._groups.add_container, cgroup, config.name, config.limits
+                    self._cgroups.add_container, cgroup, config.name, config.limits
                 )
             except OSError as error:
                 raise StartError("CreateContainerError", f"cgroup: {error}") from error
@@ -219,16 +223,16 @@ class ProcessRuntime(ContainerRuntime):
                 digest = sha256(f"{uid}/{config.name}/{config.attempt}".encode()).hexdigest()
                 log_links.add(config.log_link, digest)
             for old in files.outdated_runs(config.name, config.attempt):
-                await in_thread(remove, old.path)  # its writable layer may be large
+                await in_thread(remove_tree, old.path)  # its writable layer may be large
             with _convert_engine_errors("CreateContainerError"):
                 path = files.run(config.name, config.attempt).path
                 # `finish` delays a cancellation until the call ends, or the pod's removal would
                 # race with it.
                 run = await finish(self._engine.create(path, spec))
-            await finish(self._start(uid, run))
-        if text := self._groups.not_enforced(cgroup, config.limits):
+            await finish(self._start_run(uid, run))
+        if text := self._cgroups.not_enforced(cgroup, config.limits):
             emit("LimitsNotEnforced", text)
-        if not spec.layers and self._config.images != NEVER:
+        if not spec.layers and self._node_config.images != NEVER:
             text = f'the host\'s file system, not on image "{config.image}"'
             emit("Created", f"Container created on {text}")
 
@@ -255,11 +259,18 @@ class ProcessRuntime(ContainerRuntime):
                 require_namespaces("images", restriction)
             image = await self._images.root_of(config, locks, emit)
         # A pod with its own address also needs its own root, to get the cluster's resolv.conf.
-        own_root = bool(image or sandbox["netns"] or traced_ip)
+        has_own_root = bool(image or sandbox["netns"] or traced_ip)
         mode = mode_of(
-            self._config, config, restriction, has_own_root=own_root, can_trace=can_trace
+            self._node_config, config, restriction, has_own_root=has_own_root, can_trace=can_trace
         )
-        spec = spec_of(mode, self._config, self._settings, sandbox, config, image)
+        spec = spec_of(
+            mode,
+            node=self._node_config,
+            settings=self._settings,
+            sandbox=sandbox,
+            config=config,
+            image=image,
+        )
         if image:
             spec = await in_thread(with_image_user, spec, self.owners)
         if config.target:  # an ephemeral container joins its target's PID namespace
@@ -270,11 +281,11 @@ class ProcessRuntime(ContainerRuntime):
             layers = map(self._images.store.layer, files.volume_layers())
             spec = spec._replace(volume_layers=[str(layer) for layer in layers if layer.exists()])
         if mode.has_namespaces:
-            spec = await owners.adapt_owners(spec, config.mounts, self._images.store, locks)
+            spec = await adapt_owners(spec, config.mounts, self._images.store, locks)
         for reason, text in rootless.limitations(mode, sandbox, config):
             emit(reason, text)
         if mode.is_traced:
-            emit("NotIsolated", f"{rootless.TRACED}, because {restriction}")
+            emit("NotIsolated", f"{rootless.TRACED_WARNING}, because {restriction}")
             spec = spec._replace(labels={**spec.labels, "traced_because": str(restriction)})
         spec = spec._replace(ip=traced_ip, ports=str(files.ports))
         return spec._replace(**self._high_ports._asdict()) if self._high_ports else spec
@@ -307,13 +318,13 @@ class ProcessRuntime(ContainerRuntime):
             async with asyncio.timeout(START_TIMEOUT_S):
                 # Once files are set up for the tracer, the agent keeps tracing until it restarts.
                 traced_because = self.owners.traced_because
-                if traced_because or self._privileged:
+                if traced_because or self._is_root:
                     return traced_because
                 return await self._engine.restriction()
         except TimeoutError as error:
             raise StartError("RunContainerError", "the container did not start in time") from error
 
-    async def _start(self, uid: str, run: Container) -> None:
+    async def _start_run(self, uid: str, run: Container) -> None:
         """Wait until a container's process runs, and watch for its exit."""
         with _convert_engine_errors("RunContainerError"):
             await self._engine.start(run)
@@ -323,44 +334,44 @@ class ProcessRuntime(ContainerRuntime):
         await self._images.pull_early(config, emit)
 
     async def stop_container(self, uid: str, name: str, grace_s: float) -> None:
-        for run in PodFiles(self._root / uid).runs(name):
+        for run in PodFiles(self._pods_dir / uid).runs(name):
             await stop(run, grace_s)
 
     def ignores_stop_signal(self, uid: str, name: str) -> bool:
-        runs = PodFiles(self._root / uid).runs(name)
+        runs = PodFiles(self._pods_dir / uid).runs(name)
         return not runs or ignores_stop_signal(runs[-1])
 
     async def resize_container(self, uid: str, name: str, limits: Limits) -> None:
         running = self._require_running(uid, name)
-        sandbox = PodFiles(self._root / uid).sandbox()
+        sandbox = PodFiles(self._pods_dir / uid).sandbox()
         cgroup = str(sandbox.get("cgroup", "")) if sandbox else ""
         if not cgroup:
             raise StartError("ResizeError", "this node does not enforce cpu or memory limits")
         try:
-            await in_thread(self._groups.resize, cgroup, name, limits)
+            await in_thread(self._cgroups.resize, cgroup, name, limits)
         except OSError as error:
             raise StartError("ResizeError", str(error)) from error
         running.write_spec(with_limits(running.spec(), limits))
 
     async def release_network(self, uid: str) -> None:
-        files = PodFiles(self._root / uid)
+        files = PodFiles(self._pods_dir / uid)
         await self._namespaces.remove(files, uid)
         files.forget_sandbox()
 
     async def remove_sandbox(self, uid: str) -> None:
-        files = PodFiles(self._root / uid)
+        files = PodFiles(self._pods_dir / uid)
         for run in files.all_runs():
             await self.stop_container(uid, run.path.parent.name, grace_s=0)
             self._exits.forget(run)
         await self.release_network(uid)
         for locks in self._volume_locks.pop(uid, {}).values():
             locks.close()
-        await in_thread(remove, files.path)
-        self._images.release()  # removes the nameless images that are no longer used
+        await in_thread(remove_tree, files.path)
+        self._images.remove_nameless_in_background()
 
     async def storage(self, uid: str) -> Mapping[str, Storage]:
         """Return each container's disk usage; its writable layer may be in memory instead."""
-        return await in_thread(PodFiles(self._root / uid).storage)
+        return await in_thread(PodFiles(self._pods_dir / uid).storage)
 
     async def images(self) -> list[Image]:
         return await self._images.images()
@@ -369,7 +380,7 @@ class ProcessRuntime(ContainerRuntime):
         await self._images.remove(id)
 
     def remove_nameless_images(self) -> None:
-        self._images.release()
+        self._images.remove_nameless_in_background()
 
     async def remove_cached_layers(self) -> None:
         await self._images.remove_cached()
@@ -382,7 +393,7 @@ class ProcessRuntime(ContainerRuntime):
             require_namespaces("volumes", await self._restriction())
         with ExitStack() as locks:
             layers = await self._images.layers_of(config, locks, emit)
-            PodFiles(self._root / uid).add_volume_layers(layers)
+            PodFiles(self._pods_dir / uid).add_volume_layers(layers)
             volumes = self._volume_locks.setdefault(uid, {})
             previous = volumes.get(config.name)
             volumes[config.name] = locks.pop_all()
@@ -393,7 +404,7 @@ class ProcessRuntime(ContainerRuntime):
     def logs(
         self, uid: str, name: str, attempt: int, *, follow: bool, tail: int | None = None
     ) -> AsyncGenerator[LogLine, None]:
-        return read_log(PodFiles(self._root / uid).run(name, attempt), follow=follow, tail=tail)
+        return read_log(PodFiles(self._pods_dir / uid).run(name, attempt), follow=follow, tail=tail)
 
     async def exec(
         self, uid: str, name: str, command: Sequence[str], *, tty: bool, stdin: bool
@@ -404,7 +415,7 @@ class ProcessRuntime(ContainerRuntime):
 
     def exec_pids(self, uids: Collection[str]) -> Collection[int]:
         wanted = set(uids)
-        exec_shims = shims(self._root, ENTER)
+        exec_shims = shims(self._pods_dir, ENTER)
         # The path of a run's directory contains its pod's UID.
         return [pid for pid, run_dir in exec_shims if not wanted.isdisjoint(run_dir.parts)]
 
@@ -423,7 +434,7 @@ class ProcessRuntime(ContainerRuntime):
         return (await in_thread(self._holder.sockets, socket.SOCK_STREAM))[0]
 
     async def dial(self, uid: str, port: int) -> socket.socket:
-        files = PodFiles(self._root / uid)
+        files = PodFiles(self._pods_dir / uid)
         sandbox = files.sandbox()
         if sandbox is None:
             raise ConnectionRefusedError("the pod sandbox no longer exists")
@@ -437,18 +448,18 @@ class ProcessRuntime(ContainerRuntime):
             host = str(port_link.readlink())
             sock = await self.socket_for(host) or socket.socket()
             return await localhost.connect_or_close(sock, host, port)
-        hosts = ("127.0.0.1", "::1") if self._privileged else (str(sandbox["ip"]), "127.0.0.1")
+        hosts = ("127.0.0.1", "::1") if self._is_root else (str(sandbox["ip"]), "127.0.0.1")
         return await localhost.dial_first(hosts, port)
 
     def _require_running(self, uid: str, name: str) -> Container:
         """Return the running run of a container. Raises StartError."""
-        running = [run for run in PodFiles(self._root / uid).runs(name) if run.running()]
+        running = [run for run in PodFiles(self._pods_dir / uid).runs(name) if run.running()]
         if not running:
             raise StartError("ContainerNotRunning", f"container {name} is not running")
         return running[-1]
 
     def _on_exit(self, uid: str) -> None:
-        self._images.release()
+        self._images.remove_nameless_in_background()
         self._on_change(uid)
 
 
@@ -461,8 +472,8 @@ def _convert_engine_errors(reason: str) -> Iterator[None]:
         raise StartError(reason, str(error)) from error
 
 
-def _pause_pids(pod: Path) -> tuple[int, ...]:
-    return PodFiles(pod).pause_pids()
+def _pause_pids(pod_dir: Path) -> tuple[int, ...]:
+    return PodFiles(pod_dir).pause_pids()
 
 
 async def cleanup(config: Config, clock: Clock, end_pods: EndPods = remove_pods) -> None:

@@ -40,8 +40,8 @@ def spec_of(
         raise StartError("CreateContainerError", format_needs_root("hostPID"))
     # A mode that cannot mount leaves out optional mounts and the ServiceAccount token.
     mounts = [mount for mount in config.mounts if mode.has_mounts or not is_dispensable(mount)]
-    texts = {"/etc/resolv.conf": sandbox["resolv_conf"], "/etc/hosts": sandbox["hosts"]}
-    files = {path: text for path, text in texts.items() if text}
+    dns_texts = {"/etc/resolv.conf": sandbox["resolv_conf"], "/etc/hosts": sandbox["hosts"]}
+    dns_files = {path: text for path, text in dns_texts.items() if text}
     env = {"HOSTNAME": sandbox["hostname"]}
     if config.tty:
         env["TERM"] = "xterm"
@@ -63,7 +63,7 @@ def spec_of(
         # Whether a rootless container runs as one of the host user's subordinate IDs.
         real_ids=user_namespace.is_inside() and can_use_real_ids(mounts),
         mounts=[Mount(*(getattr(mount, name) for name in Mount._fields)) for mount in mounts],
-        files={**files, "/etc/hostname": f"{sandbox['hostname']}\n"},
+        files={**dns_files, "/etc/hostname": f"{sandbox['hostname']}\n"},
         etc=sandbox.get("etc", {}),
         shm=SHM if sandbox.get("host_ipc") else sandbox.get("shm", ""),
         devices={**config.devices},

@@ -6,8 +6,8 @@ It keeps these in the node's data directory:
   before staging and publishing, so that even an interrupted mount can be undone.
 - `csi/DRIVER/HASH/globalmount`: the staging path that all pods of a volume share.
 
-`root` is a pod's `volumes/UID`. `driver` is the connection to a driver, and `csi_driver` is its
-CSIDriver object, if it has one.
+`pod_dir` is a pod's `volumes/UID`. `driver` is the connection to a driver, which may also have a
+CSIDriver API object.
 
 Source: Kubernetes pkg/volume/csi (csi_mounter.go, csi_attacher.go, csi_client.go).
 """
@@ -44,7 +44,7 @@ from ...core.volumes.kinds import Csi
 from ...core.volumes.written import TOKEN_LIFETIME_S
 from ...runtime.protocol import Rejected
 from .. import files, ownership
-from ..tokens import request
+from ..tokens import request as request_token
 from .driver import Driver
 from .registry import Registry
 
@@ -56,7 +56,7 @@ _MODES = {
     "ReadOnlyMany": Mode.MULTI_NODE_READER_ONLY,
     "ReadWriteMany": Mode.MULTI_NODE_MULTI_WRITER,
 }
-_PRECISE_MODES = {
+_SINGLE_NODE_MODES = {
     "ReadWriteOnce": Mode.SINGLE_NODE_MULTI_WRITER,
     "ReadWriteOncePod": Mode.SINGLE_NODE_SINGLE_WRITER,
 }
@@ -86,47 +86,45 @@ class CsiMounter:
         self._registry = registry
         self._locks: WeakValueDictionary[tuple[str, str], asyncio.Lock] = WeakValueDictionary()
 
-    async def mount(self, pod: Pod, volume: Csi, root: Path, *, again: bool = False) -> Path:
+    async def mount(self, pod: Pod, volume: Csi, pod_dir: Path, *, again: bool = False) -> Path:
         """Mount a volume if necessary and return its path. Raises ConfigError, ApiError, OSError.
 
         With `again`, a mounted volume is republished if its driver has `requiresRepublish`.
         """
-        target = root / volume.name
-        was_mounted = await in_thread(_is_ready, target)
+        target = pod_dir / volume.name
+        was_mounted = await in_thread(_is_fully_mounted, target)
         if was_mounted and not again:
             return target
-        csi_driver = await self._get(CSIDriver, volume.driver)
-        if again and not (csi_driver is not None and csi_driver.spec.requires_republish):
+        driver_object = await self._get_or_none(CSIDriver, volume.driver)
+        if again and not (driver_object is not None and driver_object.spec.requires_republish):
             return target
         driver = self._require_driver(volume.driver)
-        if message := csi.lifecycle_mode_error(volume, csi_driver):
+        if message := csi.lifecycle_mode_error(volume, driver_object):
             raise ConfigError(f"kubernetes.io/csi: {message}")
         features = await driver.features()
         group = fs_group(pod)
         secrets = await self._read_secret(volume.publish_secret)
-        context = csi.context(pod, volume, csi_driver)
-        tokens = await self._request_tokens(pod, csi_driver)
-        if csi.has_secret_tokens(csi_driver):
+        context = csi.context(pod, volume, driver_object)
+        tokens = await self._request_tokens(pod, driver_object)
+        if csi.has_secret_tokens(driver_object):
             secrets.update(tokens)
         else:
             context.update(tokens)
         publish_request = pb.NodePublishVolumeRequest(
             volume_id=volume.handle,
-            publish_context=await self._publish_context(volume, csi_driver),
-            target_path=self._path_for(driver, target),
+            publish_context=await self._publish_context(volume, driver_object),
+            target_path=self._path_seen_by(driver, target),
             volume_capability=capability(volume, features, group),
             readonly=volume.read_only,
             secrets=secrets,
             volume_context=context,
         )
-        is_attached = csi.requires_attach(volume, csi_driver)
+        is_attached = csi.requires_attach(volume, driver_object)
         make_record = partial(_VolumeRecord, volume.driver, volume.handle, is_attached)
-        async with self._lock(volume.driver, volume.handle):
+        async with self._volume_lock(volume.driver, volume.handle):
             # A first mount is recorded as incomplete until the end; a republish stays complete.
             _write_record(target, make_record(is_complete=was_mounted))
-            # `volume.volume` is the PV's name. An inline volume has none, and is never staged.
-            is_persistent = bool(volume.volume)
-            if is_persistent and Feature.STAGE_UNSTAGE_VOLUME in features:
+            if not volume.is_inline and Feature.STAGE_UNSTAGE_VOLUME in features:
                 publish_request.staging_target_path = await self._stage(
                     driver, volume, publish_request
                 )
@@ -134,13 +132,15 @@ class CsiMounter:
         if was_mounted:
             return target
         # Apply the fsGroup ourselves, unless the driver has done so while mounting.
-        if Feature.VOLUME_MOUNT_GROUP not in features and csi.applies_fs_group(volume, csi_driver):
+        if Feature.VOLUME_MOUNT_GROUP not in features and csi.applies_fs_group(
+            volume, driver_object
+        ):
             policy = fs_group_policy(pod)
             await in_thread(ownership.ensure, target, group, self._owners, policy=policy)
         _write_record(target, make_record(is_complete=True))
         return target
 
-    async def grow(self, pod: Pod, volume: Csi, root: Path) -> bool:
+    async def grow(self, pod: Pod, volume: Csi, pod_dir: Path) -> bool:
         """Expand a volume on the node if a resize is pending; return whether it was expanded.
 
         Raises ConfigError or ApiError.
@@ -151,11 +151,11 @@ class CsiMounter:
         features = await driver.features()
         if Feature.EXPAND_VOLUME not in features:
             return False
-        staging = self._path_for(driver, self._staging_path(driver, volume.handle))
+        staging = self._path_seen_by(driver, self._staging_path(driver, volume.handle))
         size = pb.CapacityRange(required_bytes=int(quantity.parse(volume.grown_to)))
         expand_request = pb.NodeExpandVolumeRequest(
             volume_id=volume.handle,
-            volume_path=self._path_for(driver, root / volume.name),
+            volume_path=self._path_seen_by(driver, pod_dir / volume.name),
             capacity_range=size,
             staging_target_path=staging if Feature.STAGE_UNSTAGE_VOLUME in features else "",
             volume_capability=capability(volume, features, fs_group(pod)),
@@ -182,7 +182,7 @@ class CsiMounter:
         stage_request = pb.NodeStageVolumeRequest(
             volume_id=volume.handle,
             publish_context=publish_request.publish_context,
-            staging_target_path=self._path_for(driver, staging),
+            staging_target_path=self._path_seen_by(driver, staging),
             volume_capability=publish_request.volume_capability,
             secrets=await self._read_secret(volume.stage_secret),
             volume_context=volume.attributes,
@@ -190,29 +190,31 @@ class CsiMounter:
         await driver.stage(stage_request)
         return stage_request.staging_target_path
 
-    async def _request_tokens(self, pod: Pod, csi_driver: CSIDriver | None) -> dict[str, str]:
+    async def _request_tokens(self, pod: Pod, driver_object: CSIDriver | None) -> dict[str, str]:
         """Return the service account tokens in the CSIDriver's `tokenRequests`."""
-        token_requests = csi_driver.spec.token_requests if csi_driver is not None else ()
+        token_requests = driver_object.spec.token_requests if driver_object is not None else ()
         tokens = {}
         for wanted in token_requests:
             key = TokenKey(wanted.audience, wanted.expiration_seconds or TOKEN_LIFETIME_S)
-            tokens[wanted.audience] = await request(self._client, pod, key)
+            tokens[wanted.audience] = await request_token(self._client, pod, key)
         return {csi.TOKENS: json.dumps(tokens)} if tokens else {}
 
-    async def unmount_all(self, root: Path) -> None:
+    async def unmount_all(self, pod_dir: Path) -> None:
         """Unpublish a pod's CSI volumes, and unstage the unused ones. Raises OSError."""
-        records = [*_read_records(root)]
+        records = [*_read_records(pod_dir)]
         if records:
             # The bind mounts go first, or the drivers would find their volumes busy.
-            await in_thread(files.unbind, root)
+            await in_thread(files.unbind, pod_dir)
         for path, record in records:
             try:
                 driver = self._require_driver(record.driver)
-                async with self._lock(record.driver, record.handle):
-                    await driver.unpublish(record.handle, self._path_for(driver, root / path.stem))
+                async with self._volume_lock(record.driver, record.handle):
+                    await driver.unpublish(
+                        record.handle, self._path_seen_by(driver, pod_dir / path.stem)
+                    )
                     staging = self._staging_path(driver, record.handle)
-                    if staging.exists() and not self._is_used(path, record):
-                        await driver.unstage(record.handle, self._path_for(driver, staging))
+                    if staging.exists() and not self._is_used_elsewhere(path, record):
+                        await driver.unstage(record.handle, self._path_seen_by(driver, staging))
                         mounting.unmount_below(staging)
                         staging.rmdir()
                         staging.parent.rmdir()
@@ -229,20 +231,20 @@ class CsiMounter:
         return driver
 
     async def _publish_context(
-        self, volume: Csi, csi_driver: CSIDriver | None
+        self, volume: Csi, driver_object: CSIDriver | None
     ) -> Mapping[str, str]:
         """Return the publish context from the volume's VolumeAttachment."""
-        if not csi.requires_attach(volume, csi_driver):
+        if not csi.requires_attach(volume, driver_object):
             return {}
         name = csi.attachment_of(volume, self._config.node_name)
-        attachment = await self._get(VolumeAttachment, name)
+        attachment = await self._get_or_none(VolumeAttachment, name)
         if attachment is None:
             detail = f'volumeattachments.storage.k8s.io "{name}" not found'
             text = f"volume {volume.handle} has GET error for volume attachment {name}: {detail}"
             raise ConfigError(text)
         if not attachment.status.attached:
             error = attachment.status.attach_error
-            if error and csi.is_limit_exceeded(error, csi_driver):
+            if error and csi.is_limit_exceeded(error, driver_object):
                 # Update the node's attachment limit, so that no other pod is scheduled here.
                 await self._registry.refresh(volume.driver)
                 text = f"Node has reached its volume attachment limit: {error.message}"
@@ -256,20 +258,20 @@ class CsiMounter:
         if ref is None:
             return {}
         namespace, name = ref
-        secret = await self._get(Secret, name, namespace)
+        secret = await self._get_or_none(Secret, name, namespace)
         if secret is None:
             raise ConfigError(
                 f'failed to get secret {namespace}/{name}: secrets "{name}" not found'
             )
         return {key: base64.b64decode(value).decode() for key, value in secret.data.items()}
 
-    async def _get(self, kind: Any, name: str, namespace: str = "") -> Any:
+    async def _get_or_none(self, kind: Any, name: str, namespace: str = "") -> Any:
         try:
             return await self._client.get(kind, name, namespace)
         except NotFound:
             return None
 
-    def _lock(self, driver: str, handle: str) -> asyncio.Lock:
+    def _volume_lock(self, driver: str, handle: str) -> asyncio.Lock:
         """Return the lock of one CSI volume.
 
         It is dropped from `_locks` when nobody refers to it.
@@ -281,7 +283,7 @@ class CsiMounter:
         top = files.KUBELET_STAGED if driver.uses_kubelet_dir else files.STAGED
         return self._config.data_dir.absolute() / top / driver.name / digest / "globalmount"
 
-    def _path_for(self, driver: Driver, path: Path) -> str:
+    def _path_seen_by(self, driver: Driver, path: Path) -> str:
         """Return a path of the data directory as a driver sees it.
 
         A driver with `uses_kubelet_dir` sees the node's directories under /var/lib/kubelet.
@@ -289,7 +291,7 @@ class CsiMounter:
         data_dir = self._config.data_dir.absolute()
         return str(kubelet_dir.on_node(path, data_dir) if driver.uses_kubelet_dir else path)
 
-    def _is_used(self, path: Path, record: _VolumeRecord) -> bool:
+    def _is_used_elsewhere(self, path: Path, record: _VolumeRecord) -> bool:
         """Return whether another pod volume on this node refers to the same CSI volume."""
         volumes = self._config.data_dir / "volumes"
         others = (entry for pod in volumes.iterdir() for entry in _read_records(pod))
@@ -313,7 +315,7 @@ def in_use(data_dir: Path) -> list[str]:
     return sorted(volume_names)
 
 
-def _is_ready(target: Path) -> bool:
+def _is_fully_mounted(target: Path) -> bool:
     """Return whether something is mounted at `target`, and its record is not incomplete.
 
     A mount alone is not enough: a call that timed out may have done only half of the work.
@@ -328,15 +330,16 @@ def _write_record(target: Path, record: _VolumeRecord) -> None:
     replace_file(path, msgspec.json.encode(record), 0o666, fsync=False)
 
 
-def _read_records(root: Path) -> Iterator[tuple[Path, _VolumeRecord]]:
-    for path in sorted((root / RECORDS_DIR).glob("*.json")):
+def _read_records(pod_dir: Path) -> Iterator[tuple[Path, _VolumeRecord]]:
+    for path in sorted((pod_dir / RECORDS_DIR).glob("*.json")):
         if content := path.read_bytes().strip(b"\0"):  # a power loss may have emptied it
             yield path, msgspec.json.decode(content, type=_VolumeRecord)
 
 
 def capability(volume: Csi, features: Collection[int], group: int | None) -> pb.VolumeCapability:
     """Build the capability; it includes the fsGroup if the driver can apply it."""
-    modes = _MODES | _PRECISE_MODES if Feature.SINGLE_NODE_MULTI_WRITER in features else _MODES
+    has_single_node_modes = Feature.SINGLE_NODE_MULTI_WRITER in features
+    modes = (_MODES | _SINGLE_NODE_MODES) if has_single_node_modes else _MODES
     mode = Mode(mode=modes.get(volume.access_mode or "ReadWriteOnce", Mode.SINGLE_NODE_WRITER))
     if volume.is_device:
         return pb.VolumeCapability(block=pb.VolumeCapability.BlockVolume(), access_mode=mode)

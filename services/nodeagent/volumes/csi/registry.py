@@ -55,8 +55,8 @@ class Registry:
         a period; without one, the limit is not refreshed here.
         """
         await self._wakeup.wait()  # a node without drivers watches nothing
-        csi_drivers = informers.of(CSIDriver)
-        csi_drivers.add_handler(lambda _old, _new: self._wakeup.set())
+        driver_objects = informers.of(CSIDriver)
+        driver_objects.add_handler(lambda _old, _new: self._wakeup.set())
         loop = asyncio.get_running_loop()
         refreshed_s: dict[Driver, float] = {}
         while True:
@@ -65,7 +65,7 @@ class Registry:
             refreshed_s = {driver: refreshed_s.get(driver, loop.time()) for driver in self._drivers}
             due_s = {}
             for driver, last_s in refreshed_s.items():
-                if period_s := update_period_s(csi_drivers.get("", driver.name)):
+                if period_s := update_period_s(driver_objects.get("", driver.name)):
                     due_s[driver] = last_s + period_s
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(min(due_s.values(), default=None)):
@@ -81,10 +81,10 @@ class Registry:
         if driver is None:
             return
         try:
-            count = (await driver.info()).max_volumes_per_node
+            volume_limit = (await driver.info()).max_volumes_per_node
             # Only the limit is updated, since a driver's node ID and topology must not change.
             if driver in self._node_info:  # it may have unregistered during the call
-                self._node_info[driver].max_volumes_per_node = count
+                self._node_info[driver].max_volumes_per_node = volume_limit
                 await self._publish()
         except (ConfigError, errors.ApiError) as error:
             log.warning("cannot update the allocatable volume count", driver=name, why=str(error))
@@ -127,15 +127,15 @@ class Registry:
         name = self._config.node_name
         node = await self._client.get(Node, name)
         if self._node_info:
-            ids = json.dumps(
+            node_ids_json = json.dumps(
                 {driver.name: info.node_id for driver, info in self._node_info.items()}
             )
             labels: dict[str, str] = {}
             for info in self._node_info.values():
                 labels |= info.accessible_topology.segments
-            patch = {"metadata": {"labels": labels, "annotations": {NODE_IDS: ids}}}
+            patch = {"metadata": {"labels": labels, "annotations": {NODE_IDS: node_ids_json}}}
             await self._client.patch(Node, name, patch)
-        drivers = tuple(
+        entries = tuple(
             csi_node_driver(
                 driver.name,
                 info.node_id,
@@ -144,7 +144,7 @@ class Registry:
             )
             for driver, info in sorted(self._node_info.items(), key=lambda item: item[0].name)
         )
-        spec = {"drivers": msgspec.to_builtins(drivers)}
+        spec = {"drivers": msgspec.to_builtins(entries)}
         owner = {"apiVersion": "v1", "kind": "Node", "name": name, "uid": node.metadata.uid}
         tree = {"metadata": {"name": name, "ownerReferences": [owner]}, "spec": spec}
         try:
@@ -154,7 +154,7 @@ class Registry:
             is_owned = any(
                 reference.uid == node.metadata.uid for reference in old.metadata.owner_references
             )
-            if old.spec.drivers != drivers or not is_owned:
+            if old.spec.drivers != entries or not is_owned:
                 await self._client.patch(CSINode, name, tree)
         except errors.NotFound:
             await self._client.create(CSINode, tree)

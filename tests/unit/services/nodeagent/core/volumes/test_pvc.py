@@ -52,7 +52,7 @@ def test_local_pv_directory_is_created_once_and_keeps_its_data(tmp_path: Path) -
     for text in ("first", "second"):
         resolved = list(contents(pod(), references(path), "", ""))
         volume_paths = volumes.prepare(
-            tmp_path / "pod", resolved, group=os.getgid(), owners=REAL_OWNERS
+            tmp_path / "pod", resolved, fs_group=os.getgid(), owners=REAL_OWNERS
         )
         assert volume_paths == {"v": path}
         with (path / "log").open("a") as log:
