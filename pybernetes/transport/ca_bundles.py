@@ -45,8 +45,8 @@ class CaBundle:
             except OSError:  # out of descriptors, for example: try again next time
                 return self._pem
             else:
-                old_cas = distinct(self._pem)
-                new_cas = distinct(pem)
+                old_cas = certificate_set(self._pem)
+                new_cas = certificate_set(pem)
                 if not old_cas.issubset(new_cas):
                     self._removal_count += 1
                 self._pem = pem
@@ -120,7 +120,7 @@ def _cached_bundle(file: Path) -> CaBundle:
     return CaBundle(file)
 
 
-def distinct(pem: bytes) -> set[bytes]:
+def certificate_set(pem: bytes) -> set[bytes]:
     """Return the set of certificates in a bundle, without whitespace, so that they compare."""
     return {b"".join(certificate.split()) for certificate in certificates_in(pem)}
 

@@ -8,7 +8,7 @@ from urllib.parse import unquote
 
 from pybernetes.component.tls import TlsFiles, key_pair
 from pybernetes.formats.x509 import names_of
-from pybernetes.transport.ca_bundles import ca_bundle, distinct
+from pybernetes.transport.ca_bundles import ca_bundle, certificate_set
 from pybernetes.transport.client_certificates import ClientCertVerifier
 from pybernetes.transport.http.request import Headers
 
@@ -29,7 +29,9 @@ class FrontProxy:
         self._verifier = ClientCertVerifier(self._ca, self._pair)
         self._allowed_names = frozenset(options.requestheader_allowed_names)
         # `distinct` returns the set of certificates in a PEM bundle.
-        if not self._allowed_names and distinct(self._ca) & distinct(tls.ca.read_bytes()):
+        if not self._allowed_names and certificate_set(self._ca) & certificate_set(
+            tls.ca.read_bytes()
+        ):
             raise ValueError(
                 "--requestheader-client-ca-file and --tls-ca share a certificate, so any client "
                 "could name any user; set --requestheader-allowed-names"

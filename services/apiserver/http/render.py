@@ -26,7 +26,7 @@ from ..core import strategies, table, trees
 from ..core.custom.kind import CustomResource
 from ..core.resource import Strategy
 from ..core.watching.entry import Encoding, Entry
-from ..core.watching.watch_cache import Delivery
+from ..core.watching.watch_cache import Delivery, json_line
 from ..core.writing import versions
 from ..core.writing.scale import Scales
 from ..reading import watching
@@ -204,7 +204,7 @@ class Renderer:
             return self._encode_event(delivery.type, self._event_object(delivery))
         if self._form.media_type != PROTOBUF_TYPE:
             raw = self._with_nulls(versions.json_of(delivery.entry, self._served))
-            return b'{"type":"%b","object":%b}\n' % (delivery.type.encode(), raw)
+            return json_line(delivery.type, raw)
         body = protobuf_of(self._served).body(delivery.entry)
         return wire.watch_frame(delivery.type, body)
 

@@ -238,13 +238,15 @@ class ExtensionServers:
             spec, "/openapi/v3", descriptions.OPENAPI_INDEX
         )
         discovery = replace(
-            discovery, openapi=descriptions.schema_of(openapi_index, discovery.root)
+            discovery, openapi=descriptions.openapi_url_of(openapi_index, discovery.root)
         )
         try:
             if group_list.get("kind") == descriptions.AGGREGATED:
-                resources = descriptions.of_version(group_list, discovery.group, discovery.version)
+                resources = descriptions.resources_from_aggregated(
+                    group_list, discovery.group, discovery.version
+                )
             else:
-                resources = descriptions.of_list(orjson.loads(resource_list))
+                resources = descriptions.resources_from_legacy(orjson.loads(resource_list))
         except ValueError as error:  # the server is available, but its discovery is stale
             log.warning("invalid discovery document", path=discovery.root, why=str(error))
             return discovery

@@ -84,7 +84,7 @@ class GroupVersionDiscovery:
         return {**version_entry, "freshness": CURRENT if self.is_current else STALE}
 
 
-def of_version(document: Json, group: str, version: str) -> tuple[Json, ...]:
+def resources_from_aggregated(document: Json, group: str, version: str) -> tuple[Json, ...]:
     """Return a version's resources from an aggregated discovery document, or ()."""
     for group_entry in trees.items(document, "items"):
         if trees.name_of(group_entry) == group:
@@ -94,7 +94,7 @@ def of_version(document: Json, group: str, version: str) -> tuple[Json, ...]:
     return ()
 
 
-def schema_of(index: Json, root: str) -> str:
+def openapi_url_of(index: Json, root: str) -> str:
     """Return a group version's schema URL from an OpenAPI v3 index, or "".
 
     `root` is the group version's path, such as `apis/metrics.k8s.io/v1beta1`.
@@ -102,7 +102,7 @@ def schema_of(index: Json, root: str) -> str:
     return trees.text(trees.members(index, "paths").get(root), "serverRelativeURL")
 
 
-def of_list(document: Any) -> tuple[Json, ...]:
+def resources_from_legacy(document: Any) -> tuple[Json, ...]:
     """Convert a legacy APIResourceList to aggregated discovery resources. Raises ValueError."""
     listing = unmarshal(document, _RESOURCE_LIST)
     if listing.get("kind", "") not in ("", "APIResourceList"):

@@ -31,6 +31,11 @@ PENDING_BYTES_MAX = 8 << 20
 """A watcher that exceeds either limit is terminated, and must resume or relist."""
 
 
+def json_line(event_type: str, object_json: bytes) -> bytes:
+    """Return an event's line in a JSON watch stream."""
+    return b'{"type":"%b","object":%b}\n' % (event_type.encode(), object_json)
+
+
 class Delivery:
     """An event as watchers receive it: ADDED, MODIFIED or DELETED.
 
@@ -51,7 +56,7 @@ class Delivery:
     def frame(self) -> bytes:
         """The event's line in a JSON watch stream, cached."""
         if self._frame is None:
-            self._frame = b'{"type":"%b","object":%b}\n' % (self.type.encode(), self.entry.raw)
+            self._frame = json_line(self.type, self.entry.raw)
         return self._frame
 
     def form(self, name: str, make: Callable[["Delivery"], bytes]) -> bytes:

@@ -100,12 +100,12 @@ def test_legacy_discovery_is_converted_to_aggregated() -> None:
             | {"namespaced": True, "singularName": "toy"},
         ]
     }
-    (toys,) = descriptions.of_list(legacy)
+    (toys,) = descriptions.resources_from_legacy(legacy)
     assert (toys["resource"], toys["scope"], toys["shortNames"]) == ("toys", "Namespaced", ["t"])
     assert [part["subresource"] for part in toys["subresources"]] == ["status"]
-    assert descriptions.of_list({"resources": None}) == ()
+    assert descriptions.resources_from_legacy({"resources": None}) == ()
     with pytest.raises(ValueError, match="cannot unmarshal string"):
-        descriptions.of_list({"resources": ["toys"]})
+        descriptions.resources_from_legacy({"resources": ["toys"]})
 
 
 def test_discovery_orders_api_services_by_priority_and_removes_them() -> None:

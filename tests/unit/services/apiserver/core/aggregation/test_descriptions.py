@@ -12,7 +12,10 @@ DOCUMENT = {"items": [{"metadata": {"name": "a.b"}, "versions": VERSIONS}]}
     ("group", "version", "names"), [("a.b", "v1", ["things"]), ("a.b", "v3", []), ("c.d", "v1", [])]
 )
 def test_resources_are_found_by_group_and_version(group, version, names):
-    assert [each["resource"] for each in descriptions.of_version(DOCUMENT, group, version)] == names
+    assert [
+        each["resource"]
+        for each in descriptions.resources_from_aggregated(DOCUMENT, group, version)
+    ] == names
 
 
 @pytest.mark.parametrize(
@@ -24,4 +27,4 @@ def test_resources_are_found_by_group_and_version(group, version, names):
 )
 def test_malformed_resource_list_is_refused(document, message):
     with pytest.raises(ValueError, match=message):
-        descriptions.of_list(document)
+        descriptions.resources_from_legacy(document)
